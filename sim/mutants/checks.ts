@@ -105,7 +105,7 @@ function run(
       const exitReason = timedOut
         ? `timed out after ${Math.round(timeoutMs / 1_000)} s (${stdout.trim().split("\n").at(-1)})`
         : `${join(directory, args[0] ?? "")} exited with code ${code}: ${errorLine}`;
-      resolve({ code, stdout, exitReason: exitReason });
+      resolve({ code, stdout, exitReason });
     });
   });
 }

@@ -416,10 +416,7 @@ function runIgnoringDiskErrors(work: () => void): void {
   }
 }
 
-function applyNameChange(
-  names: Map<string, File>,
-  { removed: removed, added: added }: NameChange,
-): void {
+function applyNameChange(names: Map<string, File>, { removed, added }: NameChange): void {
   if (removed !== null) names.delete(removed);
   if (added !== null) names.set(added[0], added[1]);
 }

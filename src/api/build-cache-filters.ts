@@ -23,12 +23,12 @@ export function prunableSteps(
     throw failure("not-implemented", "min-free-space is not supported; use max-used-space");
   }
   const keptBytes = Math.max(reservedBytes, maxUsedBytes);
-  let bytes = 0;
+  let cumulativeBytes = 0;
   const prunable = steps
     .toSorted((a, b) => b.lastUsedAtMs - a.lastUsedAtMs)
     .filter((step) => {
-      bytes += step.sizeBytes;
-      return bytes > keptBytes || keptBytes === 0;
+      cumulativeBytes += step.sizeBytes;
+      return cumulativeBytes > keptBytes || keptBytes === 0;
     })
     .filter((step) => unusedSinceMs === null || step.lastUsedAtMs < unusedSinceMs)
     .filter(stepFilter(filters));

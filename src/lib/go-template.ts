@@ -42,7 +42,7 @@ const argumentsMax = 10_000;
 
 /** Parses a template. Parsing and running both throw the error that `createError` returns. */
 export function compileTemplate(text: string, dialect: Dialect): Template {
-  const { name, createError: createError, functions, budget } = dialect;
+  const { name, createError, functions, budget } = dialect;
   const nodes = mapTemplateErrors(
     () => parseTemplate(text, { functions, steps: budget.steps }),
     ({ message, place: location }) =>
@@ -120,7 +120,7 @@ function runNode(node: Node, scope: Scope): string {
 }
 
 function evaluate(expression: Expression, scope: Scope): unknown {
-  const { budget, getField: getField, functions } = scope.dialect;
+  const { budget, getField, functions } = scope.dialect;
   budget.steps.spend(expression.kind === "field" ? Math.max(1, expression.path.length) : 1);
   switch (expression.kind) {
     case "value":

@@ -232,7 +232,7 @@ function createDialect(
   return {
     name: "expansion",
     functions: { ...goFunctions, ...functions },
-    getField: getField,
+    getField,
     budget,
     createError: (reason) => failure("invalid", `expanding ${subject} failed: ${detail}${reason}`),
   };

@@ -153,13 +153,13 @@ test("a snapshot is returned once, blocks applying, and takes effect when it is 
 });
 
 test("vote requests wait for the local save, because a granted vote can outlive a crash that loses log entries", () => {
-  for (const voteRequestsAtOnce of [false, true]) {
-    const core = asyncCore("a", { requestVotesBeforeSave: voteRequestsAtOnce });
+  for (const requestVotesBeforeSave of [false, true]) {
+    const core = asyncCore("a", { requestVotesBeforeSave: requestVotesBeforeSave });
     core.campaign();
     finish(core, core.ready());
     core.step({ kind: "prevote-reply", from: "b", to: "a", term: 2, granted: true });
     const ready = core.ready();
-    const asked = voteRequestsAtOnce ? ready.messages : ready.messagesAfterAppend;
+    const asked = requestVotesBeforeSave ? ready.messages : ready.messagesAfterAppend;
     expect(asked.map((message) => message.kind)).toEqual(["vote", "vote"]);
     expect(ready.toSelf.map((message) => message.kind)).toEqual(["vote-reply"]);
   }

@@ -17,7 +17,7 @@ function led(options: Partial<RaftConfig>): Cluster {
 }
 
 test.each([true, false])(
-  "appendsAtOnce %s: controls whether proposals are sent individually or batched",
+  "sendAppendsImmediately %s: controls whether proposals are sent individually or batched",
   (on) => {
     const cluster = led({ sendAppendsImmediately: on });
     for (const text of ["x", "y", "z"]) cluster.propose("a", text);

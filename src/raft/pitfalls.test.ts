@@ -254,9 +254,12 @@ describe("a granted vote that arrives after the candidate has crashed", () => {
    * Peer a requests votes with an entry that it then loses in a crash. Peer c's vote for the longer
    * log arrives after the restart.
    */
-  function lateGrant(voteRequestsAtOnce: boolean): string | null {
+  function lateGrant(requestVotesBeforeSave: boolean): string | null {
     const options = { asyncStorageWrites: true, preVote: false, checkQuorum: false };
-    const cluster = Cluster.of(ABC, 1, { ...options, requestVotesBeforeSave: voteRequestsAtOnce });
+    const cluster = Cluster.of(ABC, 1, {
+      ...options,
+      requestVotesBeforeSave: requestVotesBeforeSave,
+    });
     cluster.elect("b");
     cluster.propose("b", "committed by b and c");
     cluster.processReady("b");

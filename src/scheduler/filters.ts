@@ -133,7 +133,7 @@ const affinity: NodeFilter = {
   name: "affinity",
   admits: (
     { affinity: { requiredServices, avoidedServices }, serviceName },
-    { services, excludedServices: excludedServices },
+    { services, excludedServices },
   ) =>
     requiredServices.every((name) => services.has(name)) &&
     !avoidedServices.some((name) => services.has(name)) &&

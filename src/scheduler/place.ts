@@ -101,8 +101,7 @@ function servicesInAffinityRules(
   nodes: readonly NodeView[],
 ): ReadonlySet<string> {
   const names = new Set<string>();
-  for (const { excludedServices: excludedServices } of nodes)
-    for (const name of excludedServices) names.add(name);
+  for (const { excludedServices } of nodes) for (const name of excludedServices) names.add(name);
   for (const { serviceLabels } of tasks) {
     const { requiredServices, avoidedServices } = parseAffinityRules(serviceLabels);
     for (const name of requiredServices) names.add(name);
@@ -269,7 +268,7 @@ class Plan implements ScheduleResult {
    * Returns the node's updated affinity data. It tracks only the services that appear in a rule.
    */
   #updatedAffinity(
-    { services, excludedServices: excludedServices }: NodeView,
+    { services, excludedServices }: NodeView,
     { serviceName, affinity: { avoidedServices } }: TaskRequirements,
   ): Pick<NodeView, "services" | "excludedServices"> {
     return {

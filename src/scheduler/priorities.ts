@@ -124,14 +124,14 @@ class PriorityPlan implements PrioritySchedule {
       const victims =
         unplaceableGroups.has(key) || task.replaces !== undefined
           ? null
-          : this.#victimsFor(task, priority);
+          : this.#findVictims(task, priority);
       if (victims === null) {
         unplaceableGroups.add(key);
         this.unplaced.push({ taskId, reason });
         continue;
       }
       this.evictions.push({ task, victims, reason });
-      this.#stop(victims);
+      this.#markStopping(victims);
       this.#reserveAfterStops(task);
       if (this.evictions.length === evictionsPerDecisionMax) return false;
     }
@@ -149,8 +149,10 @@ class PriorityPlan implements PrioritySchedule {
   ): void {
     const { now } = this.#input;
     const isStopping = (task: Task): boolean => occupiesNode(task) && !isActive(task);
-    const staying = tasks.some(isStopping) ? tasks.filter((task) => !isStopping(task)) : tasks;
-    const later = staying === tasks ? view : buildNodeView(node, staying, now);
+    const remainingTasks = tasks.some(isStopping)
+      ? tasks.filter((task) => !isStopping(task))
+      : tasks;
+    const later = remainingTasks === tasks ? view : buildNodeView(node, remainingTasks, now);
     this.#plannedNodes.set(node.id, { node, tasks, now: view, later });
   }
 
@@ -173,7 +175,7 @@ class PriorityPlan implements PrioritySchedule {
     return true;
   }
 
-  #stop(victims: readonly Task[]): void {
+  #markStopping(victims: readonly Task[]): void {
     const ids = new Set(victims.map(({ id }) => id));
     const planned = this.#plannedNodes.get(victims[0]?.nodeId ?? "");
     if (planned === undefined) return;
@@ -187,19 +189,23 @@ class PriorityPlan implements PrioritySchedule {
    * Returns the fewest, lowest-priority tasks whose eviction makes room for `task` on one node.
    * Returns null if no eviction would help.
    */
-  #victimsFor(task: Task, priority: number): readonly Task[] | null {
+  #findVictims(task: Task, priority: number): readonly Task[] | null {
     let best: readonly Task[] | null = null;
     for (const planned of this.#plannedNodes.values()) {
       if (task.nodeId !== null && task.nodeId !== planned.node.id) continue;
-      const victims = this.#victimsOn(planned, task, priority);
+      const victims = this.#findVictimsOnNode(planned, task, priority);
       if (victims !== null && (best === null || this.#isCheaperEviction(victims, best)))
         best = victims;
     }
     return best;
   }
 
-  #victimsOn({ node, tasks }: PlannedNode, task: Task, priority: number): readonly Task[] | null {
-    const { now, getPriority: getPriority, isEvictable: isEvictable } = this.#input;
+  #findVictimsOnNode(
+    { node, tasks }: PlannedNode,
+    task: Task,
+    priority: number,
+  ): readonly Task[] | null {
+    const { now, getPriority, isEvictable } = this.#input;
     const evictable = tasks
       .filter(
         (existing) => isActive(existing) && !this.#placed.has(existing.id) && isEvictable(existing),
@@ -213,17 +219,19 @@ class PriorityPlan implements PrioritySchedule {
       );
     if (evictable.length === 0) return null;
     const requirements = taskRequirements(task);
-    const staying = tasks.filter((existing) => isActive(existing) || !occupiesNode(existing));
+    const remainingTasks = tasks.filter(
+      (existing) => isActive(existing) || !occupiesNode(existing),
+    );
     const fitsWithout = (evicted: readonly Task[]): boolean => {
-      const rest = staying.filter((existing) => !evicted.includes(existing));
+      const rest = remainingTasks.filter((existing) => !evicted.includes(existing));
       const candidate = createCandidate(buildNodeView(node, rest, now), requirements);
       return findRejectingFilter(requirements, candidate) === null;
     };
     if (!fitsWithout(evictable)) return null;
     let victims: readonly Task[] = evictable;
     for (const existing of evictable.toReversed()) {
-      const fewer = victims.filter((other) => other !== existing);
-      if (fitsWithout(fewer)) victims = fewer;
+      const reducedVictims = victims.filter((other) => other !== existing);
+      if (fitsWithout(reducedVictims)) victims = reducedVictims;
     }
     return victims;
   }

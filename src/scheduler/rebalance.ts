@@ -17,7 +17,7 @@ export interface PlannedMove {
 }
 
 /** The movable tasks of one service and spec, and how many of them may move at a time. */
-export interface Movable {
+export interface MovableTasks {
   readonly tasks: readonly Task[];
   readonly max: number;
 }
@@ -28,7 +28,7 @@ export interface Movable {
  * these differences that is at least 2, so rebalancing terminates.
  */
 export function planMoves(
-  services: readonly Movable[],
+  services: readonly MovableTasks[],
   nodes: readonly NodeView[],
   max: number,
 ): readonly PlannedMove[] {
@@ -48,7 +48,7 @@ export function planMoves(
           move.planned.task.serviceId,
           changed.serviceTasks,
         );
-        views.set(node.id, { ...view, ...changed, tasksByService: tasksByService });
+        views.set(node.id, { ...view, ...changed, tasksByService });
       }
     }
   }

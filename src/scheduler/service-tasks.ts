@@ -6,7 +6,7 @@ import { groupKey, type NodeView } from "./node-view.ts";
 import type { TaskRequirements } from "./task-requirements.ts";
 
 type GroupIdentity = Pick<TaskRequirements, "serviceId" | "groupKey">;
-const none: ReadonlyMap<string, number> = new Map();
+const noCounts: ReadonlyMap<string, number> = new Map();
 
 export class ServiceTasks {
   /** Active tasks by service and node. */
@@ -17,22 +17,18 @@ export class ServiceTasks {
   constructor(tasks: readonly Task[], nodes: readonly NodeView[]) {
     const services = new Set(tasks.map(({ serviceId }) => serviceId));
     const groups = new Set(tasks.map(groupKey));
-    for (const {
-      node,
-      tasksByService: tasksByService,
-      failuresByGroup: failuresByGroup,
-    } of nodes) {
+    for (const { node, tasksByService, failuresByGroup } of nodes) {
       copyCounts(services, tasksByService, node.id, this.#active);
       copyCounts(groups, failuresByGroup, node.id, this.#failures);
     }
   }
 
   activeByNode({ serviceId }: GroupIdentity): ReadonlyMap<string, number> {
-    return this.#active.get(serviceId) ?? none;
+    return this.#active.get(serviceId) ?? noCounts;
   }
 
   failuresByNode({ groupKey }: GroupIdentity): ReadonlyMap<string, number> {
-    return this.#failures.get(groupKey) ?? none;
+    return this.#failures.get(groupKey) ?? noCounts;
   }
 
   setActive({ serviceId }: GroupIdentity, nodeId: string, count: number): void {
@@ -40,18 +36,18 @@ export class ServiceTasks {
   }
 }
 
-/** Copies one node's counts for the wanted keys into the index. */
+/** Copies one node's counts for `relevantKeys` into the index. */
 function copyCounts(
-  wanted: ReadonlySet<string>,
+  relevantKeys: ReadonlySet<string>,
   counts: ReadonlyMap<string, number>,
   nodeId: string,
   index: Map<string, Map<string, number>>,
 ): void {
   if (counts.size === 0) return;
   // Iterate over the smaller collection, because only keys in both matter.
-  for (const key of wanted.size < counts.size ? wanted : counts.keys()) {
+  for (const key of relevantKeys.size < counts.size ? relevantKeys : counts.keys()) {
     const count = counts.get(key);
-    if (count !== undefined && wanted.has(key)) setCount(index, key, nodeId, count);
+    if (count !== undefined && relevantKeys.has(key)) setCount(index, key, nodeId, count);
   }
 }
 

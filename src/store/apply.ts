@@ -77,18 +77,21 @@ function applyGroup(
 }
 
 /**
- * Returns whether a service uses the secret or config. It may have started to after the removal was
- * proposed.
+ * Returns whether a service uses the secret or config. A service may have started to use it after
+ * the removal was proposed.
  */
 function isUsed(tables: TableSet, table: TableName, id: string): boolean {
   if (table === "secrets") return tables.services.idsBy("secret", id).length > 0;
   return table === "configs" && tables.services.idsBy("config", id).length > 0;
 }
 
-function versionConflict(before: Stored | undefined, expect: number | null): Refusal | null {
-  if (expect === null) return before === undefined ? null : "exists";
+function versionConflict(
+  before: Stored | undefined,
+  expectedVersion: number | null,
+): Refusal | null {
+  if (expectedVersion === null) return before === undefined ? null : "exists";
   if (before === undefined) return "missing";
-  return before.meta.version === expect ? null : "stale";
+  return before.meta.version === expectedVersion ? null : "stale";
 }
 
 /**
@@ -118,9 +121,9 @@ function nextMeta(before: Meta | undefined, version: number, updatedAt: InstantM
   return { version, createdVersion, createdAt, updatedAt };
 }
 
-/** Rolls back all steps from index `keep` onward, in reverse order. */
-function undo(tables: TableSet, steps: Step[], keep: number): void {
-  while (steps.length > keep) {
+/** Rolls back all steps from index `keepCount` onward, in reverse order. */
+function undo(tables: TableSet, steps: Step[], keepCount: number): void {
+  while (steps.length > keepCount) {
     const step = steps.pop();
     assert(step !== undefined, "there is a step to undo");
     genericTable(tables, step.table).replace(step.after, step.before);

@@ -11,7 +11,7 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
   /** The IDs of the rows that were created, changed or removed since the table was pinned. */
   readonly #changed = new Set<string>();
   /** The old versions of those rows; null until the first change. */
-  #old: Table<R> | null = null;
+  #previousRows: Table<R> | null = null;
 
   constructor(live: Table<R>) {
     this.#live = live;
@@ -19,38 +19,40 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
     this.release = live.beforeChange((id, before) => {
       if (this.#changed.has(id)) return;
       this.#changed.add(id);
-      this.#old ??= live.emptyCopy();
-      if (before !== undefined) this.#old.replace(undefined, before);
+      this.#previousRows ??= live.emptyCopy();
+      if (before !== undefined) this.#previousRows.replace(undefined, before);
     });
   }
 
   get(id: string): R | undefined {
-    return this.#old !== null && this.#changed.has(id) ? this.#old.get(id) : this.#live.get(id);
+    return this.#previousRows !== null && this.#changed.has(id)
+      ? this.#previousRows.get(id)
+      : this.#live.get(id);
   }
 
   ids(): readonly string[] {
-    return this.#combine(this.#live.ids(), this.#old?.ids());
+    return this.#combine(this.#live.ids(), this.#previousRows?.ids());
   }
 
   idsBy(index: string, value: string): readonly string[] {
-    return this.#combine(this.#live.idsBy(index, value), this.#old?.idsBy(index, value));
+    return this.#combine(this.#live.idsBy(index, value), this.#previousRows?.idsBy(index, value));
   }
 
   stampBy(index: string, value: string): object {
     const hasChanged =
-      this.#old !== null &&
-      (this.#old.idsBy(index, value).length > 0 ||
+      this.#previousRows !== null &&
+      (this.#previousRows.idsBy(index, value).length > 0 ||
         this.#live.idsBy(index, value).some((id) => this.#changed.has(id)));
     // A new object matches no cached result.
     return hasChanged ? {} : this.#live.stampBy(index, value);
   }
 
   /** Returns a copy, because the live table changes its arrays in place. */
-  #combine(live: readonly string[], old: readonly string[] | undefined): readonly string[] {
-    if (old === undefined) return live.slice();
+  #combine(live: readonly string[], previousIds: readonly string[] | undefined): readonly string[] {
+    if (previousIds === undefined) return live.slice();
     return mergeIds(
       live.filter((id) => !this.#changed.has(id)),
-      old,
+      previousIds,
     );
   }
 }

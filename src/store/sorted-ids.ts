@@ -42,7 +42,7 @@ export class SortedIds {
     if (this.#added?.delete(id) === true) return;
     this.#removed ??= new Set();
     const isPresent = this.#sorted[lowerBound(this.#sorted, id)] === id && !this.#removed.has(id);
-    assert(isPresent, `id ${id} is in the set it leaves`);
+    assert(isPresent, `the ID ${id} is in the set from which it is deleted`);
     this.#removed.add(id);
   }
 

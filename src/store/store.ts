@@ -48,15 +48,15 @@ class ReplicatedStore implements Store {
     const pinned = mapTables<Record<TableName, PinnedTable<Stored>>>(
       (name) => new PinnedTable(genericTable(this.#tables, name)),
     );
-    let isHeld = true;
+    let isPinned = true;
     return {
       view: createView(
         (name) => pinned[name],
         this.#index,
-        () => isHeld,
+        () => isPinned,
       ),
       release() {
-        isHeld = false;
+        isPinned = false;
         for (const name of tableNames) pinned[name].release();
       },
     };
@@ -64,7 +64,7 @@ class ReplicatedStore implements Store {
 
   apply(index: number, body: EntryBody): Committed {
     assert(index > this.#index, `index ${index} comes after ${this.#index}`);
-    return this.#change(index, () => {
+    return this.#applyChange(index, () => {
       const { results, changes } = applyEntry(this.#tables, index, body);
       return { index, proposalId: body.proposalId, results, changes };
     });
@@ -103,7 +103,7 @@ class ReplicatedStore implements Store {
 
   #replaceTables(index: number, tables: TableSet): void {
     assert(index >= this.#index, `snapshot ${index} is not older than ${this.#index}`);
-    this.#change(index, () => {
+    this.#applyChange(index, () => {
       const before = this.#tables;
       this.#tables = tables;
       const changes = this.#observers.size === 0 ? [] : diffTables(before, tables);
@@ -121,7 +121,7 @@ class ReplicatedStore implements Store {
   }
 
   /** Applies a change and notifies the watchers. No other change may start until they return. */
-  #change(index: number, mutate: () => Committed): Committed {
+  #applyChange(index: number, mutate: () => Committed): Committed {
     assert(!this.#applying, `index ${index} is applied only after the previous apply has finished`);
     this.#applying = true;
     try {

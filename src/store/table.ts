@@ -96,7 +96,7 @@ export class Table<R extends Stored> {
     for (const observe of this.#observers) observe(before?.id ?? after?.id ?? "", before);
     for (const index of this.#indexes.values()) reindex(index, before, after);
     if (after === undefined) {
-      assert(before !== undefined, "a replacement names a row");
+      assert(before !== undefined, "a replacement has an old row or a new row");
       this.#rows.delete(before.id);
       this.#ids.delete(before.id);
       return;
@@ -112,7 +112,7 @@ export class Table<R extends Stored> {
   }
 }
 
-/** The stamp that all empty results share. */
+/** The version token that all empty results share. */
 const emptyStamp: object = {};
 
 interface Index<R> {
@@ -141,16 +141,16 @@ function reindex<R extends Stored>(
   before: R | undefined,
   after: R | undefined,
 ): void {
-  const old = before === undefined ? [] : definition.indexValues(before);
-  const next = after === undefined ? [] : definition.indexValues(after);
+  const oldValues = before === undefined ? [] : definition.indexValues(before);
+  const newValues = after === undefined ? [] : definition.indexValues(after);
   const id = before?.id ?? after?.id;
-  assert(id !== undefined, "a replacement names a row");
-  const [isOld, isNext] = [memberTest(old), memberTest(next)];
-  for (const value of new Set([...old, ...next])) {
+  assert(id !== undefined, "a replacement has an old row or a new row");
+  const [isOldValue, isNewValue] = [memberTest(oldValues), memberTest(newValues)];
+  for (const value of new Set([...oldValues, ...newValues])) {
     const bucket = buckets.get(value) ?? { ids: new SortedIds(), stamp: null };
     bucket.stamp = null;
-    const wasIndexed = isOld(value);
-    const isIndexed = isNext(value);
+    const wasIndexed = isOldValue(value);
+    const isIndexed = isNewValue(value);
     if (wasIndexed && !isIndexed) bucket.ids.delete(id);
     if (!wasIndexed && isIndexed) bucket.ids.add(id);
     if (bucket.ids.size === 0) buckets.delete(value);

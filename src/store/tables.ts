@@ -17,6 +17,6 @@ export function genericTable(tables: TableSet, name: TableName): Table<Stored> {
 
 /** Upgrades a row from any release to the current format. */
 export function completeRow<R extends Pick<Stored, "id">>(name: TableName, row: R): R {
-  const { complete } = tableDefinitions[name];
-  return complete === undefined ? row : (complete(row as never) as unknown as R);
+  const { complete: upgradeRow } = tableDefinitions[name];
+  return upgradeRow === undefined ? row : (upgradeRow(row as never) as unknown as R);
 }

@@ -9,7 +9,7 @@ import { failure } from "../lib/errors.ts";
 const blockCopyBytesMax: number = 32 * 1024;
 const scratchBytesMin: number = 4 * 1024;
 /** A scratch buffer that has grown beyond this size is released after use. */
-const scratchBytesKept: number = 1024 * 1024;
+const retainedScratchBytesMax: number = 1024 * 1024;
 const highWord = 0x1_0000_0000;
 
 /**
@@ -108,7 +108,7 @@ export class ByteWriter {
     this.#offset = 0;
     this.#blocks = [];
     this.#blockBytes = 0;
-    if (this.#scratch.length > scratchBytesKept) {
+    if (this.#scratch.length > retainedScratchBytesMax) {
       this.#scratch = Buffer.allocUnsafeSlow(scratchBytesMin);
     }
   }
@@ -192,7 +192,7 @@ export class ByteReader {
    * Returns `length` bytes that the caller may keep. They are copied if the frame is part of a
    * larger buffer, so that they do not retain that buffer.
    */
-  keep(length: number, field: string): Uint8Array {
+  ownedBytes(length: number, field: string): Uint8Array {
     const offset = this.#advance(length, field);
     const { buffer, byteOffset } = this.#bytes;
     if (this.#spansWholeBuffer) return new Uint8Array(buffer, byteOffset + offset, length);
@@ -211,10 +211,10 @@ export class ByteReader {
   }
 
   /**
-   * Limits reading to the next `length` bytes until `leave` is called. `leave` skips unread bytes,
-   * such as the fields of a newer version.
+   * Limits reading to the next `length` bytes until `leaveSection` is called. `leaveSection` skips
+   * unread bytes, such as the fields of a newer version.
    */
-  enter(length: number, field: string): number {
+  enterSection(length: number, field: string): number {
     if (length > this.remaining)
       this.fail(`its ${field} says ${length} bytes, ${this.remaining} are left`);
     const outerEnd = this.#end;
@@ -222,7 +222,7 @@ export class ByteReader {
     return outerEnd;
   }
 
-  leave(outerEnd: number): void {
+  leaveSection(outerEnd: number): void {
     this.#offset = this.#end;
     this.#end = outerEnd;
   }

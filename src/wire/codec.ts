@@ -155,11 +155,11 @@ class SnapshotReader {
 
   /** Returns the number of members of the map or array that begins here. */
   header(kind: "map" | "array"): number {
-    const [short, long] = kind === "map" ? [fixMap, map32] : [fixArray, array32];
+    const [fixedFormat, format32] = kind === "map" ? [fixMap, map32] : [fixArray, array32];
     const format = this.#data[this.#offset++] ?? 0;
-    if ((format & 0xf0) === short) return format & 0x0f;
+    if ((format & 0xf0) === fixedFormat) return format & 0x0f;
     // The format with a 16-bit length precedes the one with a 32-bit length.
-    const bytes = format === long ? 4 : format === long - 1 ? 2 : 0;
+    const bytes = format === format32 ? 4 : format === format32 - 1 ? 2 : 0;
     this.#offset += bytes;
     if (bytes === 0 || this.#offset > this.#data.length) throw this.invalid("it holds no tables");
     return this.#data.readUIntBE(this.#offset - bytes, bytes);

@@ -204,7 +204,9 @@ describe("encodeMessages() and decodeMessages()", () => {
         snapshot: { index: 9, term: 6, membership: odd, data: new Uint8Array(0) },
       },
     ]);
-    expect(errorOf(() => decodeMessages(frame))).toContain("learner n2 has no vote");
+    expect(errorOf(() => decodeMessages(frame))).toContain(
+      "learner n2 is neither an incoming nor an outgoing voter",
+    );
   });
 
   test("entries that would fail the core's assertions are rejected", () => {

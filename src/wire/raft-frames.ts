@@ -19,7 +19,7 @@ export class EntryBlocks {
   readonly #cache: { readonly entries: readonly Entry[]; readonly block: Uint8Array }[] = [];
 
   /** Returns the encoded block for `entries`, from the cache if possible. */
-  of(entries: readonly Entry[]): Uint8Array {
+  encode(entries: readonly Entry[]): Uint8Array {
     for (const cached of this.#cache) {
       if (areSameEntries(cached.entries, entries)) return cached.block;
     }
@@ -45,7 +45,10 @@ export function encodeFrame(
 ): readonly Uint8Array[] {
   const [first] = messages;
   assert(first !== undefined, "a frame has messages");
-  assert(messages.length <= raftFrameMessagesMax, "a frame has at most raftFrameMessagesMax");
+  assert(
+    messages.length <= raftFrameMessagesMax,
+    "a frame has at most raftFrameMessagesMax messages",
+  );
   const { from, to } = first;
   writer.reset();
   writer.u8(frameTypes.messages);
@@ -79,7 +82,8 @@ export function decodeMessages(bytes: Uint8Array): readonly Message[] {
   const from = readPeer(reader, "sender");
   const to = readPeer(reader, "receiver");
   const count = reader.u16("count");
-  if (count > raftFrameMessagesMax) reader.fail(`${count} messages in one frame`);
+  if (count > raftFrameMessagesMax)
+    reader.fail(`too many messages: ${count} messages in one frame`);
   const messages: Message[] = [];
   for (let at = 0; at < count; at += 1) messages.push(readMessage(reader, from, to));
   if (reader.remaining > 0) reader.fail(`${reader.remaining} bytes follow the last message`);
@@ -182,14 +186,14 @@ const optionalEntryId: Field<{ readonly index: number; readonly term: number } |
 };
 const entries: Field<readonly Entry[]> = {
   write(to, value) {
-    const block = sharedBlocks.of(value);
+    const block = sharedBlocks.encode(value);
     to.u32(block.byteLength);
     to.block(block);
   },
   read(from, name) {
     const length = from.u32(name);
     if (length < blockHeadBytes) from.fail(`its ${name} are cut off`);
-    return decodeEntries(from.keep(length, name), from);
+    return decodeEntries(from.ownedBytes(length, name), from);
   },
 };
 const proposals: Field<MessageOfKind<"propose">["entries"]> = {
@@ -207,7 +211,7 @@ const proposals: Field<MessageOfKind<"propose">["entries"]> = {
     const list: MessageOfKind<"propose">["entries"][number][] = [];
     for (let at = 0; at < count; at += 1) {
       const kind = entryKinds[from.u8(name)] ?? from.fail("unknown kind of entry");
-      list.push({ kind, data: from.keep(from.u32(name), name) });
+      list.push({ kind, data: from.ownedBytes(from.u32(name), name) });
     }
     return list;
   },
@@ -225,7 +229,7 @@ const snapshot: Field<Snapshot> = {
       index: from.u53(name),
       term: from.u53(name),
       membership: readMembership(from),
-      data: from.keep(from.u32(name), name),
+      data: from.ownedBytes(from.u32(name), name),
     };
   },
 };
@@ -236,7 +240,7 @@ const voteReply: Fields<"vote-reply"> = { granted: flag, committed: optionalEntr
  * The fields of each kind, in wire order. Add new fields and kinds only at the end. Both require a
  * new wire version.
  */
-const shapes: { readonly [K in Kind]: Fields<K> } = {
+const fieldCodecs: { readonly [K in Kind]: Fields<K> } = {
   append: { prevIndex: index, prevTerm: index, entries, commit: index },
   "append-reply": { index, rejected: flag, hintIndex: index, hintTerm: index },
   heartbeat: { commit: index, readId: indexOrNull },
@@ -251,7 +255,7 @@ const shapes: { readonly [K in Kind]: Fields<K> } = {
   "read-index": { readId: index },
   "read-index-reply": { readId: index, index },
 };
-const kinds = Object.keys(shapes) as readonly Kind[];
+const kinds = Object.keys(fieldCodecs) as readonly Kind[];
 const kindCodes = Object.fromEntries(kinds.map((kind, code) => [kind, code])) as Record<
   Kind,
   number
@@ -260,7 +264,10 @@ type FieldList = readonly { readonly name: string; readonly field: Field<unknown
 const fieldsByKind = Object.fromEntries(
   kinds.map((kind) => [
     kind,
-    Object.entries(shapes[kind]).map(([name, field]) => ({ name, field: field as Field<unknown> })),
+    Object.entries(fieldCodecs[kind]).map(([name, field]) => ({
+      name,
+      field: field as Field<unknown>,
+    })),
   ]),
 ) as unknown as Readonly<Record<Kind, FieldList>>;
 
@@ -275,16 +282,16 @@ function readMessage(reader: ByteReader, from: PeerId, to: PeerId): Message {
   const code = reader.u8("kind");
   const kind = kinds[code];
   if (kind === undefined) reader.fail(`message kind ${code} is unknown to this version`);
-  const outer = reader.enter(reader.u32("length"), "message");
+  const outerEnd = reader.enterSection(reader.u32("length"), "message");
   const message: Record<string, unknown> = { kind, from, to, term: reader.u53("term") };
   for (const { name, field } of fieldsByKind[kind]) {
     const value = field.read(reader, name);
     if (value !== undefined) message[name] = value;
   }
-  reader.leave(outer);
-  const read = message as unknown as Message;
-  if (read.kind === "append") checkAppend(reader, read);
-  return read;
+  reader.leaveSection(outerEnd);
+  const decoded = message as unknown as Message;
+  if (decoded.kind === "append") checkAppend(reader, decoded);
+  return decoded;
 }
 
 /** The core asserts these conditions, so check them here to keep a peer from crashing it. */
@@ -331,7 +338,7 @@ function decodeEntries(block: Uint8Array, from: ByteReader): readonly Entry[] {
   const first = readU53(bytes, 0);
   const count = bytes.readUInt32BE(8);
   if (count > raftEntriesMax || count * entryHeadBytes > block.byteLength - blockHeadBytes) {
-    from.fail(`${count} entries in ${block.byteLength} bytes`);
+    from.fail(`invalid entry count: ${count} entries in ${block.byteLength} bytes`);
   }
   if (!Number.isSafeInteger(first + count)) from.fail("its entries have an index above 2^53-1");
   const list: Entry[] = [];

@@ -141,7 +141,8 @@ function readHello(reader: ByteReader): Hello {
   if (reader.u32("mark") !== magic) reader.fail("it is not a manager handshake");
   const versionMin = reader.u16("oldest version");
   const versionMax = reader.u16("newest version");
-  if (versionMin > versionMax) reader.fail(`versions ${versionMin} to ${versionMax}`);
+  if (versionMin > versionMax)
+    reader.fail(`invalid range of versions ${versionMin} to ${versionMax}`);
   return {
     kind: "hello",
     versionMin,

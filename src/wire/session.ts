@@ -136,7 +136,10 @@ export type ToAgent =
       readonly put: AssignmentSet;
       readonly remove: { readonly [K in keyof AssignmentSet]: readonly string[] };
     }
-  /** All nodes whose heartbeat is late. It replaces the previous list and ends with the session. Earlier releases ignore it. */
+  /**
+   * All nodes whose heartbeat is late. The list replaces the previous one and is valid only for
+   * this session. Earlier releases ignore it.
+   */
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
   | { readonly kind: "heartbeat-reply"; readonly sequence: number }
   /** `image` is null if no manager has an image with that name. */

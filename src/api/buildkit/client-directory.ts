@@ -30,7 +30,7 @@ export function clientDirectory(client: RpcClient, id: string): BlobDirectory {
       const call = client.open(`${service}/Write`, headers);
       const send = (value: Encodable<"BlobWriteRequest">) =>
         call.send(encode("BlobWriteRequest", value));
-      let ended = false;
+      let hasCallEnded = false;
       const responses = (async () => {
         try {
           // The client sends one response per message, followed by the status.
@@ -38,7 +38,7 @@ export function clientDirectory(client: RpcClient, id: string): BlobDirectory {
         } catch (error) {
           if (!(error instanceof RpcError && error.code === alreadyExists)) throw error;
         } finally {
-          ended = true;
+          hasCallEnded = true;
         }
       })();
       // Prevents an unhandled rejection. The promise is awaited below.
@@ -46,14 +46,18 @@ export function clientDirectory(client: RpcClient, id: string): BlobDirectory {
       await send({ action: actions.write, ref: digest, total: size, expected: digest });
       let offset = 0;
       for await (const chunk of bytes) {
-        for (let position = 0; position < chunk.byteLength && !ended; position += chunkBytesMax) {
+        for (
+          let position = 0;
+          position < chunk.byteLength && !hasCallEnded;
+          position += chunkBytesMax
+        ) {
           const data = chunk.subarray(position, position + chunkBytesMax);
           await send({ action: actions.write, offset, data });
           offset += data.byteLength;
         }
-        if (ended) break;
+        if (hasCallEnded) break;
       }
-      if (!ended) {
+      if (!hasCallEnded) {
         await send({ action: actions.commit, offset, total: size, expected: digest });
         call.end();
       }

@@ -21,8 +21,8 @@ import type { Solves } from "./solves.ts";
  * detect features.
  */
 const buildkitVersion = "v0.23.0";
-const control = "/moby.buildkit.v1.Control";
-const bridge = "/moby.buildkit.v1.frontend.LLBBridge";
+const controlService = "/moby.buildkit.v1.Control";
+const bridgeService = "/moby.buildkit.v1.frontend.LLBBridge";
 /** The header that identifies the build to which a call belongs. */
 const buildHeader = "buildkit-controlapi-buildid";
 
@@ -44,7 +44,7 @@ const capabilities = [
   "source.git.keepgitdir",
   "source.git.subdir",
 ];
-const enabled = (id: string) => ({ id, enabled: true });
+const toEnabledCapability = (id: string) => ({ id, enabled: true });
 
 export function buildkitMethods(context: ApiContext, sessions: Sessions, solves: Solves): Methods {
   const { builds, system } = context.backend;
@@ -54,7 +54,7 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     version: buildkitVersion,
     revision: `shoal-${productVersion}`,
   };
-  const workers = async (): Promise<readonly Encodable<"Worker">[]> => {
+  const listWorkers = async (): Promise<readonly Encodable<"Worker">[]> => {
     const { id, hostname, architecture, hostGatewayIps = [] } = await system.info();
     const labels = {
       "org.mobyproject.buildkit.worker.hostname": hostname,
@@ -68,17 +68,17 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     return [{ id, labels, platforms, version }];
   };
   return new Map([
-    [`${control}/Info`, unary("Empty", "Info", async () => ({ version }))],
+    [`${controlService}/Info`, unary("Empty", "Info", async () => ({ version }))],
     [
-      `${control}/ListWorkers`,
-      unary("Empty", "Workers", async () => ({ records: await workers() })),
+      `${controlService}/ListWorkers`,
+      unary("Empty", "Workers", async () => ({ records: await listWorkers() })),
     ],
     [
-      `${control}/Solve`,
+      `${controlService}/Solve`,
       unary("SolveRequest", "SolveResponse", (request, call) => solves.solve(request, call)),
     ],
     [
-      `${control}/Status`,
+      `${controlService}/Status`,
       async ({ messages, send, signal }: Call) => {
         const { ref } = decode("Reference", await readFirstMessage(messages));
         await new Promise<void>((resolve, reject) => {
@@ -92,7 +92,7 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
       },
     ],
     [
-      `${control}/Session`,
+      `${controlService}/Session`,
       async (call: Call) => {
         const session = sessions.add(tunnelConnection(call), call.headers);
         await new Promise<void>((resolve) => {
@@ -101,13 +101,13 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
       },
     ],
     [
-      `${control}/DiskUsage`,
+      `${controlService}/DiskUsage`,
       unary("UsageRequest", "Usage", async ({ filters }) => ({
         records: (await builds.cache()).filter(stepFilter(filters)).map(toUsageRecord),
       })),
     ],
     [
-      `${control}/Prune`,
+      `${controlService}/Prune`,
       async ({ messages, send }: Call) => {
         const request = decode("PruneRequest", await readFirstMessage(messages));
         const steps = await builds.cache();
@@ -122,28 +122,28 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
       },
     ],
     [
-      `${bridge}/Ping`,
+      `${bridgeService}/Ping`,
       unary("Empty", "Pong", async (_request, call) => {
         await solves.waitUntilOpen(getBuildRef(call));
         return {
-          frontendCapabilities: frontendCapabilities.map(enabled),
-          capabilities: capabilities.map(enabled),
-          workers: await workers(),
+          frontendCapabilities: frontendCapabilities.map(toEnabledCapability),
+          capabilities: capabilities.map(toEnabledCapability),
+          workers: await listWorkers(),
         };
       }),
     ],
     [
-      `${bridge}/Solve`,
+      `${bridgeService}/Solve`,
       unary("FrontendRequest", "FrontendResponse", (request, call) =>
         solves.frontend(getBuildRef(call), request),
       ),
     ],
     [
-      `${bridge}/StatFile`,
+      `${bridgeService}/StatFile`,
       unary("StatFileRequest", "Empty", async (request) => solves.statFile(request)),
     ],
     [
-      `${bridge}/Return`,
+      `${bridgeService}/Return`,
       unary("ReturnRequest", "Empty", async (request, call) => {
         await solves.return(getBuildRef(call), request);
         return {};
@@ -156,7 +156,7 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
       unary("Empty", "Empty", async () => ({})),
     ],
     // Results are never lazy, so there is nothing to evaluate.
-    [`${bridge}/Evaluate`, unary("Empty", "Empty", async () => ({}))],
+    [`${bridgeService}/Evaluate`, unary("Empty", "Empty", async () => ({}))],
   ]);
 }
 

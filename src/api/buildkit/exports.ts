@@ -141,8 +141,10 @@ export async function exportOutputs(
     if (isDirectory(output)) {
       const report = new ExportReport(context.progress, `output ${index}`);
       await report.step(`exporting to ${output.type} image format`, async () => {
-        const written = await image.storeIn(requireSession(context.session).directory("export"));
-        descriptor = Buffer.from(JSON.stringify(written)).toString("base64");
+        const manifestDescriptor = await image.storeIn(
+          requireSession(context.session).directory("export"),
+        );
+        descriptor = Buffer.from(JSON.stringify(manifestDescriptor)).toString("base64");
       });
       names.push(...getTags(output));
     } else names.push(...(await exportOutput(index, output, context)));
@@ -174,7 +176,7 @@ async function exportOutput(
   const tags = getTags(output);
   if (type === "local") {
     await report.step("exporting to client directory", () =>
-      report.part("copying files", () =>
+      report.subtask("copying files", () =>
         image.withFiles((files) => requireSession(session).sendFiles(index, files)),
       ),
     );
@@ -182,7 +184,7 @@ async function exportOutput(
   }
   if (type === "tar") {
     await report.step("exporting to client tarball", () =>
-      report.part("sending tarball", () =>
+      report.subtask("sending tarball", () =>
         requireSession(session).sendBytes(index, image.rootFilesystem()),
       ),
     );
@@ -190,19 +192,19 @@ async function exportOutput(
   }
   if (type === "docker" || type === "oci") {
     await report.step(`exporting to ${type} image format`, () =>
-      report.part("sending tarball", () =>
+      report.subtask("sending tarball", () =>
         requireSession(session).sendBytes(index, image.archive(tags)),
       ),
     );
     return tags;
   }
   return await report.step("exporting to image", async () => {
-    await report.part("exporting layers", () => image.keep());
-    await report.part(`writing image ${image.id}`, async () => {});
+    await report.subtask("exporting layers", () => image.keep());
+    await report.subtask(`writing image ${image.id}`, async () => {});
     const names: string[] = [];
     for (const tag of tags) {
       const name = await image.name(tag);
-      await report.part(`naming to ${name}`, async () => names.push(name));
+      await report.subtask(`naming to ${name}`, async () => names.push(name));
     }
     if (isTrue(attributes["push"])) {
       for (const tag of tags)
@@ -223,15 +225,15 @@ async function push(
   const [first = ""] = name.split("/");
   // Docker's rule: the first component is a registry if it contains a dot or a port, or is
   // localhost.
-  const isHost = name.includes("/") && (/[.:]/.test(first) || first === "localhost");
-  const credentials = (await session?.credentials(isHost ? first : "docker.io")) ?? null;
+  const hasRegistry = name.includes("/") && (/[.:]/.test(first) || first === "localhost");
+  const credentials = (await session?.credentials(hasRegistry ? first : "docker.io")) ?? null;
   const lines = backend.registry.push({
     name,
     tag: hasTag ? tag.slice(colonIndex + 1) : "latest",
     credentials,
     signal,
   });
-  await report.part(`pushing ${tag}`, async () => {
+  await report.subtask(`pushing ${tag}`, async () => {
     // Discard the `docker push` progress lines. Only the final result matters here.
     for await (const _line of lines);
   });

@@ -12,8 +12,8 @@ const fileTypes = [
   [2 ** 25, 0o010000],
   [2 ** 24, 0o140000],
 ] as const;
-const regular = 0o100000;
-const special = [
+const regularFileType = 0o100000;
+const specialModeBits = [
   [2 ** 23, 0o4000],
   [2 ** 22, 0o2000],
   [2 ** 20, 0o1000],
@@ -26,8 +26,8 @@ function hasBits(mode: number, bits: number): boolean {
 
 /** Converts a Go file mode to a stat(2) mode, including the file type bits. */
 export function toLinuxMode(goMode: number): number {
-  const fileType = fileTypes.find(([bits]) => hasBits(goMode, bits))?.[1] ?? regular;
-  const specialBits = special.reduce(
+  const fileType = fileTypes.find(([bits]) => hasBits(goMode, bits))?.[1] ?? regularFileType;
+  const specialBits = specialModeBits.reduce(
     (sum, [bit, linuxBits]) => sum + (hasBits(goMode, bit) ? linuxBits : 0),
     0,
   );
@@ -36,7 +36,7 @@ export function toLinuxMode(goMode: number): number {
 
 export function toGoMode(mode: number): number {
   const fileType = fileTypes.find(([, linuxBits]) => linuxBits === (mode & 0o170000))?.[0] ?? 0;
-  const specialBits = special.reduce(
+  const specialBits = specialModeBits.reduce(
     (sum, [bit, linuxBits]) => sum + ((mode & linuxBits) === linuxBits ? bit : 0),
     0,
   );

@@ -9,7 +9,7 @@ import { toGoMode, toLinuxMode } from "./file-mode.ts";
 import type { OpenCall } from "./grpc.ts";
 import { type Decoded, decode, type Encodable, encode } from "./protobuf.ts";
 
-const packet = { status: 0, request: 1, data: 2, end: 3, error: 4 } as const;
+const packetTypes = { status: 0, request: 1, data: 2, end: 3, error: 4 } as const;
 /** The maximum total size of the files that are prefetched. */
 const prefetchBytesMax: number = 4 * 1024 * 1024;
 /** The maximum number of files that are prefetched. */
@@ -18,7 +18,7 @@ const prefetchFilesMax = 256;
 const packetBytesMax: number = 64 * 1024;
 const nsPerMs = 1_000_000;
 
-type Status = Decoded<"FileStatus">;
+type FileStatus = Decoded<"FileStatus">;
 interface IncomingFile {
   readonly chunks: Uint8Array[];
   isComplete: boolean;
@@ -49,18 +49,18 @@ export async function* receiveFiles(call: OpenCall): AsyncGenerator<BuildFile> {
     };
     receiver.release(id);
   }
-  await call.send(encode("FilePacket", { type: packet.end }));
+  await call.send(encode("FilePacket", { type: packetTypes.end }));
   await reading;
 }
 
 /** Returns whether the entry is a regular file. A hard link to an earlier file has no content. */
-function hasContent({ mode, link }: Pick<Status, "mode" | "link">): boolean {
+function hasContent({ mode, link }: Pick<FileStatus, "mode" | "link">): boolean {
   return (toLinuxMode(mode) & 0o170000) === 0o100000 && link === "";
 }
 
 class Receiver {
   readonly #call: OpenCall;
-  readonly #files: Status[] = [];
+  readonly #files: FileStatus[] = [];
   #isListComplete = false;
   #failure: Error | null = null;
   readonly #incoming = new Map<number, IncomingFile>();
@@ -80,14 +80,14 @@ class Receiver {
     try {
       for await (const message of this.#call.messages) {
         const { type, status, id, data } = decode("FilePacket", message);
-        if (type === packet.status) {
+        if (type === packetTypes.status) {
           if (status === null) this.#isListComplete = true;
           else this.#files.push(status);
-        } else if (type === packet.data) {
+        } else if (type === packetTypes.data) {
           this.#bufferChunk(id, data);
-        } else if (type === packet.error) {
+        } else if (type === packetTypes.error) {
           throw failure("invalid", `reading the client's files: ${Buffer.from(data)}`);
-        } else if (type === packet.end) {
+        } else if (type === packetTypes.end) {
           this.#call.end();
         }
         this.#notify();
@@ -125,14 +125,14 @@ class Receiver {
   }
 
   /** Returns the metadata of the file `id`, or null if there are no more files. */
-  async status(id: number): Promise<Status | null> {
+  async status(id: number): Promise<FileStatus | null> {
     this.#currentId = id;
     while (this.#files.length <= id && !this.#isListComplete) await this.#waitForChange();
     await this.#prefetch(id);
     return this.#files[id] ?? null;
   }
 
-  async *content(id: number, status: Status): AsyncGenerator<Uint8Array> {
+  async *content(id: number, status: FileStatus): AsyncGenerator<Uint8Array> {
     if (!hasContent(status)) return;
     for (;;) {
       const file = this.#incoming.get(id);
@@ -165,7 +165,7 @@ class Receiver {
       if (isFull && id > currentId) return;
       this.#requestedBytes += status.size;
       this.#incoming.set(id, { chunks: [], isComplete: false });
-      await this.#call.send(encode("FilePacket", { type: packet.request, id }));
+      await this.#call.send(encode("FilePacket", { type: packetTypes.request, id }));
     }
   }
 
@@ -186,11 +186,11 @@ class Receiver {
 export async function sendFiles(call: OpenCall, files: AsyncIterable<BuildFile>): Promise<void> {
   const sent: BuildFile[] = [];
   const send = (value: Encodable<"FilePacket">) => call.send(encode("FilePacket", value));
-  const list = async () => {
+  const sendFileList = async () => {
     for await (const file of files) {
       sent.push(file);
       await send({
-        type: packet.status,
+        type: packetTypes.status,
         status: {
           path: file.path,
           mode: toGoMode(file.mode),
@@ -204,27 +204,27 @@ export async function sendFiles(call: OpenCall, files: AsyncIterable<BuildFile>)
         },
       });
     }
-    await send({ type: packet.status });
+    await send({ type: packetTypes.status });
   };
-  const serve = async () => {
+  const serveRequests = async () => {
     for await (const message of call.messages) {
       const { type, id, data } = decode("FilePacket", message);
-      if (type === packet.error) {
+      if (type === packetTypes.error) {
         throw failure("invalid", `the client could not write the files: ${Buffer.from(data)}`);
       }
-      if (type === packet.end) {
-        await send({ type: packet.end });
+      if (type === packetTypes.end) {
+        await send({ type: packetTypes.end });
         call.end();
-      } else if (type === packet.request) {
+      } else if (type === packetTypes.request) {
         for await (const chunk of sent[id]?.content() ?? []) {
           for (let offset = 0; offset < chunk.byteLength; offset += packetBytesMax) {
             const part = chunk.subarray(offset, offset + packetBytesMax);
-            await send({ type: packet.data, id, data: part });
+            await send({ type: packetTypes.data, id, data: part });
           }
         }
-        await send({ type: packet.data, id });
+        await send({ type: packetTypes.data, id });
       }
     }
   };
-  await Promise.all([list(), serve()]);
+  await Promise.all([sendFileList(), serveRequests()]);
 }

@@ -132,9 +132,9 @@ async function handleCall(
   headers: IncomingHttpHeaders,
   methods: Methods,
 ): Promise<void> {
-  const ended = new AbortController();
+  const abortController = new AbortController();
   stream.on("error", () => {});
-  stream.on("close", () => ended.abort());
+  stream.on("close", () => abortController.abort());
   let status: OutgoingHttpHeaders = { "grpc-status": String(codes.ok) };
   stream.on("wantTrailers", () => stream.sendTrailers(status));
   stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });
@@ -144,7 +144,7 @@ async function handleCall(
     if (method === undefined) throw new RpcError(codes.unimplemented, `unknown method ${path}`);
     await method({
       headers,
-      signal: ended.signal,
+      signal: abortController.signal,
       messages: readMessages(stream),
       send: (message) => write(stream, message),
     });

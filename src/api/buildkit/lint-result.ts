@@ -11,14 +11,14 @@ const version = "1.0.0";
 export function lintResult({
   file,
   text,
-  advice,
+  advice: lintWarnings,
   error,
 }: CheckedDockerfile): Readonly<Record<string, Uint8Array>> {
   const toLocation = (first: number, last: number) => ({
     ranges: [{ start: { line: first }, end: { line: last } }],
   });
   const result = {
-    warnings: advice.map(({ rule, description, detail, first, last }) => ({
+    warnings: lintWarnings.map(({ rule, description, detail, first, last }) => ({
       ruleName: rule,
       description,
       url: `${ruleDocsUrl}/${toSlug(rule)}/`,
@@ -32,11 +32,13 @@ export function lintResult({
       buildError: { message: error.message, location: toLocation(error.line, error.line) },
     }),
   };
-  const hasFindings = advice.length > 0 || error !== null;
+  const hasFindings = lintWarnings.length > 0 || error !== null;
   return {
     "result.json": Buffer.from(JSON.stringify(result)),
     "result.txt": Buffer.from(
-      advice.map(({ rule, detail, first }) => `${file}:${first}: ${rule}: ${detail}\n`).join(""),
+      lintWarnings
+        .map(({ rule, detail, first }) => `${file}:${first}: ${rule}: ${detail}\n`)
+        .join(""),
     ),
     "result.statuscode": Buffer.from(hasFindings ? "1" : "0"),
     version: Buffer.from(version),

@@ -12,13 +12,13 @@ import { type Encodable, encode } from "./protobuf.ts";
 const bufferedMessagesMax = 10_000;
 const streams = { stdout: 1, stderr: 2 } as const;
 
-type Instant = Encodable<"Time">;
+type Timestamp = Encodable<"Time">;
 type Listener = (message: Uint8Array | null) => Promise<void>;
 
 export class BuildProgress {
   readonly #ref: string;
   readonly #now: () => number;
-  readonly #startTimes = new Map<string, Instant>();
+  readonly #startTimes = new Map<string, Timestamp>();
   #buffered: Uint8Array[] = [];
   #listener: Listener | null = null;
   #isEnded = false;
@@ -49,17 +49,17 @@ export class BuildProgress {
     else if ("by" in line) {
       const text = Buffer.from(line.text);
       const vertex = this.#computeDigest(line.by);
-      const log = { vertex, timestamp: this.#time(), stream: streams[line.stream], text };
+      const log = { vertex, timestamp: this.#timestamp(), stream: streams[line.stream], text };
       await this.#send({ logs: [log] });
     } else if ("of" in line) {
-      const { of, part, current, total, isDone } = line;
-      const timestamp = this.#time();
-      const key = `${of} ${part}`;
+      const { of: stepId, part: subtask, current, total, isDone } = line;
+      const timestamp = this.#timestamp();
+      const key = `${stepId} ${subtask}`;
       const started = this.#startTimes.get(key) ?? timestamp;
       this.#startTimes.set(key, started);
       const status = {
-        id: part,
-        vertex: this.#computeDigest(of),
+        id: subtask,
+        vertex: this.#computeDigest(stepId),
         current,
         total,
         timestamp,
@@ -72,7 +72,7 @@ export class BuildProgress {
   #toVertex({ step, name, state, error }: BuildStep) {
     const digest = this.#computeDigest(step);
     if (state === "planned") return { digest, name };
-    const now = this.#time();
+    const now = this.#timestamp();
     const started = this.#startTimes.get(step) ?? now;
     this.#startTimes.set(step, started);
     const completed = state === "running" ? null : now;
@@ -87,7 +87,7 @@ export class BuildProgress {
     return `sha256:${createHash("sha256").update(`${this.#ref} ${step}`).digest("hex")}`;
   }
 
-  #time(): Instant {
+  #timestamp(): Timestamp {
     return toTimestamp(this.#now());
   }
 
@@ -99,7 +99,7 @@ export class BuildProgress {
   }
 }
 
-export function toTimestamp(ms: number): Instant {
+export function toTimestamp(ms: number): Timestamp {
   return { seconds: Math.floor(ms / 1_000), nanos: (ms % 1_000) * 1_000_000 };
 }
 
@@ -127,8 +127,8 @@ export class ExportReport {
     }
   }
 
-  async part<T>(part: string, work: () => Promise<T>): Promise<T> {
-    const status = { of: this.#step, part, current: 0, total: 0 };
+  async subtask<T>(subtask: string, work: () => Promise<T>): Promise<T> {
+    const status = { of: this.#step, part: subtask, current: 0, total: 0 };
     await this.#progress.report({ ...status, isDone: false });
     const result = await work();
     await this.#progress.report({ ...status, isDone: true });

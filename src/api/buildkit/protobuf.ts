@@ -54,7 +54,7 @@ type Value = string | Uint8Array | number | boolean | null | readonly Value[] | 
 interface Values {
   readonly [name: string]: Value;
 }
-const wire = { varint: 0, eight: 1, length: 2, four: 5 } as const;
+const wireTypes = { varint: 0, eight: 1, length: 2, four: 5 } as const;
 /** The maximum nesting depth of messages. */
 const depthMax = 32;
 const numberMax = 0x7fffffff;
@@ -82,9 +82,9 @@ function decodeFields(fields: Fields, bytes: Buffer, depth: number): Values {
     const raw = reader.field(tag & 7);
     const [name, kind] = byNumber.get(Math.floor(tag / 8)) ?? [];
     if (name === undefined || kind === undefined) continue;
-    const { item, form } = parseFieldType(kind);
-    if (form === "one") values[name] = decodeValue(item, raw, depth);
-    else if (form === "list") (values[name] as Value[]).push(decodeValue(item, raw, depth));
+    const { item, form: cardinality } = parseFieldType(kind);
+    if (cardinality === "one") values[name] = decodeValue(item, raw, depth);
+    else if (cardinality === "list") (values[name] as Value[]).push(decodeValue(item, raw, depth));
     else {
       if (typeof raw === "bigint") throw decodeError("a map entry is not a key-value pair");
       const { key, value } = decodeFields(mapEntryFields(item), raw, depth + 1);
@@ -109,8 +109,8 @@ function mapEntryFields(item: string): Fields {
 }
 
 function zeroValue(kind: string): Value {
-  const { form } = parseFieldType(kind);
-  if (form !== "one") return form === "list" ? [] : {};
+  const { form: cardinality } = parseFieldType(kind);
+  if (cardinality !== "one") return cardinality === "list" ? [] : {};
   if (kind === "text") return "";
   if (kind === "bytes") return Buffer.alloc(0);
   if (kind === "number") return 0;
@@ -149,10 +149,10 @@ class Reader {
   }
 
   field(type: number): bigint | Buffer {
-    if (type === wire.varint) return this.#varint();
-    if (type === wire.length) return this.#readBytes(this.number());
-    if (type === wire.eight) return this.#readBytes(8);
-    if (type === wire.four) return this.#readBytes(4);
+    if (type === wireTypes.varint) return this.#varint();
+    if (type === wireTypes.length) return this.#readBytes(this.number());
+    if (type === wireTypes.eight) return this.#readBytes(8);
+    if (type === wireTypes.four) return this.#readBytes(4);
     throw decodeError(`unsupported wire type ${type}`);
   }
 
@@ -190,9 +190,9 @@ function encodeFields(fields: Fields, values: Values): readonly Uint8Array[] {
     const value = values[name];
     // Empty fields need not be sent.
     if (!value) continue;
-    const { item, form } = parseFieldType(kind);
-    if (form === "one") parts.push(...encodeField(number, item, value));
-    else if (form === "list") {
+    const { item, form: cardinality } = parseFieldType(kind);
+    if (cardinality === "one") parts.push(...encodeField(number, item, value));
+    else if (cardinality === "list") {
       for (const element of value as readonly Value[])
         parts.push(...encodeField(number, item, element));
     } else {
@@ -211,7 +211,7 @@ function encodeFields(fields: Fields, values: Values): readonly Uint8Array[] {
 
 function encodeField(number: number, kind: string, value: Value): readonly Uint8Array[] {
   if (kind === "number" || kind === "flag") {
-    return [varint(number * 8 + wire.varint), varint(Number(value))];
+    return [varint(number * 8 + wireTypes.varint), varint(Number(value))];
   }
   if (kind === "text") return encodeLengthDelimited(number, [Buffer.from(value as string)]);
   if (kind === "bytes") return encodeLengthDelimited(number, [value as Uint8Array]);
@@ -224,7 +224,7 @@ function encodeLengthDelimited(
   parts: readonly Uint8Array[],
 ): readonly Uint8Array[] {
   const length = parts.reduce((sum, part) => sum + part.byteLength, 0);
-  return [varint(number * 8 + wire.length), varint(length), ...parts];
+  return [varint(number * 8 + wireTypes.length), varint(length), ...parts];
 }
 
 function varint(value: number): Buffer {

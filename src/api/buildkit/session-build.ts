@@ -29,11 +29,11 @@ export class SessionBuilds {
   readonly #sessions: Sessions;
   readonly #running = new Map<string, AbortController>();
   /**
-   * Uploaded archives, keyed by build ID. `#waiting` holds the builds whose archive has not arrived
-   * yet.
+   * Uploaded archives, keyed by build ID. `#uploadWaiters` holds the builds whose archive has not
+   * arrived yet.
    */
   readonly #uploads = new Map<string, Upload>();
-  readonly #waiting = new Map<string, (upload: Upload) => void>();
+  readonly #uploadWaiters = new Map<string, (upload: Upload) => void>();
 
   constructor(context: ApiContext, sessions: Sessions) {
     this.#context = context;
@@ -55,9 +55,9 @@ export class SessionBuilds {
     await new Promise<void>((done) => {
       const upload = { body, done };
       const build = id.slice(uploadPrefix.length);
-      const waiting = this.#waiting.get(build);
-      if (waiting === undefined) this.#uploads.set(build, upload);
-      else waiting(upload);
+      const resolveUpload = this.#uploadWaiters.get(build);
+      if (resolveUpload === undefined) this.#uploads.set(build, upload);
+      else resolveUpload(upload);
     });
     return true;
   }
@@ -84,8 +84,8 @@ export class SessionBuilds {
     try {
       const outputs = readOutputs(query, options.tags);
       checkOutputs(outputs);
-      const name = query.get("session");
-      const session = name === "" ? null : await this.#sessions.get(name);
+      const sessionId = query.get("session");
+      const session = sessionId === "" ? null : await this.#sessions.get(sessionId);
       session?.signal.addEventListener("abort", abort, { once: true });
       const usesSessionContext = options.remote === "client-session";
       if (session === null && (usesSessionContext || outputs.some(({ type }) => type !== "moby"))) {
@@ -129,12 +129,12 @@ export class SessionBuilds {
     if (existing !== undefined) return existing.body;
     return await new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
-        this.#waiting.delete(id);
+        this.#uploadWaiters.delete(id);
         reject(failure("invalid", "the client did not send the archive of its context"));
       }, uploadWaitMs);
-      this.#waiting.set(id, (upload) => {
+      this.#uploadWaiters.set(id, (upload) => {
         clearTimeout(timer);
-        this.#waiting.delete(id);
+        this.#uploadWaiters.delete(id);
         this.#uploads.set(id, upload);
         resolve(upload.body);
       });
@@ -153,7 +153,7 @@ function createBuildClient(
   upload: AsyncIterable<Uint8Array> | null,
 ): BuildClient {
   return {
-    files: (directory, wanted) => requireSession(session).files(directory, wanted),
+    files: (directory, filter) => requireSession(session).files(directory, filter),
     upload: (address) => upload ?? requireSession(session).upload(address),
     secret: async (id) => (await session?.secret(id)) ?? null,
     hasAgent: async (id) => (await session?.hasAgent(id)) ?? false,
