@@ -23,7 +23,7 @@ import {
   tickMs,
 } from "../../src/manager/limits.ts";
 import { createRaftDriver } from "../../src/manager/raft-driver.ts";
-import { snapshotDue } from "../../src/manager/snapshot-due.ts";
+import { isSnapshotDue } from "../../src/manager/snapshot-due.ts";
 import { createRaft } from "../../src/raft/core.ts";
 import { RAFT_DEFAULTS } from "../../src/raft/limits.ts";
 import type { PeerId, SavedState } from "../../src/raft/types.ts";
@@ -193,7 +193,10 @@ function turned(): void {
     reads.clear();
   }
   const { voters } = status.membership;
-  if (!driver.compacting && snapshotDue(driver.applied, snapshotIndex, snapshotCount, id, voters)) {
+  if (
+    !driver.compacting &&
+    isSnapshotDue(driver.applied, snapshotIndex, snapshotCount, id, voters)
+  ) {
     snapshotIndex = driver.applied;
     const snapshot = {
       index: driver.applied,

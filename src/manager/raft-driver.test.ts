@@ -21,17 +21,17 @@ import {
   entries,
   entry,
   membership,
+  readyWithSave,
   reply,
-  saving,
   snapshotAt,
-  token,
+  storageAck,
 } from "./testing/driver-harness.ts";
 import { createTestRandom } from "./testing/random.ts";
 
 test("sends appends before it saves, and replies after", async () => {
   const bench = await new DriverHarness().started();
   const list = [entry(1)];
-  expect(await bench.turn(saving(list, { messages: [append(list)] }))).toEqual([
+  expect(await bench.turn(readyWithSave(list, { messages: [append(list)] }))).toEqual([
     "send append 1 commit 0",
     "save 1",
   ]);
@@ -42,32 +42,40 @@ test("replies immediately after a synchronous save, before applying anything", a
   const bench = await new DriverHarness().started();
   bench.saveNowResult = true;
   const committed = { committed: [entry(1)] };
-  expect(await bench.turn(saving([entry(1)]), saving([entry(2)], committed))).toEqual([
-    "save now 1",
-    "send reply 1",
-    "saved 1",
-    "save now 2",
-    "send reply 2",
-    "saved 2",
-    "apply 1-1",
-    "applied 1",
-  ]);
+  expect(await bench.turn(readyWithSave([entry(1)]), readyWithSave([entry(2)], committed))).toEqual(
+    [
+      "save now 1",
+      "send reply 1",
+      "saved 1",
+      "save now 2",
+      "send reply 2",
+      "saved 2",
+      "apply 1-1",
+      "applied 1",
+    ],
+  );
 });
 
 test("does not save synchronously on the leader or while another save is in flight", async () => {
   const bench = await new DriverHarness().started();
   bench.saveNowResult = true;
-  expect(await bench.turn(saving([entry(1)], { messagesAfterAppend: [] }))).toEqual(["save 1"]);
-  expect(await bench.turn(saving([entry(2)]))).toEqual(["save 2"]);
+  expect(await bench.turn(readyWithSave([entry(1)], { messagesAfterAppend: [] }))).toEqual([
+    "save 1",
+  ]);
+  expect(await bench.turn(readyWithSave([entry(2)]))).toEqual(["save 2"]);
   expect(await bench.completeSaves(0, 1)).toEqual(["saved 1", "send reply 2", "saved 2"]);
-  expect(await bench.turn(saving([entry(3)]))).toEqual(["save now 3", "send reply 3", "saved 3"]);
+  expect(await bench.turn(readyWithSave([entry(3)]))).toEqual([
+    "save now 3",
+    "send reply 3",
+    "saved 3",
+  ]);
 });
 
 test("sends and applies nothing after a failed synchronous save", async () => {
   const bench = await new DriverHarness().started();
   bench.saveNowResult = failure("internal", "the disk");
-  const next = saving([entry(2)], { messages: [append([entry(2)])], committed: [entry(1)] });
-  expect(await bench.turn(saving([entry(1)], { committed: [entry(1)] }), next)).toEqual([
+  const next = readyWithSave([entry(2)], { messages: [append([entry(2)])], committed: [entry(1)] });
+  expect(await bench.turn(readyWithSave([entry(1)], { committed: [entry(1)] }), next)).toEqual([
     "save now 1",
     "fatal the disk",
   ]);
@@ -77,8 +85,8 @@ test("sends and applies nothing after a failed synchronous save", async () => {
 
 test("continues while a save is in flight, and acknowledges saves in order", async () => {
   const bench = await new DriverHarness().started();
-  await bench.turn(saving([entry(1)]));
-  expect(await bench.turn(saving([entry(2)], { messages: [append([entry(2)])] }))).toEqual([
+  await bench.turn(readyWithSave([entry(1)]));
+  expect(await bench.turn(readyWithSave([entry(2)], { messages: [append([entry(2)])] }))).toEqual([
     "send append 1 commit 0",
     "save 2",
   ]);
@@ -95,8 +103,8 @@ test("continues while a save is in flight, and acknowledges saves in order", asy
 
 test("sends replies that need no save after the last earlier save, or immediately if there is none", async () => {
   const bench = await new DriverHarness().started();
-  await bench.turn(saving([entry(1)]));
-  const waits: Ready = { ...emptyReady, messagesAfterAppend: [reply(9)], save: token(9) };
+  await bench.turn(readyWithSave([entry(1)]));
+  const waits: Ready = { ...emptyReady, messagesAfterAppend: [reply(9)], save: storageAck(9) };
   expect(await bench.turn(waits)).toEqual([]);
   expect(await bench.completeSaves(0)).toEqual([
     "send reply 1",
@@ -111,7 +119,7 @@ test("a commit index alone is saved only with the next save or on stop", async (
   const bench = await new DriverHarness().started();
   const commit = (index: number) => ({ term: 1, vote: null, commit: index });
   expect(await bench.turn({ ...emptyReady, hardState: commit(5) })).toEqual([]);
-  await bench.turn(saving([entry(6)]));
+  await bench.turn(readyWithSave([entry(6)]));
   expect(bench.saves[0]?.change.hardState).toEqual(commit(5));
   await bench.completeSaves(0);
   await bench.turn({ ...emptyReady, hardState: commit(6) });
@@ -136,7 +144,7 @@ test(`beyond ${savesInFlightMax} saves the rest is gathered into one, and ends a
     const from = Math.max(1, oneByOne.length + 1 - (random.below(5) === 0 ? random.below(4) : 0));
     const list = Array.from({ length: 1 + random.below(3) }, (_, at) => entry(from + at, 1, n + 1));
     write(oneByOne, list);
-    await bench.turn(saving(list));
+    await bench.turn(readyWithSave(list));
   }
   expect(bench.saves.length).toBe(savesInFlightMax);
   bench.takeEvents();
@@ -150,11 +158,11 @@ test(`beyond ${savesInFlightMax} saves the rest is gathered into one, and ends a
 
 test("a snapshot in a batched save replaces earlier entries and keeps later ones", async () => {
   const bench = await new DriverHarness().started();
-  for (let n = 1; n <= savesInFlightMax; n += 1) await bench.turn(saving([entry(n)]));
-  await bench.turn(saving([entry(savesInFlightMax + 1)]));
-  const arrived = { ...token(0), snapshotIndex: 500 };
-  await bench.turn({ ...saving([]), snapshot: snapshotAt(500), save: arrived });
-  await bench.turn(saving([entry(501)]));
+  for (let n = 1; n <= savesInFlightMax; n += 1) await bench.turn(readyWithSave([entry(n)]));
+  await bench.turn(readyWithSave([entry(savesInFlightMax + 1)]));
+  const arrived = { ...storageAck(0), snapshotIndex: 500 };
+  await bench.turn({ ...readyWithSave([]), snapshot: snapshotAt(500), save: arrived });
+  await bench.turn(readyWithSave([entry(501)]));
   await bench.completeSaves(...bench.saves.keys());
   bench.takeEvents();
   const last = bench.saves.at(-1)?.change;
@@ -165,15 +173,18 @@ test("a snapshot in a batched save replaces earlier entries and keeps later ones
 
 test(`takes no new work while more than ${savesBytesMax} bytes are being saved`, async () => {
   const bench = await new DriverHarness().started();
-  await bench.turn(saving([entry(1, savesBytesMax)]));
-  expect(await bench.turn(saving([entry(2)]))).toEqual([]);
+  await bench.turn(readyWithSave([entry(1, savesBytesMax)]));
+  expect(await bench.turn(readyWithSave([entry(2)]))).toEqual([]);
   await bench.completeSaves(0);
   expect(await bench.turn()).toEqual(["save 2"]);
 });
 
 test("sends and applies nothing after a failed save", async () => {
   const bench = await new DriverHarness().started();
-  expect(await bench.turn(saving([entry(1)]), saving([entry(2)]))).toEqual(["save 1", "save 2"]);
+  expect(await bench.turn(readyWithSave([entry(1)]), readyWithSave([entry(2)]))).toEqual([
+    "save 1",
+    "save 2",
+  ]);
   bench.saves[0]?.end(new Error("EIO"));
   await settle();
   expect(bench.takeEvents()).toEqual(["fatal EIO"]);
@@ -238,7 +249,7 @@ test(`a commit index waits ${commitNoticeMs} ms for an append with entries`, asy
   expect(await bench.turn(commits(1))).toEqual(["apply 1-1", "applied 1"]);
   // The next append also carries the commit index.
   const list = [entry(2)];
-  expect(await bench.turn(saving(list, { messages: [append(list, 1)] }))).toContain(
+  expect(await bench.turn(readyWithSave(list, { messages: [append(list, 1)] }))).toContain(
     "send append 1 commit 1",
   );
   await bench.clock.advance(commitNoticeMs);
@@ -262,7 +273,7 @@ test("each commit notice has the same delay, and is dropped if an append has car
   await bench.clock.advance(commitNoticeMs - 1);
   // The first notice was superseded and a new one was queued. The new one must keep waiting past
   // the first one's deadline.
-  await bench.turn(saving([entry(2)], { messages: [append([entry(2)], 1)] }));
+  await bench.turn(readyWithSave([entry(2)], { messages: [append([entry(2)], 1)] }));
   await bench.turn(news(2));
   bench.takeEvents();
   await bench.clock.advance(1);
@@ -278,7 +289,9 @@ test(`flushes deferred entries that are committed ${deferAppendsMs} ms later, al
     [2, deferAppendsMs - deferredCommitTimeoutMs - 1],
   ] as const) {
     bench.deferred = index;
-    await bench.turn(saving([entry(index)], { messages: [append([entry(index)], index - 1)] }));
+    await bench.turn(
+      readyWithSave([entry(index)], { messages: [append([entry(index)], index - 1)] }),
+    );
     await bench.turn({ ...emptyReady, committed: [entry(index)] });
     bench.takeEvents();
     await bench.clock.advance(waitMs);
@@ -340,7 +353,7 @@ test("a snapshot is installed when it is durable, and replaces the unapplied ent
   const bench = await new DriverHarness().started();
   const count = appliesPerTurnMax + 1;
   await bench.turn({ ...emptyReady, committed: entries(1, count) });
-  const arrived = { ...token(0), snapshotIndex: 5_000 };
+  const arrived = { ...storageAck(0), snapshotIndex: 5_000 };
   const ready: Ready = {
     ...emptyReady,
     snapshot: snapshotAt(5_000),
@@ -416,7 +429,7 @@ test("compacts after the snapshot is durable, continues if the disk is full, and
 
 test("stop() waits for the save in flight", async () => {
   const bench = await new DriverHarness().started();
-  await bench.turn(saving([entry(1)]));
+  await bench.turn(readyWithSave([entry(1)]));
   let stopped = false;
   const stopping = bench.driver.stop().then(() => {
     stopped = true;

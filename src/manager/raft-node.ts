@@ -30,7 +30,7 @@ import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
 import { createReads, type Reads } from "./raft-reads.ts";
 import { RaftTiming } from "./raft-timing.ts";
-import { snapshotDue } from "./snapshot-due.ts";
+import { isSnapshotDue } from "./snapshot-due.ts";
 
 export interface RaftNodeOptions {
   readonly core: RaftCore;
@@ -297,7 +297,7 @@ class StoreRaftNode implements RaftNode {
     const applied = store.view().index;
     const { interval, keep } = snapshotPolicy();
     const { id, membership } = status;
-    if (!snapshotDue(applied, this.#lastSnapshotIndex, interval, id, membership.voters)) return;
+    if (!isSnapshotDue(applied, this.#lastSnapshotIndex, interval, id, membership.voters)) return;
     if (status.applied !== applied) {
       // A newer snapshot from the leader arrived while these entries were being applied, and it is
       // about to be installed.

@@ -8,7 +8,9 @@ import type { PeerId } from "../raft/types.ts";
 import { updateRow } from "../store/actions.ts";
 import { type Controller, type Decision, noChange } from "./controller.ts";
 
-/** `members` returns the peers in the locally applied Raft membership. */
+/**
+ * Creates the roles controller. `members` returns the peers in the locally applied Raft membership.
+ */
 export function createRolesController(members: () => ReadonlySet<PeerId>): Controller {
   return {
     name: "roles",
@@ -21,13 +23,17 @@ export function createRolesController(members: () => ReadonlySet<PeerId>): Contr
     reconcile(key, view, now, random): Decision {
       const node = view.table("nodes").get(key);
       if (node === undefined) return noChange;
-      // Earlier releases wrote the role of the certificate that opened the node's session.
-      if (node.role !== node.spec.role) return update(node, { role: node.spec.role });
+      // The role can differ from the spec, because earlier releases stored the role of the
+      // certificate that opened the node's session.
+      if (node.role !== node.spec.role) return updateNodeDecision(node, { role: node.spec.role });
       if (node.spec.role === "manager" && node.manager === null && node.clusterAddress !== "") {
-        return update(node, { manager: { raftId: random.id(), address: node.clusterAddress } });
+        return updateNodeDecision(node, {
+          manager: { raftId: random.id(), address: node.clusterAddress },
+        });
       }
       if (node.spec.role === "worker" && node.manager !== null) {
-        if (!members().has(node.manager.raftId)) return update(node, withoutManager(node));
+        if (!members().has(node.manager.raftId))
+          return updateNodeDecision(node, withoutManager(node));
         return { groups: [], requeueAt: (now + requeueMs) as typeof now };
       }
       if (
@@ -35,7 +41,9 @@ export function createRolesController(members: () => ReadonlySet<PeerId>): Contr
         node.clusterAddress !== "" &&
         node.manager.address !== node.clusterAddress
       ) {
-        return update(node, { manager: { ...node.manager, address: node.clusterAddress } });
+        return updateNodeDecision(node, {
+          manager: { ...node.manager, address: node.clusterAddress },
+        });
       }
       return noChange;
     },
@@ -45,6 +53,6 @@ export function createRolesController(members: () => ReadonlySet<PeerId>): Contr
 /** The interval between checks of whether Raft has removed a demoted manager. */
 const requeueMs = 200;
 
-function update(node: Node, changed: Partial<Omit<Node, "id" | "meta">>): Decision {
+function updateNodeDecision(node: Node, changed: Partial<Omit<Node, "id" | "meta">>): Decision {
   return { groups: [[updateRow("nodes", node, changed)]], requeueAt: null };
 }

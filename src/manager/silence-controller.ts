@@ -13,8 +13,8 @@ import { isSilent, stageDurationsMs, waitsDiffer } from "./silence-policy.ts";
 /** Nodes that go down within this time of each other count as one outage. */
 const outageWindowMs = 60_000;
 /**
- * Between stages, the duration is recorded after this interval or after a quarter of the elapsed
- * time, whichever is longer.
+ * The minimum interval for recording the duration between two failover stages. The interval grows
+ * to a quarter of the elapsed time.
  */
 const checkpointMsMin = 30_000;
 /** The maximum number of nodes that the `docker info` warning lists. */
@@ -49,13 +49,13 @@ export function createSilenceController(wallClock: Clock): Controller {
     },
     reconcile(_key, view, now): Decision {
       const nodes = [...view.table("nodes").all()];
-      const down = nodes.filter(({ state }) => state === "down");
-      if (down.length === 0) return noChange;
-      const outage = massOutage(nodes, (node) => elapsedMs(node, now));
+      const downNodes = nodes.filter(({ state }) => state === "down");
+      if (downNodes.length === 0) return noChange;
+      const outage = findMassOutageNodes(nodes, (node) => elapsedMs(node, now));
       const stages = stageDurationsMs(view);
       const groups: ActionGroup[] = [];
       let nextInMs = Number.POSITIVE_INFINITY;
-      for (const node of down) {
+      for (const node of downNodes) {
         const elapsed = elapsedMs(node, now);
         const dueMs = node.silence == null ? 0 : nextRecordMs(node.silence, stages);
         const wasMassOutage = node.silence?.isMassOutage === true;
@@ -65,8 +65,8 @@ export function createSilenceController(wallClock: Clock): Controller {
           continue;
         }
         // When a mass outage ends, the waits of the nodes that are still down start over.
-        const restarts = wasMassOutage && !isMassOutage;
-        const silence = { ...node.silence, elapsedMs: restarts ? 0 : elapsed, isMassOutage };
+        const resetsElapsed = wasMassOutage && !isMassOutage;
+        const silence = { ...node.silence, elapsedMs: resetsElapsed ? 0 : elapsed, isMassOutage };
         groups.push([updateRow("nodes", node, { silence })]);
       }
       return { groups, requeueAt: Number.isFinite(nextInMs) ? after(now, nextInMs) : null };
@@ -93,16 +93,20 @@ export function massOutageWarnings(view: View): readonly string[] {
  * Returns the nodes that went silent together, if there are at least two and they are more than a
  * third of the nodes.
  */
-function massOutage(nodes: readonly Node[], elapsedMs: (node: Node) => number): ReadonlySet<Node> {
+function findMassOutageNodes(
+  nodes: readonly Node[],
+  elapsedMs: (node: Node) => number,
+): ReadonlySet<Node> {
   // A drained node is out of service on purpose, and a node that failed long ago is not part of this outage.
   const inService = nodes.filter(({ spec }) => spec.availability !== "drain");
-  const together = inService.filter(
+  const silentTogether = inService.filter(
     (node) =>
       isSilent(node) && (node.silence?.isMassOutage === true || elapsedMs(node) <= outageWindowMs),
   );
-  const up = inService.filter(({ state }) => state !== "down").length;
-  const isMass = together.length > 1 && 3 * together.length > up + together.length;
-  return new Set(isMass ? together : []);
+  const upCount = inService.filter(({ state }) => state !== "down").length;
+  const isMassOutage =
+    silentTogether.length > 1 && 3 * silentTogether.length > upCount + silentTogether.length;
+  return new Set(isMassOutage ? silentTogether : []);
 }
 
 function nextRecordMs({ elapsedMs }: NodeSilence, stages: readonly number[]): number {

@@ -28,7 +28,10 @@ export function isDownFor(node: Node, durationMs: number): boolean {
   return node.state === "down" && (node.silence?.elapsedMs ?? 0) >= durationMs;
 }
 
-/** Returns true if an irreversible stage may begin. None begins during a mass outage. */
+/**
+ * Returns true if the node has been down long enough to give up on its tasks permanently. This
+ * never happens during a mass outage.
+ */
 export function mayAbandonTasks(node: Node, afterMs: number): boolean {
   return isDownFor(node, afterMs) && node.silence?.isMassOutage !== true;
 }
@@ -43,14 +46,15 @@ export function nodeGraceMs({ labels }: ServiceSpec, view: View): number {
 
 /**
  * Returns how long a task of the service waits for the silent node that has its volumes. During a
- * mass outage, a task waits indefinitely for the only copy of its data, and a replica waits for the
- * swarm's full data wait.
+ * mass outage, a task waits indefinitely if that node has the only copy of its data. Other tasks
+ * then wait for the full time that is configured for the swarm.
  */
 export function dataWaitMs(spec: ServiceSpec, node: Node, view: View): number {
   const isOnlyCopy = hasOneTask(spec) || localVolumes(spec.task.container).some(isPerSlot);
   const isMassOutage = node.silence?.isMassOutage === true;
-  const swarmMs = readLabel(shoalLabels.dataWait, swarmLabels(view)) ?? defaultDataWaitMs;
-  const defaultMs = isOnlyCopy || isMassOutage ? swarmMs : Math.min(swarmMs, dockerFailoverMs);
+  const swarmWaitMs = readLabel(shoalLabels.dataWait, swarmLabels(view)) ?? defaultDataWaitMs;
+  const defaultMs =
+    isOnlyCopy || isMassOutage ? swarmWaitMs : Math.min(swarmWaitMs, dockerFailoverMs);
   const waitMs = readLabel(shoalLabels.dataWait, spec.labels) ?? defaultMs;
   // A wait of zero declares the data disposable.
   return isOnlyCopy && isMassOutage && waitMs > 0 ? Number.POSITIVE_INFINITY : waitMs;
@@ -64,14 +68,19 @@ export function singleWriterMount(spec: ServiceSpec): string | null {
 
 /** Returns every duration of silence at which a stage begins for some service, in ascending order. */
 export function stageDurationsMs(view: View): readonly number[] {
-  const found = new Set([dockerFailoverMs, defaultNodeGraceMs, defaultDataWaitMs, orphanAfterMs]);
+  const durations = new Set([
+    dockerFailoverMs,
+    defaultNodeGraceMs,
+    defaultDataWaitMs,
+    orphanAfterMs,
+  ]);
   const add = (labels: Labels): void => {
     for (const durationMs of configuredWaits(labels))
-      if (durationMs !== null) found.add(durationMs);
+      if (durationMs !== null) durations.add(durationMs);
   };
   add(swarmLabels(view));
   for (const { spec } of view.table("services").all()) add(spec.labels);
-  return [...found].sort((a, b) => a - b);
+  return [...durations].sort((a, b) => a - b);
 }
 
 /** Returns true if a change of labels changes one of the waits. */

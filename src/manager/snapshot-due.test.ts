@@ -2,12 +2,12 @@
  * Checks that snapshots are taken once per interval, and never at the same entry on two managers.
  */
 import { expect, test } from "vitest";
-import { snapshotDue } from "./snapshot-due.ts";
+import { isSnapshotDue } from "./snapshot-due.ts";
 
 function placesOf(self: string, voters: readonly string[], interval: number, through: number) {
   const places: number[] = [];
   for (let applied = 1; applied <= through; applied += 1) {
-    if (snapshotDue(applied, places.at(-1) ?? 0, interval, self, voters)) places.push(applied);
+    if (isSnapshotDue(applied, places.at(-1) ?? 0, interval, self, voters)) places.push(applied);
   }
   return places;
 }
@@ -26,9 +26,9 @@ test("each voter and learner takes snapshots at its own offset, one interval apa
 });
 
 test("a large batch of applied entries causes one snapshot, and missed ones are not repeated", () => {
-  expect(snapshotDue(990, 0, 100, "a", ["a"])).toBe(true);
-  expect(snapshotDue(999, 990, 100, "a", ["a"])).toBe(false);
-  expect(snapshotDue(1_000, 990, 100, "a", ["a"])).toBe(true);
+  expect(isSnapshotDue(990, 0, 100, "a", ["a"])).toBe(true);
+  expect(isSnapshotDue(999, 990, 100, "a", ["a"])).toBe(false);
+  expect(isSnapshotDue(1_000, 990, 100, "a", ["a"])).toBe(true);
 });
 
 test("an interval of one takes a snapshot after every entry", () => {

@@ -19,11 +19,11 @@ interface Entry<K> {
 }
 
 /**
- * Creates a queue that calls `due` for each key when its time comes, in time order. Setting the
+ * Creates a queue that calls `onDue` for each key when its time comes, in time order. Setting the
  * wall clock does not affect the waits.
  */
-export function createTimerQueue<K>(wall: Clock, due: (key: K) => void): TimerQueue<K> {
-  const clock = monotonic(wall);
+export function createTimerQueue<K>(wallClock: Clock, onDue: (key: K) => void): TimerQueue<K> {
+  const clock = monotonic(wallClock);
   const scheduled = new Map<K, Entry<K>>();
   // A binary heap. Entries that were replaced or canceled are skipped when they reach the top.
   const heap: Entry<K>[] = [];
@@ -47,7 +47,7 @@ export function createTimerQueue<K>(wall: Clock, due: (key: K) => void): TimerQu
       pop(heap);
       if (scheduled.get(top.key) !== top) continue;
       scheduled.delete(top.key);
-      due(top.key);
+      onDue(top.key);
     }
     rearm();
   }
@@ -59,7 +59,7 @@ export function createTimerQueue<K>(wall: Clock, due: (key: K) => void): TimerQu
       } else {
         if (scheduled.get(key)?.wallAt === at) return;
         sequence += 1;
-        const entry = { wallAt: at, at: after(clock.now(), at - wall.now()), sequence, key };
+        const entry = { wallAt: at, at: after(clock.now(), at - wallClock.now()), sequence, key };
         scheduled.set(key, entry);
         push(heap, entry);
       }

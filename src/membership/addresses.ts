@@ -79,26 +79,27 @@ function toAddress(
       );
     return text;
   }
-  const found = interfaces.find(({ name }) => name === text)?.addresses ?? [];
-  if (found.length === 0) {
+  const addresses = interfaces.find(({ name }) => name === text)?.addresses ?? [];
+  if (addresses.length === 0) {
     throw failure(
       "invalid",
       `${addressKind} address must be a non-zero IP address or network interface (with optional port number): "${text}" is neither, or has no IPv4 address`,
     );
   }
-  if (found.length > 1) {
+  if (addresses.length > 1) {
     throw failure(
       "invalid",
-      `interface ${text} has more than one IPv4 address (${found.join(" and ")}): specify one`,
+      `interface ${text} has more than one IPv4 address (${addresses.join(" and ")}): specify one`,
     );
   }
-  return found[0] as string;
+  return addresses[0] as string;
 }
 
 /**
  * The interface types to consider, in order of preference. Docker considers only network cards. If
- * none has an address, Shoal tries all other types except bridges (null), such as the uplink of a
- * container or virtual machine, and then bridges. Shoal's own interfaces are never candidates.
+ * none has an address, Shoal tries the other types, such as the uplink of a container or virtual
+ * machine, and finally bridges. The null entry stands for those other types. Shoal's own interfaces
+ * are never candidates.
  */
 const interfaceTiers: readonly (readonly string[] | null)[] = [["device"], null, ["bridge"]];
 

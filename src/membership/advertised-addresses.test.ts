@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import type { HostInterface } from "../io/host/info.ts";
-import { ownAddresses } from "./advertised-addresses.ts";
+import { resolveOwnAddresses } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 const state: SwarmState = {
@@ -28,7 +28,7 @@ const card = (...addresses: string[]): HostInterface => ({
   addresses,
 });
 function look(of: Partial<SwarmState>, interfaces: HostInterface[], towards: string | null) {
-  return ownAddresses(
+  return resolveOwnAddresses(
     { ...state, ...of },
     { interfaces: async () => interfaces, sourceAddressFor: async () => towards },
   );

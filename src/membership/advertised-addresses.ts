@@ -68,24 +68,28 @@ export function dialAddress(state: SwarmState | null, address: string): string {
  * Returns the node's current addresses. An address that the host still has is kept, so that a node
  * with several addresses does not switch between them.
  */
-export async function ownAddresses(
+export async function resolveOwnAddresses(
   state: SwarmState,
   host: HostAddresses = thisHost,
 ): Promise<OwnAddresses> {
-  const { asked, clusterAddress, dataPathAddress } = state;
-  if (asked === undefined || !asked.here) return { clusterAddress, dataPathAddress, problem: null };
+  const { asked: requested, clusterAddress, dataPathAddress } = state;
+  if (requested === undefined || !requested.here)
+    return { clusterAddress, dataPathAddress, problem: null };
   const interfaces = await host.interfaces();
   const { address, port } = splitHostPort(clusterAddress);
-  const advertised = await currentAddress(address, stripPort(asked.advertise), interfaces, () =>
+  const advertised = await currentAddress(address, stripPort(requested.advertise), interfaces, () =>
     discoverAddress(state, interfaces, host),
   );
-  const found = advertised.address;
+  const advertisedAddress = advertised.address;
   const dataPath =
-    asked.dataPath === ""
-      ? { address: dataPathAddress === address ? found : dataPathAddress, problem: null }
-      : await currentAddress(dataPathAddress, asked.dataPath, interfaces, async () => null);
+    requested.dataPath === ""
+      ? {
+          address: dataPathAddress === address ? advertisedAddress : dataPathAddress,
+          problem: null,
+        }
+      : await currentAddress(dataPathAddress, requested.dataPath, interfaces, async () => null);
   return {
-    clusterAddress: `${found}:${port}`,
+    clusterAddress: `${advertisedAddress}:${port}`,
     dataPathAddress: dataPath.address,
     problem: advertised.problem ?? dataPath.problem,
   };
@@ -98,13 +102,13 @@ async function currentAddress(
   discover: () => Promise<string | null>,
 ): Promise<{ readonly address: string; readonly problem: string | null }> {
   if (isLocalAddress(previous, interfaces)) return { address: previous, problem: null };
-  const found =
+  const newAddress =
     requested === ""
       ? await discover()
       : isIPv4(requested)
         ? null
         : (interfaces.find(({ name }) => name === requested)?.addresses[0] ?? null);
-  if (found !== null) return { address: found, problem: null };
+  if (newAddress !== null) return { address: newAddress, problem: null };
   return {
     address: previous,
     problem: `the address ${previous} is no longer on this machine, so other nodes cannot reach it: restore the address, or leave the swarm and join again with another --advertise-addr`,

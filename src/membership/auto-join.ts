@@ -7,7 +7,7 @@ import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
-import { firstManager } from "./join.ts";
+import { findReachableManager } from "./join.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 
 /** The delay after a failed attempt doubles from the minimum up to the maximum. */
@@ -29,7 +29,7 @@ export interface AutoJoinOptions extends AutoJoinSettings {
   readonly clock: Clock;
   readonly log: Log;
   /** Returns the first address at which a manager of the token's swarm responds. */
-  readonly findManager?: typeof firstManager;
+  readonly findManager?: typeof findReachableManager;
 }
 
 export class AutoJoin {
@@ -38,7 +38,7 @@ export class AutoJoin {
    * The file with the digest of the token that must not be used again, so that a node does not
    * rejoin after `docker swarm leave`.
    */
-  readonly #usedPath: string;
+  readonly #usedTokenPath: string;
   #refusedToken: string | null = null;
   #problem: string | null = null;
   #isStopped = false;
@@ -46,7 +46,7 @@ export class AutoJoin {
 
   constructor(options: AutoJoinOptions) {
     this.#options = options;
-    this.#usedPath = join(options.dataRoot, "used-join-token.json");
+    this.#usedTokenPath = join(options.dataRoot, "used-join-token.json");
   }
 
   /** Makes the first attempt, and schedules more until the node is in a swarm. Never rejects. */
@@ -78,13 +78,15 @@ export class AutoJoin {
    * to do.
    */
   async #attempt(): Promise<string | null> {
-    const { swarm, tokenFile, managers, log, findManager = firstManager } = this.#options;
+    const { swarm, tokenFile, managers, log, findManager = findReachableManager } = this.#options;
     const token = await readToken(tokenFile);
-    const used = (await readChecked(this.#usedPath)) as { readonly digest?: string } | null;
+    const usedToken = (await readChecked(this.#usedTokenPath)) as {
+      readonly digest?: string;
+    } | null;
     const digest = createHash("sha256").update(token).digest("hex");
-    if (used !== null && (token === "" || used.digest === digest)) return null;
+    if (usedToken !== null && (token === "" || usedToken.digest === digest)) return null;
     if (swarm.state() !== null) {
-      await writeChecked(this.#usedPath, { digest });
+      await writeChecked(this.#usedTokenPath, { digest });
       return null;
     }
     if (token === "") return `waiting for a token in ${tokenFile}`;
@@ -106,7 +108,7 @@ export class AutoJoin {
       this.#refusedToken = token;
       return `the token was refused: ${errorMessage(error)}; write a valid one to ${tokenFile}`;
     }
-    await writeChecked(this.#usedPath, { digest });
+    await writeChecked(this.#usedTokenPath, { digest });
     log.info({ nodeId: swarm.state()?.nodeId }, "joined the swarm");
     await rm(tokenFile, { force: true }).catch((error: unknown) =>
       log.warn(

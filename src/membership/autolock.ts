@@ -28,7 +28,7 @@ export interface ManagerLockOptions {
 }
 
 /** Watches the cluster's row and applies its unlock key, until the returned function is called. */
-export function keepManagerLock(options: ManagerLockOptions): () => Promise<void> {
+export function watchUnlockKey(options: ManagerLockOptions): () => Promise<void> {
   const { keyFile, opened, renew, clock, log } = options;
   const { store } = opened.manager;
   const queue = new SerialQueue();
@@ -42,7 +42,7 @@ export function keepManagerLock(options: ManagerLockOptions): () => Promise<void
     if (changed)
       log.info(
         { locked: cluster.unlockKey != null },
-        "the lock on this manager's keys has changed",
+        "the unlock key of this manager's key file has changed",
       );
     if (!(await keyFile.isExposed())) return;
     if (changed) renew();

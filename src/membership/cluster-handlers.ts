@@ -14,7 +14,7 @@ import type { JoinRequest, RenewRequest, ToAgent, ToManager } from "../wire/sess
 import type { OpenedManager } from "./open-manager.ts";
 
 /** Creates the handlers. Each one checks the node's role at the time of the request. */
-export function clusterHandlers(options: {
+export function createClusterHandlers(options: {
   readonly caPem: () => string;
   readonly openedManager: () => OpenedManager | null;
   /** Returns the `host:port` of another known manager. */
@@ -39,8 +39,8 @@ export function clusterHandlers(options: {
       const [cluster] = options.openedManager()?.manager.store.view().table("clusters").all() ?? [];
       return { certificatePem: cluster?.rootCa.certificatePem ?? options.caPem() };
     },
-    join: (body: unknown, seenAddress: string) =>
-      requireManager().join(body as JoinRequest, seenAddress),
+    join: (body: unknown, remoteAddress: string) =>
+      requireManager().join(body as JoinRequest, remoteAddress),
     renew: (body: unknown, peer: Parameters<Manager["renew"]>[1]) =>
       requireManager().renew(body as RenewRequest, peer),
     attachments: async (body: unknown, peer: Parameters<Manager["renew"]>[1]) =>

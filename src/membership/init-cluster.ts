@@ -59,7 +59,12 @@ export async function prepareNewCluster(
   validatePools(request.addressPools, subnetSize, routes);
   const spec = { ...defaultClusterSpec, ...request.spec };
   const root = await certificateAuthority.createRoot(clock.now());
-  const identity = await firstIdentity(root, state, spec.nodeCertExpiryNs / nsPerMs, clock);
+  const identity = await createFirstManagerIdentity(
+    root,
+    state,
+    spec.nodeCertExpiryNs / nsPerMs,
+    clock,
+  );
   const { nodeId, clusterAddress } = state;
   const rows = createCluster(
     {
@@ -111,7 +116,7 @@ export async function firstManagerState(
 }
 
 /** Creates the first manager's key and certificate, signed by the new root. */
-async function firstIdentity(
+async function createFirstManagerIdentity(
   root: RootCa,
   { nodeId, clusterId }: SwarmState,
   validMs: number,

@@ -1,5 +1,6 @@
 /**
- * Joins a cluster. Its root certificate is verified against the token before any secret is sent.
+ * Joins a cluster. The cluster's root certificate is verified against the token before any secret
+ * is sent.
  */
 
 import type { JoinSwarmRequest } from "../backend/swarm.ts";
@@ -92,7 +93,10 @@ async function joinThroughAny(
 }
 
 /** Returns the first of `addresses` that responds with the root certificate that `digest` pins. */
-export async function firstManager(addresses: readonly string[], digest: string): Promise<string> {
+export async function findReachableManager(
+  addresses: readonly string[],
+  digest: string,
+): Promise<string> {
   const failures: string[] = [];
   for (const address of addresses) {
     try {

@@ -79,7 +79,7 @@ export class NodeCertificate {
     return this.#validity !== null && this.#validity.until <= this.#options.clock.now();
   }
 
-  isFor(role: NodeRole): boolean {
+  hasRole(role: NodeRole): boolean {
     return parseIdentity(this.identity.certificatePem)?.role === role;
   }
 
@@ -93,7 +93,7 @@ export class NodeCertificate {
   /**
    * Adopts the cluster's root, and renews the certificate if the current issuer did not sign it.
    */
-  async follow(root: TrustedRoot): Promise<void> {
+  async applyTrustedRoot(root: TrustedRoot): Promise<void> {
     this.#root = root;
     if (this.digests.issuerKey === root.issuerKey) await this.#trustRoot();
     else this.renewSoon();
@@ -102,7 +102,7 @@ export class NodeCertificate {
   /** Generates a new key and gets a certificate for it from any manager that responds. */
   async renew(): Promise<void> {
     const key = await createNodeKey();
-    const certificatePem = await this.#certify(key.csrPem);
+    const certificatePem = await this.#obtainCertificate(key.csrPem);
     const identity = { ...this.identity, certificatePem, keyPem: key.keyPem };
     if (!isValidChain(identity.caPem, certificatePem, key.keyPem)) {
       throw failure("unavailable", unknownRootText);
@@ -191,14 +191,14 @@ export class NodeCertificate {
     });
   }
 
-  async #certify(csrPem: string): Promise<string> {
+  async #obtainCertificate(csrPem: string): Promise<string> {
     const { managers, request, certifyLocally, log } = this.#options;
     if (this.isExpired) {
       // Other nodes reject an expired certificate, so a manager signs a new one itself with the
       // root's key.
       const selfIssued = await certifyLocally(csrPem);
       if (selfIssued !== null) {
-        log.warn({}, "this manager's certificate had expired; it certified itself");
+        log.warn({}, "this manager's certificate had expired; it issued a new one locally");
         return selfIssued;
       }
     }

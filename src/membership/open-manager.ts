@@ -52,9 +52,9 @@ export interface OpenManagerOptions {
   /**
    * Whether to bootstrap a new single-manager cluster. This takes effect only if the log is empty.
    */
-  readonly founding: boolean;
+  readonly isNewCluster: boolean;
   /** Whether the log was created earlier, in which case its files must exist. */
-  readonly begun: boolean;
+  readonly hasExistingLog: boolean;
   readonly dial: Dial;
   readonly dialRelay: ManagerContext["dialRelay"];
   readonly identity: () => TlsIdentity;
@@ -72,7 +72,7 @@ export interface OpenManagerOptions {
 export async function openManager(options: OpenManagerOptions): Promise<OpenedManager> {
   const { directory, raftId, clock, random, log, timeouts } = options;
   await mkdir(directory, { recursive: true, mode: 0o700 });
-  if (options.begun && !options.founding) await refuseLostLog(directory);
+  if (options.hasExistingLog && !options.isNewCluster) await requireLogFiles(directory);
   const cipher = await openDataKeyCipher(options.keyFile);
   const store = createStore();
   const currentSpec = (): ClusterSpec => {
@@ -95,7 +95,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
   );
   try {
     let saved = await storage.load();
-    if (options.founding && saved.hardState.term === 0) {
+    if (options.isNewCluster && saved.hardState.term === 0) {
       saved = bootstrap(raftId);
       await storage.save(saved);
     }
@@ -131,10 +131,11 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       snapshotPolicy: () => {
         const spec = currentSpec();
         // Entries that use an old data key prevent its removal, so take a snapshot sooner.
-        const stale = storage.lastIndexWithOldKey();
-        const isDue = stale !== null && stale <= store.view().index;
+        const lastOldKeyIndex = storage.lastIndexWithOldKey();
+        const needsRekeySnapshot =
+          lastOldKeyIndex !== null && lastOldKeyIndex <= store.view().index;
         return {
-          interval: isDue
+          interval: needsRekeySnapshot
             ? Math.min(spec.snapshotInterval, rekeySnapshotInterval)
             : spec.snapshotInterval,
           keep: spec.logEntriesForSlowFollowers,
@@ -179,7 +180,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
  * Throws if the log's files have been removed. A log without records is accepted, because it was
  * created just before a crash and never voted.
  */
-export async function refuseLostLog(directory: string): Promise<void> {
+export async function requireLogFiles(directory: string): Promise<void> {
   const names = await readdir(directory).catch(() => [] as string[]);
   if (names.some((name) => /^(segment|snapshot)-/.test(name))) return;
   throw failure(

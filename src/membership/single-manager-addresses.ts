@@ -14,15 +14,15 @@ import { isLocalAddress, toRequestedAddresses } from "./advertised-addresses.ts"
 import type { SwarmState } from "./swarm-state.ts";
 
 /**
- * Returns `before` with the addresses from `request` applied. Throws like `swarm init` if an
+ * Returns `previousState` with the addresses from `request` applied. Throws like `swarm init` if an
  * address cannot be determined.
  */
 export function resolveSingleManagerAddresses(
   request: AdvertisedAddresses,
-  before: SwarmState,
+  previousState: SwarmState,
   interfaces: readonly HostInterface[],
 ): SwarmState {
-  const { listenHost, listenPort, clusterAddress, dataPathAddress } = before;
+  const { listenHost, listenPort, clusterAddress, dataPathAddress } = previousState;
   const isStillLocal = (host: string) => host === "0.0.0.0" || isLocalAddress(host, interfaces);
   const requestedListen = resolveListen(request.listenAddress, interfaces);
   // The Docker CLI always sends a listen address, and 0.0.0.0:2377 is its default.
@@ -31,19 +31,22 @@ export function resolveSingleManagerAddresses(
     isDefault && isStillLocal(listenHost)
       ? { host: listenHost, port: listenPort }
       : requestedListen;
-  const old = splitHostPort(clusterAddress);
-  const isExternal = before.asked?.here === false;
+  const previousAdvertise = splitHostPort(clusterAddress);
+  const isExternal = previousState.asked?.here === false;
   const keepsAdvertised =
-    isDefault && request.advertiseAddress === "" && (isExternal || isStillLocal(old.host));
+    isDefault &&
+    request.advertiseAddress === "" &&
+    (isExternal || isStillLocal(previousAdvertise.host));
   const advertise = keepsAdvertised
-    ? old
+    ? previousAdvertise
     : resolveAdvertise(request.advertiseAddress, listen, interfaces);
-  const hasOwnDataPath = dataPathAddress !== old.host && isStillLocal(dataPathAddress);
+  const hasOwnDataPath =
+    dataPathAddress !== previousAdvertise.host && isStillLocal(dataPathAddress);
   const keepsDataPath = request.dataPathAddress === "" && hasOwnDataPath;
   const address = `${advertise.host}:${advertise.port}`;
-  const asked = toRequestedAddresses(request, isLocalAddress(advertise.host, interfaces));
+  const requested = toRequestedAddresses(request, isLocalAddress(advertise.host, interfaces));
   return {
-    ...before,
+    ...previousState,
     managers: [address],
     listenHost: listen.host,
     listenPort: listen.port,
@@ -52,8 +55,8 @@ export function resolveSingleManagerAddresses(
       ? dataPathAddress
       : resolveDataPath(request.dataPathAddress, advertise, interfaces),
     asked: {
-      ...(keepsAdvertised ? (before.asked ?? asked) : asked),
-      dataPath: keepsDataPath ? (before.asked?.dataPath ?? "") : request.dataPathAddress,
+      ...(keepsAdvertised ? (previousState.asked ?? requested) : requested),
+      dataPath: keepsDataPath ? (previousState.asked?.dataPath ?? "") : request.dataPathAddress,
     },
   };
 }

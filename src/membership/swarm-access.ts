@@ -46,7 +46,7 @@ export class SwarmAccess implements PeerAccess {
   #idsAreFromRows = false;
   /** The nodes that a manager has confirmed as members since rights last changed. */
   #members = new Set<string>();
-  #confirming = new Map<string, Promise<NodeRights | null>>();
+  #pendingQueries = new Map<string, Promise<NodeRights | null>>();
 
   constructor(options: SwarmAccessOptions) {
     this.#options = options;
@@ -77,9 +77,9 @@ export class SwarmAccess implements PeerAccess {
     this.#handleRightsChange();
   }
 
-  onChange(observe: (demoted: ReadonlySet<string>) => void): () => void {
-    this.#observers.add(observe);
-    return () => this.#observers.delete(observe);
+  onChange(listener: (demoted: ReadonlySet<string>) => void): () => void {
+    this.#observers.add(listener);
+    return () => this.#observers.delete(listener);
   }
 
   async check(peer: Peer, requiredRight: RequiredRight): Promise<void> {
@@ -90,7 +90,7 @@ export class SwarmAccess implements PeerAccess {
     if (this.#isListedManager(nodeId)) return;
     if (requiredRight === "raft") return await this.#checkRaftPeer(peer);
     // The node may have been promoted a moment ago.
-    const rights = await this.#confirm(nodeId);
+    const rights = await this.#queryRights(nodeId);
     if (rights === "manager" || this.#isListedManager(nodeId)) return;
     throw notManagerError(nodeId);
   }
@@ -98,7 +98,7 @@ export class SwarmAccess implements PeerAccess {
   async #checkMember(nodeId: string): Promise<void> {
     if (this.#isKnownMember(nodeId)) return;
     const members = this.#members;
-    const rights = await this.#confirm(nodeId);
+    const rights = await this.#queryRights(nodeId);
     if (rights === "none") throw removedError(nodeId);
     if (rights === null) {
       throw failure("unavailable", `no manager confirmed that node ${nodeId} is in the cluster`);
@@ -109,8 +109,9 @@ export class SwarmAccess implements PeerAccess {
 
   /**
    * Checks a Raft peer. A manager with stale rows can catch up only by accepting a leader that was
-   * promoted in the meantime. A connection is therefore refused only with proof: either the rows
-   * are current, or the peer uses the key that it had when it was demoted.
+   * promoted in the meantime. A connection is therefore refused only if the peer is certainly not a
+   * manager. That is the case if current rows say so, or if the peer uses the key that it had when
+   * it was demoted.
    */
   async #checkRaftPeer({ nodeId, key }: Peer): Promise<void> {
     const manager = this.#manager;
@@ -118,7 +119,7 @@ export class SwarmAccess implements PeerAccess {
       if (this.#view()?.table("nodes").get(nodeId)?.demotedKey === key())
         throw notManagerError(nodeId);
       if (manager.raft.status().leader === null) return;
-      const rights = await this.#confirm(nodeId);
+      const rights = await this.#queryRights(nodeId);
       if (rights === "manager" || rights === null) return;
     }
     throw notManagerError(nodeId);
@@ -157,10 +158,10 @@ export class SwarmAccess implements PeerAccess {
    * Returns the node's rights according to a majority of the managers, or null if the query fails
    * or times out. Concurrent requests share one query.
    */
-  #confirm(nodeId: string): Promise<NodeRights | null> {
-    const confirming = this.#confirming;
-    const running = confirming.get(nodeId);
-    if (running !== undefined) return running;
+  #queryRights(nodeId: string): Promise<NodeRights | null> {
+    const pendingQueries = this.#pendingQueries;
+    const pendingQuery = pendingQueries.get(nodeId);
+    if (pendingQuery !== undefined) return pendingQuery;
     const { clock, queryManager } = this.#options;
     const manager = this.#manager;
     const query =
@@ -170,8 +171,8 @@ export class SwarmAccess implements PeerAccess {
     const result = new Promise<NodeRights | null>((resolve) => {
       const cancel = clock.wakeAt(after(clock.now(), confirmMsMax), () => resolve(null));
       void query.then(resolve, () => resolve(null)).finally(cancel);
-    }).finally(() => confirming.delete(nodeId));
-    confirming.set(nodeId, result);
+    }).finally(() => pendingQueries.delete(nodeId));
+    pendingQueries.set(nodeId, result);
     return result;
   }
 
@@ -179,17 +180,17 @@ export class SwarmAccess implements PeerAccess {
     const view = this.#view();
     // A new manager replays the log from the start, so its first rows are older than the summary
     // and must not be compared with it.
-    const before = this.#idsAreFromRows === (view !== null) ? this.#managerIds : [];
+    const previousManagerIds = this.#idsAreFromRows === (view !== null) ? this.#managerIds : [];
     this.#idsAreFromRows = view !== null;
     const current = (view === null ? this.#summary : summarizeRights(view))?.managerIds;
     this.#managerIds = current ?? [];
     // Replace the collections, so that queries still in flight update the old ones.
     this.#members = new Set();
-    this.#confirming = new Map();
+    this.#pendingQueries = new Map();
     const demoted = new Set(
-      current === undefined ? [] : before.filter((id) => !current.includes(id)),
+      current === undefined ? [] : previousManagerIds.filter((id) => !current.includes(id)),
     );
-    for (const observe of this.#observers) observe(demoted);
+    for (const listener of this.#observers) listener(demoted);
   }
 }
 

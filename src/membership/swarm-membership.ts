@@ -28,15 +28,19 @@ import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
 import type { Channel } from "../wire/channel.ts";
 import { clusterPaths, type ToAgent, type ToManager } from "../wire/session.ts";
-import { dialAddress, type NodeNetworkContext, ownAddresses } from "./advertised-addresses.ts";
+import {
+  dialAddress,
+  type NodeNetworkContext,
+  resolveOwnAddresses,
+} from "./advertised-addresses.ts";
 import type { AgentHandle, AgentOptions } from "./agent-contract.ts";
-import { keepManagerLock } from "./autolock.ts";
+import { watchUnlockKey } from "./autolock.ts";
 import { clonedText, expiredText, removedText } from "./docker-messages.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { type OpenedManager, openManager } from "./open-manager.ts";
 import { SwarmAccess } from "./swarm-access.ts";
 import type { SwarmFiles, SwarmState } from "./swarm-state.ts";
-import { untilReady } from "./until-ready.ts";
+import { waitUntilReady } from "./until-ready.ts";
 
 /** The delay before this node retries switching to its role. */
 const roleRetryMs = 5_000;
@@ -75,11 +79,11 @@ export class SwarmMembership {
   readonly #certificate: NodeCertificate;
   readonly #access: SwarmAccess;
   #listener: ClusterListener | null = null;
-  #opened: OpenedManager | null = null;
+  #openedManager: OpenedManager | null = null;
   #agent: AgentHandle | null = null;
-  #releaseLock: () => Promise<void> = async () => {};
+  #stopWatchingUnlockKey: () => Promise<void> = async () => {};
   #cancelRoleRetry: () => void = () => {};
-  #refusal: string | null = null;
+  #rejectionReason: string | null = null;
   #addressProblem: string | null = null;
   /** The address of the manager that was reached most recently. */
   #lastReachedManager = "";
@@ -104,12 +108,13 @@ export class SwarmMembership {
         // Try this node's own manager last, because it may be unable to reach the other managers
         // without a valid certificate.
         const others = managers.filter((address) => address !== clusterAddress);
-        const own = managers.filter((address) => address === clusterAddress);
-        return [...others, ...own].map((address) => dialAddress(this.#state, address));
+        const ownAddresses = managers.filter((address) => address === clusterAddress);
+        return [...others, ...ownAddresses].map((address) => dialAddress(this.#state, address));
       },
       request: requestRenewal,
       certifyLocally: async (csrPem) =>
-        (await this.#opened?.manager.issueOwnCertificate(csrPem, this.#state.nodeId)) ?? null,
+        (await this.#openedManager?.manager.issueOwnCertificate(csrPem, this.#state.nodeId)) ??
+        null,
       onChange: (changed) => {
         this.#listener?.setIdentity(changed);
         this.#agent?.describe();
@@ -132,12 +137,12 @@ export class SwarmMembership {
 
   /** The local manager and its transport, or null on a worker. */
   get opened(): OpenedManager | null {
-    return this.#opened;
+    return this.#openedManager;
   }
 
   /** The reason why the cluster rejects this node, or null if it is accepted. */
   get refusal(): string | null {
-    return this.#refusal ?? (this.#certificate.isExpired ? expiredText : null);
+    return this.#rejectionReason ?? (this.#certificate.isExpired ? expiredText : null);
   }
 
   /** The reason why this node cannot communicate with the cluster, or an empty string if it can. */
@@ -159,7 +164,8 @@ export class SwarmMembership {
   async open(): Promise<void> {
     if (this.isLocked) return await this.#openAgent();
     await this.#options.files.removeOtherLogs(this.#state.raftId);
-    if (this.#isCertified() && this.#state.role === "manager") await this.#openManager(false);
+    if (this.#hasCertificateForRole() && this.#state.role === "manager")
+      await this.#openManager(false);
     await this.#openAgent();
     await this.#startListener();
   }
@@ -167,11 +173,11 @@ export class SwarmMembership {
   /** Starts the components that `open` has prepared. */
   async run(): Promise<void> {
     if (this.isLocked) return await this.#agent?.start();
-    const certified = this.#isCertified();
-    if (this.#opened !== null) this.#runManager();
+    const hasCertificateForRole = this.#hasCertificateForRole();
+    if (this.#openedManager !== null) this.#runManager();
     await this.#agent?.start();
     this.#certificate.startAutoRenewal();
-    if (!certified) await this.#applyRole();
+    if (!hasCertificateForRole) await this.#applyRole();
   }
 
   /** Creates a new cluster with the initial `rows` and this node as its manager. */
@@ -220,7 +226,10 @@ export class SwarmMembership {
     request: (address: string, identity: TlsIdentity) => Promise<T>,
   ): Promise<T> {
     const { clusterAddress, managers } = this.#state;
-    const preferred = [this.#opened === null ? "" : clusterAddress, this.#lastReachedManager];
+    const preferred = [
+      this.#openedManager === null ? "" : clusterAddress,
+      this.#lastReachedManager,
+    ];
     const known = preferred.filter((address) => managers.includes(address));
     let problem: unknown = failure("unavailable", "no manager is known");
     for (const address of new Set([...known, ...managers])) {
@@ -244,8 +253,8 @@ export class SwarmMembership {
     await this.#listener?.close();
   }
 
-  #isCertified(): boolean {
-    return this.#certificate.isFor(this.#state.role);
+  #hasCertificateForRole(): boolean {
+    return this.#certificate.hasRole(this.#state.role);
   }
 
   async #startListener(): Promise<void> {
@@ -261,22 +270,22 @@ export class SwarmMembership {
     );
   }
 
-  async #startManager(founding: boolean): Promise<Manager> {
-    await this.#openManager(founding);
+  async #startManager(isNewCluster: boolean): Promise<Manager> {
+    await this.#openManager(isNewCluster);
     return this.#runManager();
   }
 
   /** Reads the manager's log without starting the manager. */
-  async #openManager(founding: boolean): Promise<void> {
-    assert(this.#opened === null, "a node has one manager");
+  async #openManager(isNewCluster: boolean): Promise<void> {
+    assert(this.#openedManager === null, "no manager is open on this node yet");
     const { files, clock, random, log, onFatal, timeouts } = this.#options;
     const raftId = present(this.#state.raftId, "a manager's raft id");
     const opened = await openManager({
       directory: files.raftDirectory(raftId),
       keyFile: files.keyFile,
       raftId,
-      founding,
-      begun: this.#state.raftBegun,
+      isNewCluster,
+      hasExistingLog: this.#state.raftBegun,
       identity: () => this.identity,
       dial: (address) => openSocket(address, clusterPaths.raft, this.identity, timeouts.factor),
       dialRelay: async (address) =>
@@ -291,21 +300,21 @@ export class SwarmMembership {
     });
     try {
       // Record durably that the log exists before the manager casts its first vote.
-      if (!founding && !this.#state.raftBegun) await this.#saveState({ raftBegun: true });
+      if (!isNewCluster && !this.#state.raftBegun) await this.#saveState({ raftBegun: true });
     } finally {
       // Set this last, so that the API does not see a promoted node's manager before it starts.
-      this.#opened = opened;
+      this.#openedManager = opened;
     }
   }
 
   #runManager(): Manager {
-    const opened = present(this.#opened, "an opened manager");
+    const opened = present(this.#openedManager, "an opened manager");
     const { manager } = opened;
     this.#options.onManager(manager);
     manager.start();
     this.#access.setManager(manager);
     const { clock, log, files } = this.#options;
-    this.#releaseLock = keepManagerLock({
+    this.#stopWatchingUnlockKey = watchUnlockKey({
       keyFile: files.keyFile,
       opened,
       clock,
@@ -316,12 +325,12 @@ export class SwarmMembership {
   }
 
   async #stopManager(): Promise<void> {
-    const opened = this.#opened;
+    const opened = this.#openedManager;
     if (opened === null) return;
-    this.#opened = null;
+    this.#openedManager = null;
     this.#access.setManager(null);
     this.#options.onManager(null);
-    await this.#releaseLock();
+    await this.#stopWatchingUnlockKey();
     await opened.stop();
   }
 
@@ -338,9 +347,9 @@ export class SwarmMembership {
    */
   async untilReady(): Promise<void> {
     const { managers } = this.#state;
-    await untilReady(
+    await waitUntilReady(
       this.#agent,
-      this.#opened?.manager,
+      this.#openedManager?.manager,
       managers,
       this.#options.clock,
       this.#options.timeouts,
@@ -370,18 +379,21 @@ export class SwarmMembership {
         changes
           .run(() => this.#applyMembership(message))
           .catch((error: unknown) =>
-            log.warn({ error: errorMessage(error) }, "following the cluster's membership failed"),
+            log.warn(
+              { error: errorMessage(error) },
+              "applying the cluster's membership message failed",
+            ),
           );
       },
-      onRefused: (reason) => this.#refuse(reason === "removed" ? removedText : clonedText),
+      onRefused: (reason) => this.#markRejected(reason === "removed" ? removedText : clonedText),
       onRegistered: () => {
-        this.#refusal = null;
+        this.#rejectionReason = null;
       },
     });
   }
 
   #isOnlyNode(): boolean {
-    const nodeCount = this.#opened?.manager.store.view().table("nodes").size ?? 0;
+    const nodeCount = this.#openedManager?.manager.store.view().table("nodes").size ?? 0;
     return this.#state.role === "manager" && this.#state.managers.length <= 1 && nodeCount <= 1;
   }
 
@@ -396,7 +408,8 @@ export class SwarmMembership {
       return session;
     } catch (error) {
       // Only a removed node's certificate is forbidden from opening a session.
-      if (error instanceof ShoalError && error.code === "forbidden") this.#refuse(removedText);
+      if (error instanceof ShoalError && error.code === "forbidden")
+        this.#markRejected(removedText);
       // The root certificate was rotated while this node was offline.
       if (error instanceof ShoalError && error.code === "unauthorized") {
         this.#certificate.renewSoon();
@@ -405,11 +418,11 @@ export class SwarmMembership {
     }
   }
 
-  #refuse(reason: string): void {
-    if (this.#refusal === reason) return;
+  #markRejected(reason: string): void {
+    if (this.#rejectionReason === reason) return;
     const { log, changes } = this.#options;
     log.error({ nodeId: this.#state.nodeId }, reason);
-    this.#refusal = reason;
+    this.#rejectionReason = reason;
     // Stop the manager, because only one Raft peer may use its ID. If the cluster accepts the node
     // again, it resumes its role.
     changes
@@ -424,17 +437,20 @@ export class SwarmMembership {
    * them, and warns if an address is gone.
    */
   async #refreshAddresses(): Promise<void> {
-    const before = this.#state;
+    const previousState = this.#state;
     const { log } = this.#options;
-    const { problem, clusterAddress, dataPathAddress } = await ownAddresses(before);
+    const { problem, clusterAddress, dataPathAddress } = await resolveOwnAddresses(previousState);
     if (problem !== null && problem !== this.#addressProblem) log.warn({}, problem);
     this.#addressProblem = problem;
-    if (clusterAddress === before.clusterAddress && dataPathAddress === before.dataPathAddress) {
+    if (
+      clusterAddress === previousState.clusterAddress &&
+      dataPathAddress === previousState.dataPathAddress
+    ) {
       return;
     }
     log.info({ clusterAddress, dataPathAddress }, "this node's address has changed");
     const managers = this.#state.managers.map((address) =>
-      address === before.clusterAddress ? clusterAddress : address,
+      address === previousState.clusterAddress ? clusterAddress : address,
     );
     await this.#saveState({ clusterAddress, dataPathAddress, managers });
   }
@@ -448,7 +464,7 @@ export class SwarmMembership {
     if (!isDeepStrictEqual([managers, rights], [this.#state.managers, this.#state.rights])) {
       await this.#saveState({ managers, rights });
     }
-    if (message.root !== undefined) await this.#certificate.follow(message.root);
+    if (message.root !== undefined) await this.#certificate.applyTrustedRoot(message.root);
     const { role, raftId } = message;
     if (role !== this.#state.role || raftId !== this.#state.raftId) {
       log.info({ role, raftId }, role === "manager" ? "promoted to manager" : "demoted to worker");
@@ -459,9 +475,9 @@ export class SwarmMembership {
       await files.removeOtherLogs(raftId);
       // A worker has no cluster state to protect, and must be able to start without an unlock key.
       if (role === "worker") await files.keyFile.lockWith(null);
-      // The node missed its demotion. Renew its key, because managers that know only of the
-      // demotion reject the old one.
-      else if (this.#isCertified()) this.#certificate.renewSoon();
+      // The node was demoted and promoted again without noticing the demotion. Renew its key,
+      // because managers that know only of the demotion reject the old key.
+      else if (this.#hasCertificateForRole()) this.#certificate.renewSoon();
     }
     await this.#applyRole();
   }
@@ -473,8 +489,9 @@ export class SwarmMembership {
   async #applyRole(): Promise<void> {
     const { clock, log, changes, isCurrent, onFatal } = this.#options;
     try {
-      if (!this.#isCertified()) await this.#certificate.renew();
-      if (this.#state.role === "manager" && this.#opened === null) await this.#startManager(false);
+      if (!this.#hasCertificateForRole()) await this.#certificate.renew();
+      if (this.#state.role === "manager" && this.#openedManager === null)
+        await this.#startManager(false);
     } catch (error) {
       if (!(error instanceof ShoalError && error.code === "unavailable")) throw error;
       log.warn({ error: error.message }, "failed to switch this node to its role; retrying");

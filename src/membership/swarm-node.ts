@@ -22,7 +22,7 @@ import type { Manager } from "../manager/manager.ts";
 import { mtuWarnings } from "../manager/network-mtu.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
 import { thisHost } from "./advertised-addresses.ts";
-import { clusterHandlers } from "./cluster-handlers.ts";
+import { createClusterHandlers } from "./cluster-handlers.ts";
 import {
   alreadyInSwarmText,
   leaveLockedText,
@@ -32,7 +32,7 @@ import {
   workerText,
 } from "./docker-messages.ts";
 import { firstManagerState, prepareNewCluster } from "./init-cluster.ts";
-import { firstManager, joinCluster } from "./join.ts";
+import { findReachableManager, joinCluster } from "./join.ts";
 import type { BackupContent } from "./recovery/backup-content.ts";
 import { initializeAsOnlyManager, readManagerLog } from "./recovery/manager-log.ts";
 import { resolveSingleManagerAddresses } from "./single-manager-addresses.ts";
@@ -94,7 +94,7 @@ export interface SwarmNode {
     request: (address: string, identity: TlsIdentity) => Promise<T>,
   ): Promise<T | null>;
   /** Calls `observe` when the local manager is opened, and with null when it is closed. */
-  onManager(observe: (manager: Manager | null) => void): void;
+  onManager(listener: (manager: Manager | null) => void): void;
   /** Returns the agent's host shutdown operations, or null outside a swarm. */
   hostShutdown(): SwarmMembership["hostShutdown"];
   stop(): Promise<void>;
@@ -124,7 +124,7 @@ class DefaultSwarmNode implements SwarmNode {
     this.#options = {
       ...options,
       timeouts: new Timeouts(options.clock, options.slowdown),
-      handlers: clusterHandlers({
+      handlers: createClusterHandlers({
         caPem: () => this.identity().caPem,
         openedManager: () => this.#membership?.opened ?? null,
         anyManager: () => {
@@ -141,7 +141,7 @@ class DefaultSwarmNode implements SwarmNode {
       saves: new SerialQueue(),
       isCurrent: (membership) => this.#membership === membership,
       onManager: (manager) => {
-        for (const observe of this.#managerObservers) observe(manager);
+        for (const listener of this.#managerObservers) listener(manager);
       },
     };
   }
@@ -269,8 +269,8 @@ class DefaultSwarmNode implements SwarmNode {
   }
 
   /**
-   * Gives a node that has lost contact with its managers their new address, when it joins the swarm
-   * that it is already in. Its ID, labels and tasks are kept.
+   * Handles `swarm join` on a node that is already in that swarm but has lost contact with its
+   * managers. The node gets the managers' new address, and keeps its ID, labels and tasks.
    */
   async #reconnectToManagers(previous: SwarmMembership, request: JoinSwarmRequest): Promise<void> {
     if (previous.isLocked || !previous.isDisconnected)
@@ -278,7 +278,7 @@ class DefaultSwarmNode implements SwarmNode {
     const digest = parseTokenDigest(request.joinToken);
     if (digest !== rootDigest(previous.identity.caPem))
       throw failure("unavailable", alreadyInSwarmText);
-    const address = await firstManager(request.remoteAddresses, digest);
+    const address = await findReachableManager(request.remoteAddresses, digest);
     await previous.close();
     try {
       await this.#options.files.saveState({ ...previous.state, managers: [address] });
@@ -342,14 +342,14 @@ class DefaultSwarmNode implements SwarmNode {
       // Compute the warnings lazily, because they scan whole tables. Only `docker info` reads them,
       // whereas every ping reads the other fields.
       get warnings() {
-        const rows = manager?.store.view();
-        if (rows === undefined) return [];
+        const view = manager?.store.view();
+        if (view === undefined) return [];
         return [
-          ...massOutageWarnings(rows),
-          ...rotationWarnings(rows, clock.now()),
-          ...swarmLabelWarnings(rows),
-          ...encryptionWarnings(rows),
-          ...mtuWarnings(rows),
+          ...massOutageWarnings(view),
+          ...rotationWarnings(view, clock.now()),
+          ...swarmLabelWarnings(view),
+          ...encryptionWarnings(view),
+          ...mtuWarnings(view),
         ];
       },
     };
@@ -388,8 +388,8 @@ class DefaultSwarmNode implements SwarmNode {
     throw failure("unavailable", "this node is still loading its swarm state; try again");
   }
 
-  onManager(observe: (manager: Manager | null) => void): void {
-    this.#managerObservers.push(observe);
+  onManager(listener: (manager: Manager | null) => void): void {
+    this.#managerObservers.push(listener);
   }
 
   #stateName(): LocalSwarm["state"] {

@@ -121,8 +121,8 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
       const state = await readChecked(statePath);
       if (state === null) return null;
       checkState(state, statePath);
-      const caPem = await read(paths.ca);
-      await read(paths.node);
+      const caPem = await readCertificateFile(paths.ca);
+      await readCertificateFile(paths.node);
       if (await keyFile.isLocked()) return { state, identity: null };
       const node = await keyFile.text();
       const identity = { caPem, ...splitPem(node, paths.node) };
@@ -164,17 +164,17 @@ function splitPem(
   text: string,
   path: string,
 ): { readonly keyPem: string; readonly certificatePem: string } {
-  const block = (kind: string): string => {
+  const extractBlocks = (kind: string): string => {
     const pattern = new RegExp(`-----BEGIN ${kind}-----[^-]+-----END ${kind}-----\\n?`, "g");
     // Cross-signed root certificates may follow the node's own certificate.
     const found = text.match(pattern);
     if (found !== null) return found.join("");
     throw invalidCertificateFileError(path, `it holds no ${kind.toLowerCase()}`);
   };
-  return { keyPem: block("PRIVATE KEY"), certificatePem: block("CERTIFICATE") };
+  return { keyPem: extractBlocks("PRIVATE KEY"), certificatePem: extractBlocks("CERTIFICATE") };
 }
 
-async function read(path: string): Promise<string> {
+async function readCertificateFile(path: string): Promise<string> {
   try {
     return await readFile(path, "utf8");
   } catch (error) {
@@ -200,8 +200,11 @@ function checkIdentity(
       `its key or certificate is damaged, or was not issued by the root in ${paths.ca}`,
     );
   }
-  const holder = parseIdentity(certificatePem);
-  if (holder?.nodeId !== state.nodeId || holder.clusterId !== state.clusterId) {
+  const certificateIdentity = parseIdentity(certificatePem);
+  if (
+    certificateIdentity?.nodeId !== state.nodeId ||
+    certificateIdentity.clusterId !== state.clusterId
+  ) {
     throw invalidCertificateFileError(
       paths.node,
       `the certificate does not belong to node ${state.nodeId}`,

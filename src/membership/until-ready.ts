@@ -12,7 +12,7 @@ const readyTimeoutMs = 20_000;
  * Waits until the cluster has recorded this node as ready and, on a manager, until the cluster's
  * state has arrived.
  */
-export async function untilReady(
+export async function waitUntilReady(
   agent: Pick<AgentHandle, "connected"> | null,
   manager: Manager | undefined,
   managers: readonly string[],

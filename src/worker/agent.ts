@@ -53,7 +53,7 @@ const exitReportWaitMs = 5_000;
 /**
  * The revision of the empty assignment that a leaving node applies. Managers count revisions from 1.
  */
-const leftRevision = 0;
+const leaveRevision = 0;
 
 export type AgentMembership = Omit<
   Extract<ToAgent, { readonly kind: "membership" }>,
@@ -141,10 +141,10 @@ class WorkerAgent implements Agent {
   readonly #semaphore = new Semaphore(concurrentStartsMax);
   readonly #runners = new Map<string, TaskRunner>();
   /**
-   * The last statuses of removed tasks, oldest first. A deposed leader of an earlier release may
-   * assign such a task again.
+   * The last statuses of removed tasks, oldest first. They are kept because a deposed leader that
+   * runs an earlier release may assign such a task again.
    */
-  readonly #removed = new Map<string, TaskStatus>();
+  readonly #removedTaskStatuses = new Map<string, TaskStatus>();
   #assignments: AssignmentState = noAssignments;
   #managers: readonly string[];
   #dataPathPort = defaultDataPathPort;
@@ -163,8 +163,9 @@ class WorkerAgent implements Agent {
   /** The chain of pending database writes. A failed write is logged and does not stop any task. */
   #writes: Promise<void> = Promise.resolve();
   /**
-   * Each session counts revisions from 1. This offset is added to the revisions passed to the
-   * networks, so that a pass from an earlier session confirms nothing in this one.
+   * Each session counts revisions from 1. This offset is added to the revisions that are passed to
+   * the networks, so that a network update from an earlier session is not mistaken for one from
+   * this session.
    */
   #revisionBase = 0;
   /**
@@ -183,7 +184,7 @@ class WorkerAgent implements Agent {
   readonly #unreportedExits = new Set<string>();
   readonly #exitsReported = new Signal();
   #stopNotice: ToManager | null = null;
-  readonly #stopStored = new Signal();
+  readonly #stopNoticeStored = new Signal();
   #cancelDescribe: () => void = () => {};
   #unsubscribeAvailable: () => void = () => {};
 
@@ -205,7 +206,7 @@ class WorkerAgent implements Agent {
         this.#unreportedExits.clear();
         // Refresh the description for each session, because the last one may have ended due to an
         // address change.
-        await this.#describe().catch((error: unknown) => this.#describeFailed(error));
+        await this.#describe().catch((error: unknown) => this.#logDescribeError(error));
         return await options.connect(address, timeoutFactor);
       },
       managers: () => this.#managers,
@@ -221,7 +222,7 @@ class WorkerAgent implements Agent {
       }),
       receive: (message) => this.#receive(message),
       onState: (connected) => {
-        options.log.info({ connected }, "session");
+        options.log.info({ connected }, "session state changed");
         this.#isAssigned = false;
         this.#setSuspects([]);
         if (connected) this.#reports.onSessionStarted();
@@ -240,7 +241,7 @@ class WorkerAgent implements Agent {
       session: this.#session,
       reports: this.#reports,
       runners: this.#runners,
-      noticeStored: this.#stopStored,
+      noticeStored: this.#stopNoticeStored,
     });
   }
 
@@ -265,7 +266,7 @@ class WorkerAgent implements Agent {
     const state = await db.load();
     this.#assignments = restoredState(state);
     this.#description = await describe(this.#peerAddresses());
-    this.#followAddress();
+    this.#refreshClusterAddress();
     this.#dataPathPort = state.dataPathPort;
     for (const { taskId, status } of state.statuses) {
       if (!this.#assignments.tasks.has(taskId)) continue;
@@ -294,20 +295,20 @@ class WorkerAgent implements Agent {
     });
     this.#assignNetworks(this.#assignments);
     networks.start();
-    for (const task of this.#assignments.tasks.values()) this.#run(task);
+    for (const task of this.#assignments.tasks.values()) this.#runTask(task);
     this.#session.start();
-    this.#describeLater();
+    this.#scheduleDescribe();
   }
 
   describe(): void {
-    this.#describe().catch((error: unknown) => this.#describeFailed(error));
+    this.#describe().catch((error: unknown) => this.#logDescribeError(error));
   }
 
   announceStop(): Promise<void> {
     if (this.hostShutdown.hasBegun) return Promise.resolve();
     this.#stopNotice = { kind: "stopping", leavesSwarm: false };
     this.#session.send(this.#stopNotice);
-    return this.#stopStored.wait(this.#options.clock, stopNoticeMs);
+    return this.#stopNoticeStored.wait(this.#options.clock, stopNoticeMs);
   }
 
   async stop(): Promise<void> {
@@ -350,7 +351,10 @@ class WorkerAgent implements Agent {
         const portChanged = membership.dataPathPort !== this.#dataPathPort;
         if (portChanged) {
           this.#dataPathPort = membership.dataPathPort;
-          this.#write("the data path port", this.#options.db.saveDataPathPort(this.#dataPathPort));
+          this.#trackWrite(
+            "the data path port",
+            this.#options.db.saveDataPathPort(this.#dataPathPort),
+          );
         }
         if (portChanged || secretsChanged) this.#assignNetworks();
         return;
@@ -359,7 +363,7 @@ class WorkerAgent implements Agent {
         this.#options.onRegistered?.();
         return;
       case "stopping-stored":
-        this.#stopStored.fire();
+        this.#stopNoticeStored.fire();
         return;
       case "suspects":
         this.#setSuspects(message.nodeIds);
@@ -378,7 +382,7 @@ class WorkerAgent implements Agent {
           this.#apply(update, false);
         } else {
           this.#session.restart(
-            `assignments have a gap: ${message.from} follows ${this.#assignments.revision}`,
+            `assignments have a gap: the diff is based on revision ${message.from}, but this node has revision ${this.#assignments.revision}`,
           );
         }
         return;
@@ -417,9 +421,9 @@ class WorkerAgent implements Agent {
         for (const id of update.removedTasks) {
           const runner = this.#runners.get(id);
           if (runner !== undefined) runner.unassign();
-          else this.#forget(id);
+          else this.#forgetTask(id);
         }
-        for (const task of update.change.putTasks) this.#run(task);
+        for (const task of update.change.putTasks) this.#runTask(task);
         if (!isFullAssignment) return;
         // A full assignment includes the secrets that tasks may be waiting for.
         for (const runner of this.#runners.values()) runner.retryNow();
@@ -427,7 +431,7 @@ class WorkerAgent implements Agent {
       });
   }
 
-  #run(task: AssignedTask): void {
+  #runTask(task: AssignedTask): void {
     // An attachment task only reserves the address of a standalone container, so there is nothing
     // to run.
     if (task.attached !== undefined) return;
@@ -440,8 +444,8 @@ class WorkerAgent implements Agent {
     if (this.hostShutdown.hasBegun && !isTerminal(task.desired)) return;
     const { clock, db, executor, log, networks } = this.#options;
     const report = (taskId: string, status: TaskStatus): void => {
-      const isWanted = this.#assignments.tasks.get(taskId)?.desired === "running";
-      const isTransient = isWanted && status.error === null && isBefore(status.state, "running");
+      const shouldRun = this.#assignments.tasks.get(taskId)?.desired === "running";
+      const isTransient = shouldRun && status.error === null && isBefore(status.state, "running");
       this.#reports.put(taskId, status, isTransient);
       if (
         isTerminal(status.state) &&
@@ -450,10 +454,10 @@ class WorkerAgent implements Agent {
       ) {
         this.#exitsReported.fire();
       }
-      this.#write(`the status of task ${taskId}`, db.saveStatus(taskId, status));
+      this.#trackWrite(`the status of task ${taskId}`, db.saveStatus(taskId, status));
     };
-    const last = this.#removed.get(task.id);
-    if (last !== undefined) report(task.id, last);
+    const lastStatus = this.#removedTaskStatuses.get(task.id);
+    if (lastStatus !== undefined) report(task.id, lastStatus);
     const runner = new TaskRunner(
       {
         executor,
@@ -481,18 +485,18 @@ class WorkerAgent implements Agent {
   }
 
   #onRemoved(taskId: string): void {
-    const last = this.#reports.get(taskId);
-    if (last !== null) this.#removed.set(taskId, last);
-    const [oldest = ""] = this.#removed.keys();
-    if (this.#removed.size > removedTasksMax) this.#removed.delete(oldest);
+    const lastStatus = this.#reports.get(taskId);
+    if (lastStatus !== null) this.#removedTaskStatuses.set(taskId, lastStatus);
+    const [oldest = ""] = this.#removedTaskStatuses.keys();
+    if (this.#removedTaskStatuses.size > removedTasksMax) this.#removedTaskStatuses.delete(oldest);
     this.#runners.delete(taskId);
     this.#reports.forget(taskId);
-    this.#forget(taskId);
+    this.#forgetTask(taskId);
     if (this.#runners.size === 0) this.#onAllTasksRemoved?.();
   }
 
-  #forget(taskId: string): void {
-    this.#write(`the removal of task ${taskId}`, this.#options.db.forgetTask(taskId));
+  #forgetTask(taskId: string): void {
+    this.#trackWrite(`the removal of task ${taskId}`, this.#options.db.forgetTask(taskId));
   }
 
   /** Removes the containers of unknown tasks. It runs once, after the first full assignment. */
@@ -556,22 +560,22 @@ class WorkerAgent implements Agent {
     await new Promise<void>((resolve) => {
       const cancel = clock.wakeAt(after(clock.now(), leaveNetworksMs), resolve);
       networks.onApplied((revision) => {
-        // Ignore a pass that was already in progress, which reports an earlier revision.
-        if (revision !== leftRevision) return;
+        // Ignore a network update that was already in progress, which reports an earlier revision.
+        if (revision !== leaveRevision) return;
         cancel();
         resolve();
       });
-      this.#assignNetworks({ ...noAssignments, revision: leftRevision });
+      this.#assignNetworks({ ...noAssignments, revision: leaveRevision });
     });
   }
 
-  #describeLater(): void {
+  #scheduleDescribe(): void {
     const { clock } = this.#options;
     this.#cancelDescribe = clock.wakeAt(after(clock.now(), describeMs), () => {
       this.#describe()
-        .catch((error: unknown) => this.#describeFailed(error))
+        .catch((error: unknown) => this.#logDescribeError(error))
         .finally(() => {
-          if (!this.#stopped) this.#describeLater();
+          if (!this.#stopped) this.#scheduleDescribe();
         });
     });
   }
@@ -580,7 +584,7 @@ class WorkerAgent implements Agent {
   async #describe(): Promise<void> {
     const description = await this.#options.describe(this.#peerAddresses());
     if (this.#stopped) return;
-    const addressChanged = this.#followAddress();
+    const addressChanged = this.#refreshClusterAddress();
     if (JSON.stringify(description) !== JSON.stringify(this.#description)) {
       this.#description = description;
       this.#session.send({ kind: "describe", description });
@@ -593,7 +597,7 @@ class WorkerAgent implements Agent {
    * Returns true if this node's address has changed. It also updates the node's own entry in the
    * manager list, because it may be the only manager.
    */
-  #followAddress(): boolean {
+  #refreshClusterAddress(): boolean {
     const before = this.#clusterAddress;
     const current = this.#options.clusterAddress();
     this.#clusterAddress = current;
@@ -601,11 +605,11 @@ class WorkerAgent implements Agent {
     return current !== before;
   }
 
-  #describeFailed(error: unknown): void {
+  #logDescribeError(error: unknown): void {
     this.#options.log.warn({ error: errorMessage(error) }, "describing this node failed");
   }
 
-  #write(description: string, write: Promise<void>): void {
+  #trackWrite(description: string, write: Promise<void>): void {
     const done = write.catch((error: unknown) => {
       this.#options.log.error({ error: errorMessage(error) }, `saving ${description} failed`);
     });

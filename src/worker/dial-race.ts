@@ -10,28 +10,31 @@ export interface DialRaceOptions<C> {
   readonly isNeeded: () => boolean;
 }
 
-/** Resolves with the first connection that opens and closes the later ones. Rejects with the last error if none opens. */
+/**
+ * Resolves with the first connection that opens. Connections that open later are closed. Rejects
+ * with the last error if no connection opens.
+ */
 export function dialRace<C extends { close(reason: string): void }>(
   addresses: readonly string[],
   { clock, connect, staggerMs, isNeeded }: DialRaceOptions<C>,
 ): Promise<{ readonly address: string; readonly channel: C }> {
   return new Promise((resolve, reject) => {
     let nextIndex = 0;
-    let pending = 0;
+    let pendingDials = 0;
     let settled = false;
     let cancel: () => void = () => {};
     let lastError: unknown = new Error("no manager is known");
-    const next = (): void => {
+    const dialNext = (): void => {
       cancel();
       if (settled) return;
       const address = isNeeded() ? addresses[nextIndex++] : undefined;
       if (address === undefined) {
-        settled = pending === 0;
+        settled = pendingDials === 0;
         if (settled) reject(lastError);
         return;
       }
-      pending++;
-      cancel = clock.wakeAt(after(clock.now(), staggerMs), next);
+      pendingDials++;
+      cancel = clock.wakeAt(after(clock.now(), staggerMs), dialNext);
       connect(address).then(
         (channel) => {
           if (settled) return channel.close("another manager connected first");
@@ -40,12 +43,12 @@ export function dialRace<C extends { close(reason: string): void }>(
           resolve({ address, channel });
         },
         (error: unknown) => {
-          pending--;
+          pendingDials--;
           lastError = error;
-          next();
+          dialNext();
         },
       );
     };
-    next();
+    dialNext();
   });
 }

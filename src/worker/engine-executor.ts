@@ -56,15 +56,15 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     },
     async shutdown(taskId, graceMs) {
       const id = taskContainerId(taskId);
-      const find = async () => (await engine.list()).find((item) => item.id === id);
-      const running = await find();
+      const findContainer = async () => (await engine.list()).find((item) => item.id === id);
+      const running = await findContainer();
       const startedAt = monotonic(clock).now();
       // The task has left the load balancer, so let its open requests finish.
       if (running?.state === "running" && running.networks.length > 0) {
         await waitForDrain(running.pid, Math.min(drainMsMax, graceMs / 2));
       }
       await engine.stop(id, Math.max(0, graceMs - (monotonic(clock).now() - startedAt)));
-      const container = await find();
+      const container = await findContainer();
       if (container === undefined) return null;
       if (container.state === "created") {
         // The container was created but will never start, so remove it to release its namespaces.
@@ -82,8 +82,8 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
         const taskId = container.labels[taskIdLabel];
         if (taskId === undefined || taskContainerId(taskId) !== container.id) return [];
         const state = container.state === "dead" ? "exited" : container.state;
-        const { networks, hostNetwork: host = false, ports = [] } = container;
-        const networking = { host, networks, ports };
+        const { networks, hostNetwork: hostNetwork = false, ports = [] } = container;
+        const networking = { host: hostNetwork, networks, ports };
         return [{ taskId, containerId: container.id, state, networking }];
       });
     },

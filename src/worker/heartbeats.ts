@@ -18,7 +18,7 @@ export interface HeartbeatsOptions {
   readonly clock: Clock;
   readonly timeouts: Timeouts;
   /** The timeout multiplier for this node's network link. It outlives the connection. */
-  readonly link: TimeoutMultiplier;
+  readonly linkMultiplier: TimeoutMultiplier;
   readonly send: (sequence: number) => void;
   /** Called when a reply is overdue. The connection may still recover. */
   readonly onOverdue: () => void;
@@ -41,7 +41,7 @@ export class Heartbeats {
    */
   #delayedThrough = 0;
   #isOverdue = false;
-  #cancelBeat: () => void = () => {};
+  #cancelNextHeartbeat: () => void = () => {};
   #cancelDeadline: () => void = () => {};
 
   constructor(options: HeartbeatsOptions) {
@@ -61,11 +61,11 @@ export class Heartbeats {
     this.stop();
     this.#periodMs = periodMs;
     this.#scale = scale;
-    this.#beat();
+    this.#sendHeartbeat();
   }
 
   stop(): void {
-    this.#cancelBeat();
+    this.#cancelNextHeartbeat();
     this.#cancelDeadline();
     this.#unanswered.clear();
     this.#isOverdue = false;
@@ -81,7 +81,7 @@ export class Heartbeats {
     for (const earlier of this.#unanswered.keys()) {
       if (earlier <= sequence) this.#unanswered.delete(earlier);
     }
-    const { clock, link } = this.#options;
+    const { clock, linkMultiplier: link } = this.#options;
     const now = clock.now();
     this.#shortestRoundTripMs = Math.min(this.#shortestRoundTripMs, now - sentAt);
     if (sequence > this.#delayedThrough) {
@@ -96,19 +96,21 @@ export class Heartbeats {
     if (this.#unanswered.size > 0) this.#setDeadline();
   }
 
-  #beat(): void {
-    const { clock, link, send } = this.#options;
+  #sendHeartbeat(): void {
+    const { clock, linkMultiplier: link, send } = this.#options;
     // On a lossy link, more packets help TCP to recover and show sooner that the loss has ended.
     const isLossy = this.#scale === 1 && link.factor >= lossyMultiplierMin;
     const waitMs = isLossy ? this.#periodMs / lossyBeatsPerPeriod : this.#periodMs * this.#scale;
-    this.#cancelBeat = clock.wakeAt(after(clock.now(), Math.ceil(waitMs)), () => this.#beat());
+    this.#cancelNextHeartbeat = clock.wakeAt(after(clock.now(), Math.ceil(waitMs)), () =>
+      this.#sendHeartbeat(),
+    );
     this.#unanswered.set(++this.#sequence, clock.now());
     if (this.#unanswered.size === 1) this.#setDeadline();
     send(this.#sequence);
   }
 
   #setDeadline(): void {
-    const { clock, timeouts, link, onOverdue, onAbandoned } = this.#options;
+    const { clock, timeouts, linkMultiplier: link, onOverdue, onAbandoned } = this.#options;
     const scale = Math.max(this.#scale, timeouts.minimumFactor);
     const periods = scale > 1 ? scaledOverduePeriods * scale : overduePeriods;
     const multiplier = Math.max(timeouts.patience, link.factor);

@@ -42,7 +42,10 @@ export class HostShutdown {
     return this.#hasBegun;
   }
 
-  /** Sends the notice on a new session, whose hello may be older than the shutdown. */
+  /**
+   * Sends the shutdown notice if the shutdown has begun. A new session needs it, because its hello
+   * may have been sent before the shutdown began.
+   */
   repeatNotice(): void {
     if (this.#hasBegun) this.#options.session.send({ kind: "host-shutdown" });
   }
@@ -59,8 +62,8 @@ export class HostShutdown {
       log.warn({}, "no leader confirmed the shutdown, so tasks stop without a handover");
       return;
     }
-    const areReleased = () => this.#unfinished().every((runner) => runner.isStopping);
-    if (!(await this.#waitForLeader(areReleased, handOverMs))) {
+    const areAllStopping = () => this.#unfinishedRunners().every((runner) => runner.isStopping);
+    if (!(await this.#waitForLeader(areAllStopping, handOverMs))) {
       log.warn({}, "the handover did not finish, so the remaining tasks stop now");
     }
   }
@@ -72,11 +75,11 @@ export class HostShutdown {
   async stopTasks(timeoutMs: number): Promise<void> {
     const { runners, reports, noticeStored } = this.#options;
     for (const runner of runners.values()) runner.shutDown();
-    await pollUntil(this.#clock, () => this.#unfinished().length === 0, timeoutMs);
+    await pollUntil(this.#clock, () => this.#unfinishedRunners().length === 0, timeoutMs);
     if (noticeStored.hasFired) await this.#waitForLeader(() => reports.areStored, leaderReplyMs);
   }
 
-  #unfinished(): readonly TaskRunner[] {
+  #unfinishedRunners(): readonly TaskRunner[] {
     return [...this.#options.runners.values()].filter(({ status }) => !isTerminal(status.state));
   }
 

@@ -236,15 +236,15 @@ export class Session {
     return new Heartbeats({
       clock: this.#clock,
       timeouts: this.#timeouts,
-      link: this.#linkMultiplier,
+      linkMultiplier: this.#linkMultiplier,
       send: (sequence) => {
         const load = this.#welcomed ? this.#options.load() : null;
-        const patience = this.#adaptiveTimeoutFactor();
+        const timeoutMultiplier = this.#adaptiveTimeoutFactor();
         channel.send({
           kind: "heartbeat",
           sequence,
           ...(load !== null && { load }),
-          ...(patience > 1 && { patience }),
+          ...(timeoutMultiplier > 1 && { patience: timeoutMultiplier }),
         });
       },
       onOverdue: () => {

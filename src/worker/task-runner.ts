@@ -290,7 +290,10 @@ export class TaskRunner {
 
   #report(state: TaskState, message: string, overrides: Partial<TaskStatus>): void {
     const last = this.#status;
-    assert(!isBefore(state, last.state), `task ${this.#task.id}: ${state} after ${last.state}`);
+    assert(
+      !isBefore(state, last.state),
+      `the state of task ${this.#task.id} does not move backward (from ${last.state} to ${state})`,
+    );
     const next: TaskStatus = {
       ...last,
       containerId: isBefore(state, "starting") ? null : taskContainerId(this.#task.id),

@@ -138,7 +138,7 @@ export function diffAssignments(
   const networkChanges: NetworkChanges = {
     added: stale.own ? missingKeys(current.networks, sent.networks) : [],
     removed: stale.own ? missingKeys(sent.networks, current.networks) : [],
-    now: current.networks,
+    current: current.networks,
   };
   const peers = diffPeers(sent, view, stale, networkChanges);
   const endpoints = diffEndpoints(sent, view, stale, networkChanges);
@@ -168,7 +168,7 @@ export function diffAssignments(
 interface NetworkChanges {
   readonly added: readonly string[];
   readonly removed: readonly string[];
-  readonly now: ReadonlyMap<string, Network>;
+  readonly current: ReadonlyMap<string, Network>;
 }
 interface MapDiff<V> {
   readonly put: V[];
@@ -182,7 +182,7 @@ function diffPeers(
   networkChanges: NetworkChanges,
 ): MapDiff<NetworkPeer> {
   const mapDiff: MapDiff<NetworkPeer> = { put: [], remove: [] };
-  const keptNetworkIds = [...networkChanges.now.keys()].filter((id) => sent.networks.has(id));
+  const keptNetworkIds = [...networkChanges.current.keys()].filter((id) => sent.networks.has(id));
   const compare = (wanted: readonly NetworkPeer[], keys: readonly string[]): void => {
     const found = new Map(wanted.map((peer) => [peer.key, peer]));
     for (const key of keys) {
@@ -209,7 +209,7 @@ function diffPeers(
     compare(wanted, ingress === undefined ? [] : [nodePeerKey(ingress, id)]);
   }
   for (const id of networkChanges.added) {
-    const network = networkChanges.now.get(id);
+    const network = networkChanges.current.get(id);
     if (network !== undefined) mapDiff.put.push(...networkPeers(network, view));
   }
   if (networkChanges.removed.length > 0) {
@@ -220,7 +220,7 @@ function diffPeers(
   return mapDiff;
 }
 
-function isIngress({ now }: NetworkChanges, networkId: string): boolean {
+function isIngress({ current: now }: NetworkChanges, networkId: string): boolean {
   return now.get(networkId)?.spec.ingress === true;
 }
 
@@ -243,7 +243,7 @@ function diffEndpoints(
   }
   for (const id of ids) {
     const service = view.table("services").get(id);
-    const latest = service === undefined ? null : serviceEndpoint(service, networkChanges.now);
+    const latest = service === undefined ? null : serviceEndpoint(service, networkChanges.current);
     const previous = sent.endpoints.get(id);
     if (latest === null) {
       if (previous !== undefined) mapDiff.remove.push(id);

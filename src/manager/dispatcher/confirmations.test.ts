@@ -27,7 +27,7 @@ test.each<[readonly Event[], readonly string[]]>([
       }),
     refuse: () => told.push("refused"),
   });
-  confirmations.add(channel.near, () => told.push("accepted"));
+  confirmations.add(channel.channel, () => told.push("accepted"));
   for (const event of events) {
     if (event === "deposed") confirmations.refuseAll();
     else if (event === "hung up") channel.hangUp();

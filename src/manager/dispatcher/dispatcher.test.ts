@@ -144,7 +144,7 @@ describe("a session", () => {
     const t = setUp();
     const before = t.store.digest();
     const pair = createTestChannel<ToAgent, ToManager>();
-    t.dispatcher.accept(pair.near, { nodeId: "n1", role: "worker", address: "" });
+    t.dispatcher.accept(pair.channel, { nodeId: "n1", role: "worker", address: "" });
     const hello = {
       kind: "hello",
       version: 1,
@@ -164,7 +164,7 @@ describe("a session", () => {
   test("that never sends a hello is closed", async () => {
     const t = setUp();
     const pair = createTestChannel<ToAgent, ToManager>();
-    t.dispatcher.accept(pair.near, { nodeId: "n1", role: "worker", address: "" });
+    t.dispatcher.accept(pair.channel, { nodeId: "n1", role: "worker", address: "" });
     await t.clock.advance(helloTimeoutMs);
     expect(pair.closed()).toMatch(/no hello/);
   });

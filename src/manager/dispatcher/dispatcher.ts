@@ -385,9 +385,9 @@ class LeaderDispatcher implements Dispatcher {
   #holdTaskStops(tasks: readonly Task[]): void {
     if (tasks.length === 0) return;
     const { clock } = this.#options;
-    const until = after(clock.now(), leavingMsMax);
+    const deadline = after(clock.now(), leavingMsMax);
     for (const { id, attachments } of tasks) {
-      if (attachments.length > 0) this.#holdTaskStop(id, this.#routingNodes(attachments), until);
+      if (attachments.length > 0) this.#holdTaskStop(id, this.#routingNodes(attachments), deadline);
     }
     this.#scheduleFlush();
   }
@@ -396,10 +396,10 @@ class LeaderDispatcher implements Dispatcher {
     return nodesOnNetworks(attachments, this.#sessionsByNetwork, this.#absentNodes.ids());
   }
 
-  #holdTaskStop(taskId: string, nodeIds: Iterable<string>, until: InstantMs): void {
-    if (!this.#leavingTasks.hold(taskId, nodeIds, until)) return;
-    this.#options.clock.wakeAt(until, () =>
-      this.#releaseTaskStops(this.#leavingTasks.releaseExpired(until)),
+  #holdTaskStop(taskId: string, nodeIds: Iterable<string>, deadline: InstantMs): void {
+    if (!this.#leavingTasks.hold(taskId, nodeIds, deadline)) return;
+    this.#options.clock.wakeAt(deadline, () =>
+      this.#releaseTaskStops(this.#leavingTasks.releaseExpired(deadline)),
     );
   }
 
@@ -408,11 +408,11 @@ class LeaderDispatcher implements Dispatcher {
    * so may nodes that have not connected to a new leader yet.
    */
   #holdNodeTasks(nodeId: string, view: View): void {
-    const until = after(this.#options.clock.now(), leavingMsMax);
+    const deadline = after(this.#options.clock.now(), leavingMsMax);
     for (const { id, status, desired, attachments } of view.table("tasks").by("node", nodeId)) {
       const isLeaving = status.state === "running" && isTerminal(desired);
       if (!isLeaving || attachments.length === 0 || this.#isHeld(id)) continue;
-      this.#holdTaskStop(id, this.#routingNodes(attachments).add(nodeId), until);
+      this.#holdTaskStop(id, this.#routingNodes(attachments).add(nodeId), deadline);
       this.#scheduleFlush();
     }
   }

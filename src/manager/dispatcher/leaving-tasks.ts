@@ -67,9 +67,9 @@ export class LeavingTasks {
    * Holds a task until the given nodes have stopped routing to it, or until `deadline`. Returns
    * true if this call starts a new batch.
    */
-  hold(taskId: string, nodeIds: Iterable<string>, until: InstantMs): boolean {
+  hold(taskId: string, nodeIds: Iterable<string>, deadline: InstantMs): boolean {
     const isFirst = this.#openBatch === null;
-    const batch = this.#openBatch ?? { tasks: new Set(), nodes: new Map(), until };
+    const batch = this.#openBatch ?? { tasks: new Set(), nodes: new Map(), until: deadline };
     this.#openBatch = batch;
     this.#batches.add(batch);
     // A suspended task can return to service and be stopped again while an earlier batch still has it.
@@ -128,7 +128,7 @@ export class LeavingTasks {
 
   /** Releases and returns the tasks whose deadline has passed. */
   releaseExpired(now: InstantMs): readonly string[] {
-    return this.#releaseIf(({ until }) => until <= now);
+    return this.#releaseIf(({ until: deadline }) => deadline <= now);
   }
 
   #releaseIf(isDue: (batch: Batch) => boolean): readonly string[] {

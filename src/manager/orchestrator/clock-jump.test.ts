@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import { createClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -10,7 +10,7 @@ test.each([0, -2_000, -60_000, -600_000, 60_000])(
     world.addNodes("n1");
     const started = new Set<string>();
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       end: ({ id }) => ({
         afterMs: 500,
         state: started.add(id).size === 1 ? "failed" : "complete",

@@ -6,7 +6,11 @@ import { expect, test } from "vitest";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
 import { isSuspended } from "../../model/task.ts";
 import { stateRank } from "../../model/task-state.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -149,7 +153,7 @@ test.each(["replicated", "global"] as const)(
         async (commands, seed) => {
           const world = createClusterFixture(orchestratorControllers, seed);
           world.plan = {
-            ...healthy,
+            ...healthyPlan,
             stopMs: () => 700,
             end: (task) =>
               task.spec.forceUpdate === broken ? { afterMs: 0, state: "failed" } : null,
@@ -175,7 +179,7 @@ test.each(["replicated", "global"] as const)(
           // the update order must hold.
           const wasDown = commands.some((one) => one.kind === "node" && one.to === "down");
           if (!wasDown) {
-            expect(Math.max(0, ...world.mostRunning.values())).toBeLessThanOrEqual(
+            expect(Math.max(0, ...world.maxRunningBySlot.values())).toBeLessThanOrEqual(
               startsFirst ? 2 : 1,
             );
           }

@@ -9,16 +9,16 @@ import type { Mount, TaskSpec } from "../../model/task.ts";
 import { taskNotice } from "../../model/task-notice.ts";
 import { aMount } from "../../model/testing/rows.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
-import { type ClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import { type ClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
 import {
+  disconnectNodes,
   endTask,
   firstServingTask,
   ids,
   minute,
   reconnect,
   second,
-  serving,
-  silence,
+  servingTasks,
   specWith,
   swarmWith,
   volume,
@@ -27,7 +27,7 @@ import {
 
 const db = [volume("db")];
 const replicas = (count: number) => ({ mode: { kind: "replicated", replicas: count } }) as const;
-const nodesOf = (world: ClusterFixture) => serving(world).map(({ nodeId }) => nodeId);
+const nodesOf = (world: ClusterFixture) => servingTasks(world).map(({ nodeId }) => nodeId);
 const pinnedTo = (hostname: string) => ({
   placement: {
     constraints: [`node.hostname==${hostname}`],
@@ -72,10 +72,10 @@ describe("a task returns to its volume", () => {
       async (_, spec, task) => {
         const service = { ...spec, update: { ...defaultUpdate, order } };
         const world = await setUpWithBusyDataNode(specWith(db, service, task));
-        world.plan = { ...healthy, stopMs: () => 3 * second };
+        world.plan = { ...healthyPlan, stopMs: () => 3 * second };
         world.updateService("web", specWith(db, service, { ...task, forceUpdate: 1 }));
         await world.clock.advance(minute);
-        expect(serving(world)).toMatchObject([{ nodeId: "n1", spec: { forceUpdate: 1 } }]);
+        expect(servingTasks(world)).toMatchObject([{ nodeId: "n1", spec: { forceUpdate: 1 } }]);
       },
     );
   }
@@ -92,7 +92,7 @@ describe("a task returns to its volume", () => {
 
   test("where it ran last, if an older task still waits to be removed", async () => {
     const world = await swarmWith(specWith(db), 4);
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(6 * minute);
     world.updateService("web", specWith(db, replicas(0)));
     world.createService("other", specWith([], { name: "other" }, pinnedTo("n2")));
@@ -114,8 +114,8 @@ describe("a task returns to its volume", () => {
 
   test("after a power cut of all nodes, if its node boots last", async () => {
     const world = await swarmWith(specWith([volume("db-{{.Task.Slot}}")], replicas(3)));
-    const before = serving(world);
-    silence(world, "n1", "n2", "n3");
+    const before = servingTasks(world);
+    disconnectNodes(world, "n1", "n2", "n3");
     for (const task of before.toReversed()) {
       await world.clock.advance(4 * minute);
       endTask(world, task, "failed");
@@ -160,17 +160,17 @@ describe("the wait for a silent node", () => {
   ];
   test.each(rows)("with %s", async (_what, mounts, spec, expectedSeconds) => {
     const world = await swarmWith(specWith(mounts, spec), 4);
-    const wanted = serving(world).length;
+    const wanted = servingTasks(world).length;
     const begin = world.clock.now();
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(10);
-    await world.clock.runUntil(() => serving(world).length === wanted, 60 * minute);
+    await world.clock.runUntil(() => servingTasks(world).length === wanted, 60 * minute);
     expect(Math.floor((world.clock.now() - begin) / second)).toBe(expectedSeconds);
   });
 
   test("follows the swarm's setting, also when that changes during the wait", async () => {
     const world = await swarmWith(specWith(db));
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(100 * second);
     expect(waitReasons(world)).toEqual([
       expect.stringMatching(/^waiting for node n1, which has volume db, for up to 5m0s; /),
@@ -188,24 +188,24 @@ describe("the wait for a silent node", () => {
     const world = await swarmWith(specWith(db));
     setAvailability(world, state);
     const before = ids(world.tasks("web"));
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(4 * minute);
     reconnect(world, "n1");
     await world.clock.advance(minute);
     expect(ids(world.tasks("web"))).toEqual(before);
-    expect(ids(serving(world))).toEqual(before);
+    expect(ids(servingTasks(world))).toEqual(before);
   });
 
   test("does not time out during a mass outage", async () => {
     const world = await swarmWith(specWith(db));
-    silence(world, "n1", "n2");
+    disconnectNodes(world, "n1", "n2");
     await world.clock.advance(60 * minute);
     expect(waitReasons(world)).toEqual([expect.stringContaining("until the mass outage ends")]);
   });
 
   test("is five minutes for a replica during a mass outage", async () => {
     const world = await swarmWith(specWith(db, replicas(3)));
-    silence(world, "n1", "n2");
+    disconnectNodes(world, "n1", "n2");
     await world.clock.advance(5 * minute - second);
     expect(nodesOf(world)).toEqual(["n3"]);
     await world.clock.advance(2 * second);
@@ -214,7 +214,7 @@ describe("the wait for a silent node", () => {
 
   test("a replica stays with its own volume after its replacement is stopped", async () => {
     const world = await setUpWithBusyDataNode(specWith(db, replicas(2)));
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(30 * second);
     expect(nodesOf(world)).toEqual(["n3", "n2"]);
     reconnect(world, "n1");
@@ -227,7 +227,7 @@ describe("the wait for a silent node", () => {
 
 test.each<[string, (world: ClusterFixture) => void]>([
   ["a drain", (world) => setAvailability(world, "drain")],
-  ["a long silence", (world) => silence(world, "n1")],
+  ["a long silence", (world) => disconnectNodes(world, "n1")],
   ["a constraint", (world) => world.updateService("web", specWith(db, {}, pinnedTo("n2")))],
 ])(
   "a task that moves away from its data after %s names the node that has the data",
@@ -246,7 +246,7 @@ test.each<[string, (world: ClusterFixture) => void]>([
   ["removing", (world) => world.proposer.commit([removeRow("nodes", world.node("n1"))])],
 ])("%s a silent node ends the wait", async (_how, giveUp) => {
   const world = await swarmWith(specWith(db));
-  silence(world, "n1");
+  disconnectNodes(world, "n1");
   await world.clock.advance(second);
   giveUp(world);
   await world.clock.advance(second);

@@ -7,7 +7,11 @@ import type { ServiceMode, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import { explainTask } from "../placement/explain-task.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -39,7 +43,10 @@ test.each([replicated, job, { kind: "global" } as const, { kind: "global-job" } 
     expect(new Set(reasons(world))).toEqual(
       new Set(["waits for service db, which does not exist"]),
     );
-    world.plan = { ...healthy, startMs: (task) => (task.serviceName === "db" ? 3 * second : 50) };
+    world.plan = {
+      ...healthyPlan,
+      startMs: (task) => (task.serviceName === "db" ? 3 * second : 50),
+    };
     world.createService("db", testServiceSpec({ name: "db", mode: replicated }));
     await world.clock.advance(2 * second);
     expect(world.running("web")).toEqual([]);
@@ -74,7 +81,7 @@ test("tasks wait until a job has completed, even if it fails at first", async ()
     first ??= task.id;
     return { afterMs: 500, state: task.id === first ? "failed" : "complete" } as const;
   };
-  world.plan = { ...healthy, end: ends };
+  world.plan = { ...healthyPlan, end: ends };
   world.createService("migrate", testServiceSpec({ name: "migrate", mode: job }));
   world.createService("web", waiting("migrate:completed"));
   await world.clock.advance(2 * second);
@@ -87,7 +94,10 @@ test("tasks wait until a job has completed, even if it fails at first", async ()
 test("a one-shot service stays completed after an update that does not replace its task", async () => {
   const world = worldOf();
   const completes = { afterMs: 500, state: "complete" } as const;
-  world.plan = { ...healthy, end: (task) => (task.serviceName === "migrate" ? completes : null) };
+  world.plan = {
+    ...healthyPlan,
+    end: (task) => (task.serviceName === "migrate" ? completes : null),
+  };
   const restart = { condition: "none", delayNs: 0, maxAttempts: 0, windowNs: 0 } as const;
   const once = testServiceSpec({ name: "migrate", task: testTaskSpec({ restart }) });
   world.createService("migrate", once);
@@ -98,7 +108,7 @@ test("a one-shot service stays completed after an update that does not replace i
   expect(world.running("web")).toHaveLength(2);
 
   // After returning to the first spec, the service runs again. The first run does not count.
-  world.plan = healthy;
+  world.plan = healthyPlan;
   for (const forceUpdate of [1, 0]) {
     world.updateService("migrate", { ...once, task: testTaskSpec({ restart, forceUpdate }) });
     await world.clock.advance(2 * second);
@@ -129,7 +139,7 @@ test.each([
   async (label, state, count) => {
     const world = worldOf();
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       end: (task) => (task.serviceName === "db" ? { afterMs: 500, state } : null),
     };
     const restart = { condition: "none", delayNs: 0, maxAttempts: 0, windowNs: 0 } as const;

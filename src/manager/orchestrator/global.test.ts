@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { Availability } from "../../model/node.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -77,7 +81,7 @@ describe("a global service", () => {
 
   test("keeps its task on a node that was down", async () => {
     const world = await worldOf();
-    world.plan = { ...healthy, stopMs: () => 500 };
+    world.plan = { ...healthyPlan, stopMs: () => 500 };
     world.offlineNodes.add("n1");
     world.setNode("n1", { state: "down" });
     await world.clock.advance(second);
@@ -105,7 +109,7 @@ describe("a global service", () => {
     const world = await worldOf();
     const first = world.running("web").map(({ id }) => id);
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       end: ({ id, nodeId }) =>
         nodeId === "n2" && first.includes(id) ? { afterMs: 10, state: "failed" } : null,
     };

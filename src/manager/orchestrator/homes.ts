@@ -31,9 +31,11 @@ export function recordHomes(
       : updateRow("services", service, { homes: {} });
   }
   const newHomes = [...slots.values()].flatMap(({ number, tasks }): [number, string][] => {
-    const first = tasks.find(({ status }) => status.state === "running");
+    const runningTask = tasks.find(({ status }) => status.state === "running");
     const hasHome = homeNodeId(service, number, view) !== null;
-    return hasHome || first === undefined || first.nodeId === null ? [] : [[number, first.nodeId]];
+    return hasHome || runningTask === undefined || runningTask.nodeId === null
+      ? []
+      : [[number, runningTask.nodeId]];
   });
   if (newHomes.length === 0) return null;
   return updateRow("services", service, {

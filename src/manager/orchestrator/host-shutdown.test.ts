@@ -4,12 +4,12 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ClusterFixture } from "../testing/cluster-fixture.ts";
 import {
+  disconnectNodes,
   firstServingTask,
   minute,
   reconnect,
   second,
-  serving,
-  silence,
+  servingTasks,
   specWith,
   swarmWith,
   volume,
@@ -27,7 +27,7 @@ async function shutDown(world: ClusterFixture): Promise<void> {
 }
 
 async function boot(world: ClusterFixture, afterMs: number): Promise<void> {
-  silence(world, "n1");
+  disconnectNodes(world, "n1");
   await world.clock.advance(afterMs);
   reconnect(world, "n1");
   await world.clock.advance(second);
@@ -41,12 +41,12 @@ describe("a host that shuts down", () => {
     ["a stop-first label wins", { ...two, labels: { "shoal.drain": "stop-first" } }, 1],
   ])("%s", async (_, service, mostRunning) => {
     const world = await swarmWith(specWith([], service));
-    const before = serving(world);
+    const before = servingTasks(world);
     expect(before[0]?.nodeId).toBe("n1");
     await shutDown(world);
     expect(world.running("web")).toHaveLength(before.length);
     expect(world.running("web").map(({ nodeId }) => nodeId)).not.toContain("n1");
-    expect(world.mostRunning.get("web/1")).toBe(mostRunning);
+    expect(world.maxRunningBySlot.get("web/1")).toBe(mostRunning);
   });
 
   test.each<[string, Partial<ServiceSpec>, number]>([
@@ -61,7 +61,7 @@ describe("a host that shuts down", () => {
         await shutDown(world);
         expect(world.running("web")).toEqual([]);
         await boot(world, minute);
-        expect(serving(world)).toHaveLength(count);
+        expect(servingTasks(world)).toHaveLength(count);
       }
     },
   );

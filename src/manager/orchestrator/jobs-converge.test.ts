@@ -5,7 +5,11 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ServiceMode } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -100,7 +104,7 @@ test.each(["replicated-job", "global-job"] as const)(
           // About a third of the tasks fail, because IDs start with a random character.
           const fails = ({ id }: Task): boolean => id.charCodeAt(0) % 3 === 0;
           world.plan = {
-            ...healthy,
+            ...healthyPlan,
             stopMs: () => 700,
             end: (task) => ({ afterMs: second, state: fails(task) ? "failed" : "complete" }),
           };

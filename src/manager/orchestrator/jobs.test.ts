@@ -1,7 +1,11 @@
 import { describe, expect, test } from "vitest";
 import type { ServiceMode } from "../../model/service.ts";
 import type { RestartPolicy, Task } from "../../model/task.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -14,11 +18,11 @@ const policy = (changed: Partial<RestartPolicy>): RestartPolicy => ({
   ...changed,
 });
 const completes: ClusterFixture["plan"] = {
-  ...healthy,
+  ...healthyPlan,
   end: () => ({ afterMs: second, state: "complete" }),
 };
 const fails: ClusterFixture["plan"] = {
-  ...healthy,
+  ...healthyPlan,
   end: () => ({ afterMs: 100, state: "failed" }),
 };
 
@@ -92,7 +96,7 @@ describe("a replicated job", () => {
 
   test("restarts a failed task after its delay, including with the condition any", async () => {
     const failFirst: ClusterFixture["plan"] = {
-      ...healthy,
+      ...healthyPlan,
       end: ({ id }) => ({
         afterMs: 100,
         state: world.tasks("job").length === 1 || id === first ? "failed" : "complete",
@@ -171,7 +175,7 @@ describe("a replicated job", () => {
 
   test("accepts a completion from a lost node that returns, and does not complete that slot again", async () => {
     const { world } = start(replicated(1), {
-      ...healthy,
+      ...healthyPlan,
       end: () => ({ afterMs: 10 * second, state: "complete" }),
     });
     await world.clock.advance(second);

@@ -214,9 +214,9 @@ function mayStillRun({ view, now, builder: out }: ReconcileContext, slot: Slot):
   return slot.tasks.some((task) => {
     if (hasStopped(task, view)) return false;
     if (isLive(task)) return true;
-    const until = stopDeadline(task);
-    if (until > now) out.requeueAt(until);
-    return until > now;
+    const deadline = stopDeadline(task);
+    if (deadline > now) out.requeueAt(deadline);
+    return deadline > now;
   });
 }
 

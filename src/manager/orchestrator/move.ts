@@ -17,15 +17,15 @@ import { nodeLossReason, type Slot } from "./slots.ts";
 
 /** A serving task and its replacement. */
 export interface Move {
-  readonly from: Task;
+  readonly original: Task;
   readonly replacement: Task;
 }
 
 /** Returns the move in progress in a slot, or null. */
 export function findMove(slot: Slot): Move | null {
   for (const replacement of slot.live) {
-    const from = slot.live.find(({ id }) => id === replacement.replaces);
-    if (from !== undefined) return { from, replacement };
+    const original = slot.live.find(({ id }) => id === replacement.replaces);
+    if (original !== undefined) return { original, replacement };
   }
   return null;
 }
@@ -47,7 +47,7 @@ export function stepMove(context: ReconcileContext, slot: Slot): boolean {
   }
   const move = findMove(slot);
   if (move === null || slot.live.length > 2) return false;
-  const { from, replacement: to } = move;
+  const { original: from, replacement: to } = move;
   const isUnschedulable = to.status.state === "pending" && to.status.error !== null;
   const isHostStopping = isOnStoppingHost(from, view);
   // A host that is shutting down does not wait for a replacement that cannot be placed.
@@ -72,8 +72,9 @@ export function stepMove(context: ReconcileContext, slot: Slot): boolean {
 function startMove(context: ReconcileContext, slot: Slot, task: Task): true {
   const { newest } = slot;
   // Apply the restart delay after a failed replacement.
-  const failed = newest !== null && newest !== task && isTerminal(newest.status.state);
-  const startNotBefore = failed ? restartTime(newest, context) : null;
+  const hasReplacementFailed =
+    newest !== null && newest !== task && isTerminal(newest.status.state);
+  const startNotBefore = hasReplacementFailed ? restartTime(newest, context) : null;
   const target = { slot: task.slot, nodeId: null, replaces: task.id };
   context.builder.add([
     checkRow("services", context.service),

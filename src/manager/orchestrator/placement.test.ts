@@ -6,7 +6,11 @@ import type { PublishedPort } from "../../model/port.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { allocatorController } from "../allocator/allocator.ts";
 import { placementController } from "../placement/placement.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -76,7 +80,7 @@ test.each([
   expect(running).toHaveLength(mode.kind === "global" ? 3 : mode.replicas);
   expect(running.every(({ spec }) => spec.forceUpdate === 1)).toBe(true);
   expect(world.service("web").updateStatus?.state).toBe("completed");
-  expect(Math.max(...world.mostRunning.values())).toBe(mostAtOnce);
+  expect(Math.max(...world.maxRunningBySlot.values())).toBe(mostAtOnce);
 });
 
 test("an update whose tasks fit nowhere stops one slot and waits", async () => {
@@ -99,7 +103,7 @@ test("a service that fails five times on a node moves elsewhere, and its next ve
   const bad = busy === "n1" ? "n2" : "n1";
   const failedOn: string[] = [];
   world.plan = {
-    ...healthy,
+    ...healthyPlan,
     end: ({ nodeId }) => (nodeId === bad ? { afterMs: 10, state: "failed" } : null),
   };
   world.store.watch(({ changes }) => {

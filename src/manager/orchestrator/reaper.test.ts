@@ -1,5 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 import { reaperController } from "./reaper.ts";
@@ -8,7 +12,7 @@ const second = 1_000;
 async function crashing(limit: number, maxAttempts: number | null): Promise<ClusterFixture> {
   const world = createClusterFixture(orchestratorControllers, 1, limit);
   world.addNodes("n1");
-  world.plan = { ...healthy, end: () => ({ afterMs: 50, state: "failed" }) };
+  world.plan = { ...healthyPlan, end: () => ({ afterMs: 50, state: "failed" }) };
   const restart = { condition: "any", delayNs: 1e9, maxAttempts, windowNs: null } as const;
   world.createService("web", testServiceSpec({ task: testTaskSpec({ restart }) }));
   await world.clock.advance(20 * second);
@@ -57,7 +61,7 @@ describe("history of a slot", () => {
 
 test("a new leader skips slots without history", async () => {
   const world = await crashing(5, null);
-  world.plan = healthy;
+  world.plan = healthyPlan;
   world.createService("well", testServiceSpec({ name: "well" }));
   await world.clock.advance(second);
   expect([...reaperController.keysAtStart(world.store.view())]).toEqual(["web/1"]);

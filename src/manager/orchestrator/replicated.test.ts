@@ -1,5 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -45,7 +49,7 @@ describe("a replicated service", () => {
 
   test("does not start a slot again before its removed task has stopped", async () => {
     const world = worldOf("n1");
-    world.plan = { ...healthy, stopMs: () => 8_000 };
+    world.plan = { ...healthyPlan, stopMs: () => 8_000 };
     const spec = testServiceSpec({ mode: replicas(2) });
     world.createService("web", spec);
     await world.clock.advance(1_000);
@@ -54,7 +58,7 @@ describe("a replicated service", () => {
     world.updateService("web", { ...spec, mode: replicas(2) });
     await world.clock.advance(20_000);
     expect(slotsOf(world)).toEqual([1, 2]);
-    expect([...world.mostRunning.values()]).toEqual([1, 1]);
+    expect([...world.maxRunningBySlot.values()]).toEqual([1, 1]);
   });
 
   test("ends a replaced task that never had a node", async () => {
@@ -92,7 +96,7 @@ describe("a replicated service", () => {
 
   test("stops each task on a drained node before starting its replacement", async () => {
     const world = worldOf("n1", "n2");
-    world.plan = { ...healthy, stopMs: () => 3_000 };
+    world.plan = { ...healthyPlan, stopMs: () => 3_000 };
     world.createService("web", testServiceSpec({ mode: replicas(4) }));
     await world.clock.advance(1_000);
     world.setNode("n1", { spec: { ...world.node("n1").spec, availability: "drain" } });
@@ -100,7 +104,7 @@ describe("a replicated service", () => {
     expect(world.running("web").filter(({ nodeId }) => nodeId === "n2")).toHaveLength(2);
     await world.clock.advance(2_000);
     expect(world.running("web").map(({ nodeId }) => nodeId)).toEqual(["n2", "n2", "n2", "n2"]);
-    expect(Math.max(...world.mostRunning.values())).toBe(1);
+    expect(Math.max(...world.maxRunningBySlot.values())).toBe(1);
   });
 
   test("leaves tasks alone when only labels, replicas or update settings change", async () => {

@@ -84,7 +84,9 @@ function* scale(
   existingSlots: readonly Slot[],
   replicas: number,
 ): Steps<readonly Slot[]> {
-  yield* eachInSteps(existingSlots.slice(replicas), (victim) => removeSlot(context, victim));
+  yield* eachInSteps(existingSlots.slice(replicas), (surplusSlot) =>
+    removeSlot(context, surplusSlot),
+  );
   const keptSlots = yield* sortInSteps(
     existingSlots.slice(0, replicas),
     (a, b) => a.number - b.number,

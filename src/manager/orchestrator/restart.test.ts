@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { RestartPolicy, Task } from "../../model/task.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -16,7 +20,7 @@ const policy = (changed: Partial<RestartPolicy>): RestartPolicy => ({
 async function worldWith(restart: RestartPolicy | null, plan: Partial<ClusterFixture["plan"]>) {
   const world = createClusterFixture(orchestratorControllers);
   world.addNodes("n1");
-  world.plan = { ...healthy, ...plan };
+  world.plan = { ...healthyPlan, ...plan };
   world.createService("web", testServiceSpec({ task: testTaskSpec({ restart }) }));
   await world.clock.advance(200);
   return world;
@@ -46,7 +50,7 @@ describe("a task that ends", () => {
     // The fifth task runs for a long time.
     const end = ({ id }: Task) =>
       ({ afterMs: made.indexOf(id) === 4 ? 9 * second : 100, state: "failed" }) as const;
-    world.plan = { ...healthy, end };
+    world.plan = { ...healthyPlan, end };
     const spec = testServiceSpec({
       labels: { "shoal.restart.delay_max": "8s" },
       task: testTaskSpec({ restart: policy({ delayNs: 1e9 }) }),
@@ -127,13 +131,13 @@ describe("a task that takes long to stop", () => {
     const task = testTaskSpec({ container });
     world.createService("web", testServiceSpec({ task }));
     await world.clock.advance(second);
-    world.plan = { ...healthy, stopMs: () => 80 * second };
+    world.plan = { ...healthyPlan, stopMs: () => 80 * second };
     world.updateService("web", testServiceSpec({ task: { ...task, forceUpdate: 1 } }));
     await world.clock.advance(79 * second);
     expect(world.running("web")).toHaveLength(1);
     await world.clock.advance(3 * second);
     expect(world.running("web").map(({ spec }) => spec.forceUpdate)).toEqual([1]);
-    expect([...world.mostRunning.values()]).toEqual([1]);
+    expect([...world.maxRunningBySlot.values()]).toEqual([1]);
   });
 
   test("no longer blocks its successor after that", async () => {
@@ -141,7 +145,7 @@ describe("a task that takes long to stop", () => {
     world.addNodes("n1", "n2");
     world.createService("web", testServiceSpec());
     await world.clock.advance(second);
-    world.plan = { ...healthy, stopMs: () => 1e9 };
+    world.plan = { ...healthyPlan, stopMs: () => 1e9 };
     world.updateService("web", testServiceSpec({ task: testTaskSpec({ forceUpdate: 1 }) }));
     await world.clock.advance(69 * second);
     expect(world.running("web").map(({ spec }) => spec.forceUpdate)).toEqual([0]);

@@ -38,9 +38,9 @@ function shouldRestart(task: Task, slot: Slot, isLost = task.stopReason != null)
     .slice(1);
   if (policy.windowNs === 0) return restarts.length < policy.maxAttempts;
   const failedAt = endedAt(task);
-  const from = failedAt - policy.windowNs / nsPerMs;
+  const windowStart = failedAt - policy.windowNs / nsPerMs;
   const restartsInWindow = restarts.filter(
-    ({ meta }) => meta.createdAt > from && meta.createdAt <= failedAt,
+    ({ meta }) => meta.createdAt > windowStart && meta.createdAt <= failedAt,
   );
   return restartsInWindow.length < policy.maxAttempts;
 }

@@ -2,7 +2,11 @@ import { describe, expect, test } from "vitest";
 import { parseSchedule } from "../../model/schedule.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 import { decideNextRun } from "./schedule.ts";
@@ -43,7 +47,7 @@ const specOf = (forceUpdate: number, labels: ServiceSpec["labels"] = {}): Servic
 /** Creates a test cluster and counts the tasks that run. */
 function start(): { readonly world: ClusterFixture; readonly runs: () => number } {
   const world = createClusterFixture(orchestratorControllers);
-  world.plan = { ...healthy, end: () => ({ afterMs: 1_000, state: "complete" }) };
+  world.plan = { ...healthyPlan, end: () => ({ afterMs: 1_000, state: "complete" }) };
   let runs = 0;
   world.store.watch(({ changes }) => {
     for (const { table, before, after } of changes) {

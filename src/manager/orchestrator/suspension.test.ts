@@ -9,14 +9,14 @@ import { removeRow } from "../../store/actions.ts";
 import { massOutageWarnings } from "../silence-controller.ts";
 import type { ClusterFixture } from "../testing/cluster-fixture.ts";
 import {
+  disconnectNodes,
   endTask,
   firstServingTask,
   ids,
   minute,
   reconnect,
   second,
-  serving,
-  silence,
+  servingTasks,
   specWith,
   swarmWith,
 } from "../testing/silence-fixture.ts";
@@ -34,7 +34,7 @@ async function blip(
   durationMs: number,
   ...nodeIds: string[]
 ): Promise<void> {
-  silence(world, ...nodeIds);
+  disconnectNodes(world, ...nodeIds);
   await world.clock.advance(durationMs);
   reconnect(world, ...nodeIds);
   await world.clock.advance(second);
@@ -50,7 +50,7 @@ describe("a task without data", () => {
   ])("after $silentMs ms with $labels, the $winner continues", async (row) => {
     const world = await swarmWith(specWith([], { labels: row.labels }));
     const original = firstServingTask(world);
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(200);
     const replacement = firstServingTask(world);
     expect(replacement.nodeId).toBe("n2");
@@ -59,7 +59,7 @@ describe("a task without data", () => {
     await world.clock.advance(second);
     const winner = row.winner === "original" ? original : replacement;
     expect(ids(world.running("web"))).toEqual([winner.id]);
-    expect(ids(serving(world))).toEqual([winner.id]);
+    expect(ids(servingTasks(world))).toEqual([winner.id]);
   });
 
   test.each([
@@ -69,45 +69,45 @@ describe("a task without data", () => {
     ["it belongs to a global job", specWith([], { mode: { kind: "global-job" } })],
   ])("continues after three days if %s", async (_why, spec) => {
     const world = await swarmWith(spec);
-    const before = ids(serving(world));
+    const before = ids(servingTasks(world));
     await blip(world, 3 * 24 * 60 * minute, "n1");
-    expect(ids(serving(world))).toEqual(before);
+    expect(ids(servingTasks(world))).toEqual(before);
     expect(ids(world.tasks("web"))).toEqual(before);
   });
 
   test("continues after a long silence if its replacement no longer runs", async () => {
     const world = await swarmWith(specWith([]), 2);
     const original = firstServingTask(world);
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(5 * minute);
     world.setNode("n2", { spec: { ...world.node("n2").spec, availability: "drain" } });
     await blip(world, second, "n1");
-    expect(ids(serving(world))).toEqual([original.id]);
+    expect(ids(servingTasks(world))).toEqual([original.id]);
   });
 
   test("does not displace its replacement if it ended during the silence", async () => {
     const world = await swarmWith(specWith([]));
     const original = firstServingTask(world);
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(10 * second);
     const replacement = firstServingTask(world);
     endTask(world, original, "failed");
     reconnect(world, "n1");
     await world.clock.advance(minute);
-    expect(ids(serving(world))).toEqual([replacement.id]);
+    expect(ids(servingTasks(world))).toEqual([replacement.id]);
   });
 
   test("is kept instead of both replacements when two nodes go silent in sequence", async () => {
     const world = await swarmWith(specWith([]), 7);
     const original = firstServingTask(world);
     for (const nodeId of ["n1", "n2"]) {
-      silence(world, nodeId);
+      disconnectNodes(world, nodeId);
       await world.clock.advance(5 * second);
     }
     for (const nodeId of ["n1", "n2"]) {
       reconnect(world, nodeId);
       await world.clock.advance(second);
-      expect(ids(serving(world))).toEqual([original.id]);
+      expect(ids(servingTasks(world))).toEqual([original.id]);
     }
     expect(ids(world.running("web"))).toEqual([original.id]);
   });
@@ -127,7 +127,7 @@ describe("a task without data", () => {
   ])("stops on its return if the user %s in the meantime", async (_what, change) => {
     const world = await swarmWith(specWith([]));
     const original = firstServingTask(world);
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(second);
     change(world);
     await world.clock.advance(10 * second);
@@ -139,7 +139,7 @@ describe("a task without data", () => {
   test("is orphaned a day after its replacement took over", async () => {
     const world = await swarmWith(specWith([]));
     const original = firstServingTask(world);
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(24 * 60 * minute + second);
     expect(world.tasks("web").find(({ id }) => id === original.id)?.status.state).toBe("orphaned");
   });
@@ -149,7 +149,7 @@ describe("a task without data", () => {
     async (jumpMs) => {
       const world = await swarmWith(specWith([]));
       const original = firstServingTask(world);
-      silence(world, "n1");
+      disconnectNodes(world, "n1");
       await world.clock.advance(second);
       world.clock.jump(jumpMs);
       world.loop.stop();
@@ -157,7 +157,7 @@ describe("a task without data", () => {
       await world.clock.advance(50 * second);
       reconnect(world, "n1");
       await world.clock.advance(second);
-      expect(ids(serving(world))).toEqual([original.id]);
+      expect(ids(servingTasks(world))).toEqual([original.id]);
     },
   );
 });
@@ -166,7 +166,7 @@ describe("restart policies", () => {
   test.each([7 * second, 2 * minute])("silences of %i ms use no attempt", async (silentMs) => {
     const world = await swarmWith(specWith([], {}, restart("on-failure", 2)));
     let failures = 0;
-    while (serving(world).length > 0 && failures < 10) {
+    while (servingTasks(world).length > 0 && failures < 10) {
       for (const _round of [1, 2, 3])
         await blip(world, silentMs, firstServingTask(world).nodeId ?? "");
       endTask(world, firstServingTask(world), "failed");
@@ -181,13 +181,13 @@ describe("restart policies", () => {
     await blip(world, 7 * second, "n1");
     endTask(world, firstServingTask(world), "complete");
     await world.clock.advance(minute);
-    expect(serving(world)).toEqual([]);
+    expect(servingTasks(world)).toEqual([]);
   });
 
   test("the task of a job stops if its replacement has completed", async () => {
     const mode = { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 1 } as const;
     const world = await swarmWith(specWith([], { mode }, restart("on-failure")));
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(second);
     endTask(world, firstServingTask(world), "complete");
     await blip(world, second, "n1");
@@ -205,24 +205,24 @@ describe("a mass outage", () => {
     { nodes: 2, silent: 1, isMass: false },
   ])("$silent of $nodes nodes: $isMass", async ({ nodes, silent, isMass }) => {
     const world = await swarmWith(specWith([], { mode: replicas(nodes) }), nodes);
-    const before = ids(serving(world));
+    const before = ids(servingTasks(world));
     const lost = ["n1", "n2"].slice(0, silent);
-    silence(world, ...lost);
+    disconnectNodes(world, ...lost);
     await world.clock.advance(48 * 60 * minute);
-    expect(serving(world)).toHaveLength(nodes);
+    expect(servingTasks(world)).toHaveLength(nodes);
     expect(warnings(world)).toEqual(isMass ? [expect.stringContaining("(n1, n2)")] : []);
     reconnect(world, ...lost);
     await world.clock.advance(second);
-    const kept = ids(serving(world)).filter((id) => before.includes(id));
+    const kept = ids(servingTasks(world)).filter((id) => before.includes(id));
     expect(kept).toHaveLength(isMass ? nodes : nodes - silent);
     expect(warnings(world)).toEqual([]);
   });
 
   test("does not include a node that failed long before", async () => {
     const world = await swarmWith(specWith([]), 4);
-    silence(world, "n1");
+    disconnectNodes(world, "n1");
     await world.clock.advance(10 * minute);
-    silence(world, "n2");
+    disconnectNodes(world, "n2");
     await world.clock.advance(second);
     expect(warnings(world)).toEqual([]);
   });
@@ -232,18 +232,18 @@ describe("a mass outage", () => {
     [70 * second, "another"],
   ])("gives the last node its full grace: %i ms later its task runs on %s", async (ms, where) => {
     const world = await swarmWith(specWith([], { mode: replicas(5) }), 5);
-    silence(world, "n1", "n2");
+    disconnectNodes(world, "n1", "n2");
     await world.clock.advance(30 * minute);
     reconnect(world, "n1");
     await world.clock.advance(ms);
     reconnect(world, "n2");
     await world.clock.advance(second);
-    expect(serving(world)[1]?.nodeId === "n2").toBe(where === "n2");
+    expect(servingTasks(world)[1]?.nodeId === "n2").toBe(where === "n2");
   });
 
   test("ends when the user removes a node", async () => {
     const world = await swarmWith(specWith([]), 5);
-    silence(world, "n1", "n2");
+    disconnectNodes(world, "n1", "n2");
     await world.clock.advance(second);
     world.proposer.commit([removeRow("nodes", world.node("n1"))]);
     await world.clock.advance(second);

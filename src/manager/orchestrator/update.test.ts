@@ -2,7 +2,11 @@ import { describe, expect, test } from "vitest";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
@@ -38,7 +42,7 @@ const versions = (world: ClusterFixture): number[] =>
 const state = (world: ClusterFixture): string => world.service("web").updateStatus?.state ?? "none";
 const message = (world: ClusterFixture): string => world.service("web").updateStatus?.message ?? "";
 const failsAt = (version: number, afterMs = 200): ClusterFixture["plan"] => ({
-  ...healthy,
+  ...healthyPlan,
   end: (task: Task) => (task.spec.forceUpdate === version ? { afterMs, state: "failed" } : null),
 });
 
@@ -56,7 +60,7 @@ describe("a rolling update", () => {
     await world.clock.advance(5 * second);
     expect(state(world)).toBe("completed");
     expect(message(world)).toBe("update completed");
-    expect(Math.max(...world.mostRunning.values())).toBe(1);
+    expect(Math.max(...world.maxRunningBySlot.values())).toBe(1);
     const { updateStatus } = world.service("web");
     expect(updateStatus?.completedAt).not.toBeNull();
   });
@@ -89,7 +93,7 @@ describe("a rolling update", () => {
     await world.clock.advance(10 * second);
     expect(versions(world)).toEqual([1, 1, 1]);
     expect(fewest).toBe(3);
-    expect(Math.max(...world.mostRunning.values())).toBe(2);
+    expect(Math.max(...world.maxRunningBySlot.values())).toBe(2);
     expect(state(world)).toBe("completed");
   });
 
@@ -182,7 +186,7 @@ describe("a failing update", () => {
     const update = config({ failureAction: "rollback" });
     const world = await worldOf(specOf(0, { update, rollback: update }));
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       end: (task) =>
         task.meta.createdAt > 1_700_000_000_500 ? { afterMs: 200, state: "failed" } : null,
     };
@@ -207,7 +211,7 @@ describe("a failing update", () => {
   test("counts a failure within the monitoring period only", async () => {
     const world = await worldOf(specOf(0));
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       end: (task) =>
         task.spec.forceUpdate === 1 ? { afterMs: 7 * second, state: "failed" } : null,
     };
@@ -229,7 +233,7 @@ describe("a failing update", () => {
   test("keeps the old tasks of a start-first update that never runs", async () => {
     const world = await worldOf(specOf(0));
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       end: (task) => (task.spec.forceUpdate === 1 ? { afterMs: 0, state: "rejected" } : null),
     };
     world.updateService("web", specOf(1, { update: config({ order: "start-first" }) }));
@@ -243,7 +247,7 @@ describe("a failing update", () => {
     const world = await worldOf(specOf(0, { update }));
     const old = world.running("web").map(({ id }) => id);
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       end: (task) => (task.spec.forceUpdate === 1 ? { afterMs: 0, state: "rejected" } : null),
     };
     world.updateService("web", specOf(1, { update }));
@@ -257,7 +261,7 @@ describe("a failing update", () => {
     const update = config({ failureAction: "rollback" });
     const world = await worldOf(specOf(0, { update }));
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       startMs: (task) => (task.spec.forceUpdate === 1 ? null : 50),
     };
     world.updateService("web", specOf(1, { update }));
@@ -274,7 +278,7 @@ test("is not blocked by a drained slot that the restart policy does not refill",
   const task = (version: number) => testTaskSpec({ forceUpdate: version, restart });
   const world = await worldOf(specOf(0, { task: task(0) }));
   world.plan = {
-    ...healthy,
+    ...healthyPlan,
     startMs: ({ slot, spec }) => (slot === 1 && spec.forceUpdate === 1 ? null : 50),
   };
   world.updateService("web", specOf(1, { task: task(1) }));
@@ -330,7 +334,7 @@ describe("a leader's clock that is set back by an hour", () => {
     await world.clock.advance(20 * second);
     world.clock.jump(-3_600 * second);
     const { end } = failsAt(2, 2 * second);
-    world.plan = { ...healthy, end: (task) => (task.slot === 1 ? end(task) : null) };
+    world.plan = { ...healthyPlan, end: (task) => (task.slot === 1 ? end(task) : null) };
     const update = config({ failureAction: "rollback", parallelism: 0 });
     world.updateService("web", specOf(2, { update }));
     await world.clock.advance(60 * second);
@@ -344,7 +348,7 @@ describe("a leader's clock that is set back by an hour", () => {
     world.createService("web", specOf(0));
     await world.clock.advance(second);
     expect(versions(world)).toEqual([]);
-    world.plan = healthy;
+    world.plan = healthyPlan;
     world.clock.jump(-3_600 * second);
     await world.clock.advance(6 * second);
     expect(versions(world)).toEqual([0, 0, 0]);

@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
-import { createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import { createClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { explainTask } from "./explain-task.ts";
 
@@ -20,7 +20,7 @@ test.each([
     const specOf = (forceUpdate: number) =>
       testServiceSpec({ name: "once", task: testTaskSpec({ restart, forceUpdate }) });
     const failure = { afterMs: 500, state: "failed" } as const;
-    world.plan = { ...healthy, end: ({ spec }) => (spec.forceUpdate === 0 ? failure : null) };
+    world.plan = { ...healthyPlan, end: ({ spec }) => (spec.forceUpdate === 0 ? failure : null) };
     world.createService("once", specOf(0));
     await world.clock.advance(5_000);
     const advice = () =>

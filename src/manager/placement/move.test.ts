@@ -8,7 +8,11 @@ import { aMount } from "../../model/testing/rows.ts";
 import { updateRow } from "../../store/actions.ts";
 import { allocatorController } from "../allocator/allocator.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
-import { type ClusterFixture, createClusterFixture, healthy } from "../testing/cluster-fixture.ts";
+import {
+  type ClusterFixture,
+  createClusterFixture,
+  healthyPlan,
+} from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { placementController } from "./placement.ts";
 import { rebalanceController } from "./rebalance.ts";
@@ -91,7 +95,7 @@ describe("rebalancing", () => {
   test("keeps the old task when the new one fails, and does not retry immediately", async () => {
     const world = await worldWith(2, { labels: auto });
     world.plan = {
-      ...healthy,
+      ...healthyPlan,
       end: ({ nodeId }) => (nodeId === "n2" ? { afterMs: 0, state: "failed" } : null),
     };
     world.addNodes("n2");
@@ -128,7 +132,7 @@ describe("a drained node", () => {
 
   test("does not spin when the replacement fails", async () => {
     const world = await worldWith(1, { labels: startFirst });
-    world.plan = { ...healthy, end: () => ({ afterMs: 0, state: "failed" }) };
+    world.plan = { ...healthyPlan, end: () => ({ afterMs: 0, state: "failed" }) };
     world.addNodes("n2");
     const { spec } = world.node("n1");
     world.setNode("n1", { spec: { ...spec, availability: "drain" } });

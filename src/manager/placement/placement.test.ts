@@ -185,7 +185,7 @@ test("a cached node view is rebuilt when its tasks change or a failure expires",
 
 describe("explainTask", () => {
   const cases: readonly (readonly [string, Partial<Task>, string, number])[] = [
-    ["new", { status: aStatus() }, "waiting for the allocator to give it addresses", 2],
+    ["new", { status: aStatus() }, "waiting for the allocator to assign addresses", 2],
     [
       "new and told why",
       { status: aStatus({ message: "waiting for an address", error: "no free IP" }) },

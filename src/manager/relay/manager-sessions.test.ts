@@ -47,7 +47,7 @@ async function twoManagers({ followerId = "n2", leaderRelays = true } = {}) {
   await t.clock.advance(10);
   const connect = async (to: ManagerSessions, more: object = { relayable: true }) => {
     const agent = createTestChannel<ToAgent, ToManager>();
-    to.acceptSession(agent.near, { nodeId: "n1", role: "worker", address: "192.0.2.7" });
+    to.acceptSession(agent.channel, { nodeId: "n1", role: "worker", address: "192.0.2.7" });
     agent.deliver({
       kind: "hello",
       version: 1,

@@ -15,10 +15,10 @@ function connect() {
   if (up === undefined || down === undefined) throw new Error("two channels were created");
   const received: string[] = [];
   const parts = { clock, silenceMs: () => 4_000, onClose: () => {} };
-  const follower = new Multiplexer<string, string>({ ...parts, channel: up.near });
+  const follower = new Multiplexer<string, string>({ ...parts, channel: up.channel });
   const leader = new Multiplexer<string, string>({
     ...parts,
-    channel: down.near,
+    channel: down.channel,
     onStream(stream, { nodeId }) {
       stream.onMessage((message) => received.push(`${nodeId}: ${message.length}`));
       stream.onClose((reason) => received.push(`${nodeId}: ${reason}`));
@@ -69,7 +69,7 @@ test("a full queue closes only the stream that filled it", async () => {
   calm.send("xx");
   await exchange(1);
   expect(received).toEqual([
-    `flooding: more than ${queuedBytesMax} bytes wait for the relay connection`,
+    `flooding: more than ${queuedBytesMax} bytes are queued for the relay connection`,
     "calm: 2",
   ]);
 });

@@ -137,7 +137,7 @@ export class Multiplexer<Out, In> {
 
   #send(stream: number, message: Out): void {
     if (this.#queue.bytes > queuedBytesMax) {
-      const longest = this.#queue.longest() ?? stream;
+      const longest = this.#queue.longestStream() ?? stream;
       this.#abort(longest, `more than ${queuedBytesMax} bytes are queued for the relay connection`);
       if (longest === stream) return;
     }

@@ -30,10 +30,10 @@ export class SendQueue {
   /** Removes frames round-robin until their total size reaches `bytes` or none is left. */
   take(bytes: number): RelayFrame[] {
     const frames: RelayFrame[] = [];
-    const until = this.#bytes - bytes;
+    const targetBytes = this.#bytes - bytes;
     // Reinserting a stream moves it to the end of the map, where this loop visits it again.
     for (const [stream, queue] of this.#streams) {
-      if (this.#bytes <= until) break;
+      if (this.#bytes <= targetBytes) break;
       const frame = queue.frames.shift();
       this.#streams.delete(stream);
       if (frame === undefined) continue;
@@ -46,13 +46,13 @@ export class SendQueue {
   }
 
   /** Returns the stream with the most queued bytes, or null if all queues are empty. */
-  longest(): number | null {
-    let found: number | null = null;
+  longestStream(): number | null {
+    let longestStream: number | null = null;
     let maxBytes = 0;
     for (const [stream, { bytes }] of this.#streams) {
-      if (bytes > maxBytes) [found, maxBytes] = [stream, bytes];
+      if (bytes > maxBytes) [longestStream, maxBytes] = [stream, bytes];
     }
-    return found;
+    return longestStream;
   }
 
   drop(stream: number): void {

@@ -45,15 +45,18 @@ export class SessionRouter {
   readonly #options: SessionRouterOptions;
   readonly #clock: Clock;
   readonly #connections = new Set<Connection>();
-  /** The hellos that are waiting for a route or for a free opening slot, oldest first. */
-  readonly #waiting = new Map<Connection, ToManager>();
+  /**
+   * The hellos that are waiting, oldest first. They wait for a route, or until fewer than
+   * `openingSessionsMax` sessions are being opened.
+   */
+  readonly #pendingHellos = new Map<Connection, ToManager>();
   /** Connections whose hello the leader has not answered yet. */
   readonly #opening = new Set<Connection>();
   #route: Route | null = null;
   #isLocal = false;
   /** Without a route, connections are kept until this time. */
   #waitUntil = 0 as InstantMs;
-  #isDraining = false;
+  #isProcessingHellos = false;
 
   constructor(options: SessionRouterOptions) {
     this.#options = options;
@@ -87,7 +90,7 @@ export class SessionRouter {
       const routed = [...this.#connections].filter(({ upstream }) => upstream !== null);
       for (const connection of routed) this.#reopen(connection);
     }
-    this.#drain();
+    this.#processPendingHellos();
   }
 
   /** Redirects all agents, and those that connect later, until a route is set. */
@@ -141,25 +144,25 @@ export class SessionRouter {
       return;
     }
     if (isFirst) connection.channel.send({ kind: "accepted" });
-    if (this.#connections.has(connection)) this.#waiting.set(connection, hello);
-    this.#drain();
+    if (this.#connections.has(connection)) this.#pendingHellos.set(connection, hello);
+    this.#processPendingHellos();
   }
 
   /** Passes waiting hellos to the route, or redirects their agents if there is no route in time. */
-  #drain(): void {
-    if (this.#isDraining) return;
-    this.#isDraining = true;
-    for (const [connection, hello] of this.#waiting) {
+  #processPendingHellos(): void {
+    if (this.#isProcessingHellos) return;
+    this.#isProcessingHellos = true;
+    for (const [connection, hello] of this.#pendingHellos) {
       if (this.#route === null) {
         if (this.#clock.now() < this.#waitUntil) break;
         this.#redirect(connection);
       } else if (this.#opening.size < openingSessionsMax) {
-        this.#waiting.delete(connection);
+        this.#pendingHellos.delete(connection);
         this.#opening.add(connection);
         this.#open(connection, hello, this.#route);
       } else break;
     }
-    this.#isDraining = false;
+    this.#isProcessingHellos = false;
   }
 
   #open(connection: Connection, hello: ToManager, route: Route): void {
@@ -168,7 +171,7 @@ export class SessionRouter {
     upstream.onMessage((message) => {
       if (message.kind === "welcome") connection.isWelcomed = true;
       if (message.kind !== "heartbeat-reply") connection.channel.send(message);
-      if (this.#opening.delete(connection)) this.#drain();
+      if (this.#opening.delete(connection)) this.#processPendingHellos();
     });
     upstream.onClose((reason) => {
       if (connection.upstream === upstream) this.#close(connection, reason);
@@ -203,9 +206,9 @@ export class SessionRouter {
   #close(connection: Connection, reason: string): void {
     if (!this.#connections.delete(connection)) return;
     connection.cancelHelloTimeout?.();
-    this.#waiting.delete(connection);
+    this.#pendingHellos.delete(connection);
     this.#detach(connection, reason);
     connection.channel.close(reason);
-    this.#drain();
+    this.#processPendingHellos();
   }
 }

@@ -7,7 +7,7 @@ import type { Channel } from "../../wire/channel.ts";
 export class VirtualChannel<Out, In> implements Channel<Out, In> {
   readonly #owner: Pick<Channel<Out, In>, "send" | "close">;
   #receive: ((message: In) => void) | null = null;
-  #waiting: In[] = [];
+  #pendingMessages: In[] = [];
   #onClosed: ((reason: string) => void) | null = null;
   #closeReason: string | null = null;
 
@@ -21,12 +21,12 @@ export class VirtualChannel<Out, In> implements Channel<Out, In> {
 
   onMessage(receive: (message: In) => void): void {
     this.#receive = receive;
-    for (const message of this.#waiting.splice(0)) this.deliver(message);
+    for (const message of this.#pendingMessages.splice(0)) this.deliver(message);
   }
 
-  onClose(closed: (reason: string) => void): void {
-    this.#onClosed = closed;
-    if (this.#closeReason !== null) closed(this.#closeReason);
+  onClose(listener: (reason: string) => void): void {
+    this.#onClosed = listener;
+    if (this.#closeReason !== null) listener(this.#closeReason);
   }
 
   close(reason: string): void {
@@ -39,7 +39,7 @@ export class VirtualChannel<Out, In> implements Channel<Out, In> {
   /** Called by the owner when a message arrives. */
   deliver(message: In): void {
     if (this.#closeReason !== null) return;
-    if (this.#receive === null) this.#waiting.push(message);
+    if (this.#receive === null) this.#pendingMessages.push(message);
     else this.#receive(message);
   }
 

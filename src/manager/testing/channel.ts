@@ -3,7 +3,7 @@ import type { Channel } from "../../wire/channel.ts";
 
 export interface TestChannelPair<Out, In> {
   /** The end under test. */
-  readonly near: Channel<Out, In>;
+  readonly channel: Channel<Out, In>;
   /** Messages that the end under test sent. */
   readonly sent: Out[];
   /** Delivers a message to the end under test. */
@@ -27,7 +27,7 @@ export function createTestChannel<Out, In>(): TestChannelPair<Out, In> {
   };
   return {
     sent,
-    near: {
+    channel: {
       send(message) {
         if (reason === null) sent.push(message);
       },

@@ -38,7 +38,7 @@ export interface Plan {
   /** Returns the time that the task takes to stop, in ms. */
   stopMs(task: Task): number;
 }
-export const healthy: Plan = { startMs: () => 50, end: () => null, stopMs: () => 20 };
+export const healthyPlan: Plan = { startMs: () => 50, end: () => null, stopMs: () => 20 };
 
 export interface ClusterFixture {
   readonly store: Store;
@@ -46,7 +46,7 @@ export interface ClusterFixture {
   readonly proposer: TestProposer;
   readonly loop: ControllerLoop;
   /** For each slot, the highest number of tasks that ran concurrently on nodes that were up. */
-  readonly mostRunning: Map<string, number>;
+  readonly maxRunningBySlot: Map<string, number>;
   plan: Plan;
   /** The nodes that have lost power and send no reports. */
   readonly offlineNodes: Set<string>;
@@ -80,8 +80,8 @@ class SimulatedCluster implements ClusterFixture {
   readonly clock: TestClock = createTestClock();
   readonly proposer: TestProposer = createTestProposer(this.store, this.clock);
   readonly loop: ControllerLoop;
-  readonly mostRunning: Map<string, number> = new Map();
-  plan: Plan = healthy;
+  readonly maxRunningBySlot: Map<string, number> = new Map();
+  plan: Plan = healthyPlan;
   readonly offlineNodes: Set<string> = new Set();
   readonly #timers = new Map<string, () => void>();
 
@@ -207,9 +207,9 @@ class SimulatedCluster implements ClusterFixture {
     const task = this.store.view().table("tasks").get(id);
     if (task === undefined || isTerminal(task.status.state)) return;
     if (task.nodeId !== null && this.offlineNodes.has(task.nodeId)) return;
-    const after = this.clock.now();
-    const status = { ...task.status, state, message: state, at: after, appliedAt: after };
-    const runningAt = state === "running" ? { runningAt: after } : {};
+    const now = this.clock.now();
+    const status = { ...task.status, state, message: state, at: now, appliedAt: now };
+    const runningAt = state === "running" ? { runningAt: now } : {};
     this.proposer.commit([updateRow("tasks", task, { status, ...runningAt })]);
   }
 
@@ -221,7 +221,7 @@ class SimulatedCluster implements ClusterFixture {
       const isUp = view.table("nodes").get(task.nodeId ?? "")?.state !== "down";
       if (task.status.state === "running" && isUp) count += 1;
     }
-    this.mostRunning.set(key, Math.max(this.mostRunning.get(key) ?? 0, count));
+    this.maxRunningBySlot.set(key, Math.max(this.maxRunningBySlot.get(key) ?? 0, count));
   }
 }
 
@@ -239,10 +239,10 @@ const testPlacement: Controller = {
   *keysAtStart() {
     yield "all";
   },
-  reconcile(_key, view, after) {
+  reconcile(_key, view, now) {
     const load = new Map<string, number>();
     for (const node of view.table("nodes").all()) {
-      if (takesTasks(node)) load.set(node.id, 0);
+      if (acceptsTasks(node)) load.set(node.id, 0);
     }
     const waiting: Task[] = [];
     for (const task of view.table("tasks").all()) {
@@ -254,12 +254,12 @@ const testPlacement: Controller = {
     const groups: ActionGroup[] = [];
     for (const task of waiting) {
       const pinnedNode = view.table("nodes").get(task.nodeId ?? "");
-      if (pinnedNode !== undefined && !takesTasks(pinnedNode)) continue;
+      if (pinnedNode !== undefined && !acceptsTasks(pinnedNode)) continue;
       const nodeId =
         task.nodeId ?? leastLoaded(load, view.table("nodes").get.bind(view.table("nodes")));
       if (nodeId === null) continue;
       load.set(nodeId, (load.get(nodeId) ?? 0) + 1);
-      groups.push([assignTask(task, nodeId, after)]);
+      groups.push([assignTask(task, nodeId, now)]);
     }
     return groups.length === 0 ? noChange : { groups, requeueAt: null };
   },
@@ -269,7 +269,7 @@ function isUnplaced({ status }: Task): boolean {
   return status.state === "new" || status.state === "pending";
 }
 
-function takesTasks({ state, spec }: Node): boolean {
+function acceptsTasks({ state, spec }: Node): boolean {
   return state === "ready" && spec.availability === "active";
 }
 
@@ -280,13 +280,13 @@ function leastLoaded(
   let found: string | null = null;
   for (const [id, count] of load) {
     const node = getNode(id);
-    if (node === undefined || !takesTasks(node)) continue;
+    if (node === undefined || !acceptsTasks(node)) continue;
     if (found === null || count < (load.get(found) ?? 0)) found = id;
   }
   return found;
 }
 
-function assignTask(task: Task, nodeId: string, after: InstantMs): Action {
-  const status = { ...task.status, state: "assigned" as const, at: after, appliedAt: after };
+function assignTask(task: Task, nodeId: string, now: InstantMs): Action {
+  const status = { ...task.status, state: "assigned" as const, at: now, appliedAt: now };
   return updateRow("tasks", task, { nodeId, status });
 }

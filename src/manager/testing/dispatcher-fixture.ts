@@ -88,7 +88,7 @@ export function setUp(slowdown = 1): DispatcherFixture {
     to = dispatcher,
   ): Pair => {
     const pair = createTestChannel<ToAgent, ToManager>();
-    to.accept(pair.near, { nodeId, role: "worker", address: "192.0.2.7" });
+    to.accept(pair.channel, { nodeId, role: "worker", address: "192.0.2.7" });
     pair.deliver({
       kind: "hello",
       version: 1,

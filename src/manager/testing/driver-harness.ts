@@ -46,20 +46,20 @@ export const emptyReady: Ready = {
 export function entry(index: number, bytes = 1, term = 1): Entry {
   return { index, term, kind: "normal", data: new Uint8Array(bytes) };
 }
-export function entries(from: number, through: number, bytes = 1): Entry[] {
-  return Array.from({ length: through - from + 1 }, (_, index) => entry(from + index, bytes));
+export function entries(from: number, lastIndex: number, bytes = 1): Entry[] {
+  return Array.from({ length: lastIndex - from + 1 }, (_, index) => entry(from + index, bytes));
 }
-export function token(lastIndex: number): StorageAck {
+export function storageAck(lastIndex: number): StorageAck {
   return { term: 1, lastIndex, lastTerm: 1, snapshotIndex: null };
 }
 /** Returns a Ready that saves these entries, with an acknowledgement that waits for the save. */
-export function saving(list: readonly Entry[], overrides: Partial<Ready> = {}): Ready {
+export function readyWithSave(list: readonly Entry[], overrides: Partial<Ready> = {}): Ready {
   const last = list.at(-1)?.index ?? 0;
   return {
     ...emptyReady,
     entries: list,
     mustSync: true,
-    save: token(last),
+    save: storageAck(last),
     messagesAfterAppend: [reply(last)],
     ...overrides,
   };

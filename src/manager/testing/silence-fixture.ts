@@ -53,7 +53,7 @@ export async function swarmWith(
   return cluster;
 }
 
-export function silence(cluster: ClusterFixture, ...nodeIds: readonly string[]): void {
+export function disconnectNodes(cluster: ClusterFixture, ...nodeIds: readonly string[]): void {
   for (const id of nodeIds) {
     cluster.offlineNodes.add(id);
     cluster.setNode(id, { state: "down" });
@@ -76,7 +76,7 @@ export function endTask(cluster: ClusterFixture, { id }: Task, state: "failed" |
 }
 
 /** Returns the tasks of `web` that are running and should be, sorted by slot. */
-export function serving(cluster: ClusterFixture): readonly Task[] {
+export function servingTasks(cluster: ClusterFixture): readonly Task[] {
   return cluster
     .running("web")
     .filter(({ desired }) => !isTerminal(desired))
@@ -84,7 +84,7 @@ export function serving(cluster: ClusterFixture): readonly Task[] {
 }
 
 export function firstServingTask(cluster: ClusterFixture): Task {
-  return present(serving(cluster)[0], "a running task");
+  return present(servingTasks(cluster)[0], "a running task");
 }
 
 export function ids(tasks: readonly Task[]): readonly string[] {

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { expect, test } from "vitest";
-import { isSealed, packBackup, unpackBackup } from "./backup-file.ts";
+import { isEncryptedBackup, packBackup, unpackBackup } from "./backup-file.ts";
 
 const content = new Uint8Array(randomBytes(3_000));
 
@@ -12,7 +12,7 @@ test.each([null, "correct horse"])(
   "with passphrase %s, the content is restored",
   async (passphrase) => {
     const file = await packBackup(content, passphrase);
-    expect(isSealed(file, "f")).toBe(passphrase !== null);
+    expect(isEncryptedBackup(file, "f")).toBe(passphrase !== null);
     expect(new Uint8Array(await unpackBackup(file, "f", passphrase))).toEqual(content);
   },
 );

@@ -15,7 +15,7 @@ const checksumBytes = 32;
 const tagBytes = 16;
 const algorithm = "aes-256-gcm";
 /** The scrypt parameters. Each guess costs 32 MiB and a few tenths of a second. */
-const cost = { N: 2 ** 15, r: 8, p: 1 } as const;
+const scryptCost = { N: 2 ** 15, r: 8, p: 1 } as const;
 const scryptBytesMax: number = 64 * 1024 * 1024;
 
 interface BodyInfo {
@@ -31,24 +31,24 @@ export async function packBackup(
   content: Uint8Array,
   passphrase: string | null,
 ): Promise<Uint8Array> {
-  const plain = await compress(content);
-  const buildHeader = (packing: BodyInfo) =>
-    Buffer.from(`${magic}${format}\n${JSON.stringify(packing)}\n`);
+  const plaintext = await compress(content);
+  const buildHeader = (bodyInfo: BodyInfo) =>
+    Buffer.from(`${magic}${format}\n${JSON.stringify(bodyInfo)}\n`);
   if (passphrase === null)
-    return withChecksum(buildHeader({ bytes: plain.length, seal: null }), plain);
+    return withChecksum(buildHeader({ bytes: plaintext.length, seal: null }), plaintext);
   const [salt, nonce] = [randomBytes(16), randomBytes(12)];
   const seal = { salt: salt.toString("base64"), nonce: nonce.toString("base64") };
-  const head = buildHeader({ bytes: plain.length + tagBytes, seal });
+  const header = buildHeader({ bytes: plaintext.length + tagBytes, seal });
   const cipher = createCipheriv(algorithm, await keyFromPassphrase(passphrase, salt), nonce);
-  cipher.setAAD(head);
+  cipher.setAAD(header);
   return withChecksum(
-    head,
-    Buffer.concat([cipher.update(plain), cipher.final(), cipher.getAuthTag()]),
+    header,
+    Buffer.concat([cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]),
   );
 }
 
 /** Returns true if the backup requires a passphrase. Throws like `unpackBackup`. */
-export function isSealed(file: Uint8Array, name: string): boolean {
+export function isEncryptedBackup(file: Uint8Array, name: string): boolean {
   return parseFile(file, name).packing.seal !== null;
 }
 
@@ -61,24 +61,24 @@ export async function unpackBackup(
   name: string,
   passphrase: string | null,
 ): Promise<Uint8Array> {
-  const { head, packing, body } = parseFile(file, name);
-  const { seal } = packing;
-  if (seal === null) return await decompressed(body, name);
+  const { head: header, packing: bodyInfo, body } = parseFile(file, name);
+  const { seal } = bodyInfo;
+  if (seal === null) return await decompressBody(body, name);
   if (passphrase === null) {
     throw invalidBackupError(name, "it is encrypted: give its passphrase with --passphrase-file");
   }
   const key = await keyFromPassphrase(passphrase, Buffer.from(seal.salt, "base64"));
   const cipher = createDecipheriv(algorithm, key, Buffer.from(seal.nonce, "base64"));
-  cipher.setAAD(head);
+  cipher.setAAD(header);
   cipher.setAuthTag(body.subarray(-tagBytes));
-  const plain = cipher.update(body.subarray(0, -tagBytes));
+  const plaintext = cipher.update(body.subarray(0, -tagBytes));
   try {
     cipher.final();
   } catch {
     // The file's checksum is valid, so only the key can be wrong.
     throw invalidBackupError(name, "the passphrase is incorrect");
   }
-  return await decompressed(plain, name);
+  return await decompressBody(plaintext, name);
 }
 
 function parseFile(file: Uint8Array, name: string) {
@@ -96,11 +96,11 @@ function parseFile(file: Uint8Array, name: string) {
     );
   }
   const secondLineEnd = bytes.indexOf("\n", firstLineEnd + 1);
-  const packing = parseBodyInfo(
+  const bodyInfo = parseBodyInfo(
     bytes.subarray(firstLineEnd + 1, Math.max(secondLineEnd, firstLineEnd + 1)).toString(),
   );
-  if (packing === null) throw invalidBackupError(name, "its beginning is cut off or changed");
-  const end = secondLineEnd + 1 + packing.bytes;
+  if (bodyInfo === null) throw invalidBackupError(name, "its beginning is cut off or changed");
+  const end = secondLineEnd + 1 + bodyInfo.bytes;
   if (bytes.length < end + checksumBytes) {
     throw invalidBackupError(
       name,
@@ -113,7 +113,7 @@ function parseFile(file: Uint8Array, name: string) {
   }
   return {
     head: bytes.subarray(0, secondLineEnd + 1),
-    packing,
+    packing: bodyInfo,
     body: bytes.subarray(secondLineEnd + 1, end),
   };
 }
@@ -130,7 +130,7 @@ function parseBodyInfo(text: string): BodyInfo | null {
   }
 }
 
-async function decompressed(body: Uint8Array, name: string): Promise<Uint8Array> {
+async function decompressBody(body: Uint8Array, name: string): Promise<Uint8Array> {
   try {
     return await decompress(body, { maxOutputLength: backupBytesMax });
   } catch (error) {
@@ -139,11 +139,11 @@ async function decompressed(body: Uint8Array, name: string): Promise<Uint8Array>
 }
 
 function keyFromPassphrase(passphrase: string, salt: Buffer): Promise<Buffer> {
-  return deriveKey(passphrase, salt, 32, { ...cost, maxmem: scryptBytesMax });
+  return deriveKey(passphrase, salt, 32, { ...scryptCost, maxmem: scryptBytesMax });
 }
 
-function withChecksum(head: Uint8Array, body: Uint8Array): Uint8Array {
-  const all = Buffer.concat([head, body]);
+function withChecksum(header: Uint8Array, body: Uint8Array): Uint8Array {
+  const all = Buffer.concat([header, body]);
   return Buffer.concat([all, createHash("sha256").update(all).digest()]);
 }
 

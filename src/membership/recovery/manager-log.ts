@@ -21,7 +21,7 @@ import type { ClusterSpec } from "../../model/cluster.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Store } from "../../store/types.ts";
 import { decodeBody, encodeStore } from "../../wire/codec.ts";
-import { refuseLostLog } from "../open-manager.ts";
+import { requireLogFiles } from "../open-manager.ts";
 import type { SwarmFiles, SwarmState } from "../swarm-state.ts";
 
 /** A cluster's rows and the Raft term in which they were saved. */
@@ -45,7 +45,7 @@ export async function readManagerLog(
   { files, log }: Pick<Dependencies, "files" | "log">,
 ): Promise<SavedCluster> {
   const directory = files.raftDirectory(raftId);
-  await refuseLostLog(directory);
+  await requireLogFiles(directory);
   const cipher = await openDataKeyCipher(files.keyFile);
   return await withLog(directory, cipher, log, async (storage) => {
     const { snapshot, entries, hardState } = await storage.load();
@@ -79,10 +79,17 @@ export async function initializeAsOnlyManager(
     assert(result?.ok === true, "rows that were just read have not changed");
   };
   write(makeSoleManager(store.view(), state));
-  const { meta, spec: before } = requireCluster(store.view());
+  const { meta, spec: currentSpec } = requireCluster(store.view());
   const noRotation = { workerToken: false, managerToken: false, unlockKey: false };
   write(
-    updateCluster(store.view(), meta.version, { ...before, ...spec }, noRotation, random, null),
+    updateCluster(
+      store.view(),
+      meta.version,
+      { ...currentSpec, ...spec },
+      noRotation,
+      random,
+      null,
+    ),
   );
   const { index } = store.view();
   const cluster = requireCluster(store.view());
@@ -96,11 +103,11 @@ export async function initializeAsOnlyManager(
   );
   await files.saveIdentity({ caPem: cluster.rootCa.certificatePem, certificatePem, keyPem });
   const keys = await openDataKeyCipher(files.keyFile);
-  const { keyFilePath: source, keyIds: keyIds, current } = keys;
-  // The old log may still need the previous key, so hide that key from the new log to keep it from
-  // being retired.
+  const { keyFilePath: keyFilePath, keyIds: keyIds, current } = keys;
+  // The old log may still need the previous key. Hide that key from the new log, which would
+  // otherwise delete it.
   const cipher: LogCipher = {
-    keyFilePath: source,
+    keyFilePath: keyFilePath,
     keyIds: keyIds,
     current,
     previous: null,
@@ -130,11 +137,11 @@ async function withLog<T>(
   directory: string,
   cipher: LogCipher,
   log: Log,
-  use: (storage: RaftLog) => Promise<T>,
+  work: (storage: RaftLog) => Promise<T>,
 ): Promise<T> {
   const storage = await openRaftLog({ directory, log, cipher });
   try {
-    return await use(storage);
+    return await work(storage);
   } finally {
     await storage.close().catch((error: unknown) => {
       log.warn({ directory, error: errorMessage(error) }, "closing a raft log failed");

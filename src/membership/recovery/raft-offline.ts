@@ -35,7 +35,7 @@ export interface RaftFiles {
 export async function checkRaft(files: RaftFiles): Promise<LogReport> {
   const directory = await findLog(files.path);
   await refuseIfLocked(directory);
-  return await withCheckedLog(directory, files, async (_disk, checked) => checked.report);
+  return await withCheckedLog(directory, files, async (_disk, checkResult) => checkResult.report);
 }
 
 /**
@@ -50,10 +50,10 @@ export async function repairRaft(
   const directory = await findLog(files.path);
   const unlock = await lockDirectory(directory);
   try {
-    return await withCheckedLog(directory, files, async (disk, checked) => {
-      const steps = planRepair(checked);
+    return await withCheckedLog(directory, files, async (disk, checkResult) => {
+      const steps = planRepair(checkResult);
       const done = confirm(directory, steps) && steps.length > 0;
-      if (done) await repairLog(disk, checked);
+      if (done) await repairLog(disk, checkResult);
       return { directory, done };
     });
   } finally {
@@ -64,7 +64,7 @@ export async function repairRaft(
 async function withCheckedLog<T>(
   directory: string,
   files: RaftFiles,
-  use: (disk: OpenLogDisk, checked: CheckResult) => Promise<T>,
+  work: (disk: OpenLogDisk, checkResult: CheckResult) => Promise<T>,
 ): Promise<T> {
   const keyPath = files.keyFile ?? join(dirname(directory), "certificates", "swarm-node.pem");
   if (files.keyFile !== null) await requirePathType(files.keyFile, "isFile");
@@ -81,7 +81,7 @@ async function withCheckedLog<T>(
   const cipher = await openDataKeyCipher(keyFile);
   const disk = await openLogDisk(directory);
   try {
-    return await use(disk, await checkLog(disk, cipher));
+    return await work(disk, await checkLog(disk, cipher));
   } finally {
     await disk.close();
   }

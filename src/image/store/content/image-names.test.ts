@@ -19,7 +19,7 @@ const question = (sequence: number, name: string) =>
 function nodeEnd() {
   const client = new ImageNameClient(async () => image("without session"));
   const wire = createTestChannel<ToManager, ToAgent>();
-  const agent = client.wrapChannel(wire.near);
+  const agent = client.wrapChannel(wire.channel);
   const heard: string[] = [];
   agent.onMessage(({ kind }) => heard.push(kind));
   agent.onClose(() => heard.push("closed"));
@@ -34,9 +34,9 @@ function leaderEnd(server: ImageNameServer) {
   const wire = createTestChannel<ToAgent, ToManager>();
   const answers: (() => void)[] = [];
   const dispatcher = server.wrapChannel({
-    ...wire.near,
+    ...wire.channel,
     send(message) {
-      wire.near.send(message);
+      wire.channel.send(message);
       answers.shift()?.();
     },
   });
