@@ -123,7 +123,7 @@ test("a task waits for a network that is not known yet", async () => {
   const { node, start, clock, networks } = createNetworkFixture();
   start();
   networks.assign(assigned(1, [], []));
-  await expect(networks.prepare(task)).rejects.toThrow("network net is not known here yet");
+  await expect(networks.prepare(task)).rejects.toThrow("network net is not known on this node yet");
   networks.assign(assigned(2, []));
   await clock.advance(0);
   await networks.prepare(task);
