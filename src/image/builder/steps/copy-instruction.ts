@@ -182,8 +182,8 @@ function createFileReader(layers: readonly string[]): (path: string) => Promise<
 }
 
 /**
- * Resolves `user[:group]` to numeric IDs. A UID without a group is also used as the GID. `read`
- * returns a text file of the image, or null if it is missing.
+ * Resolves `user[:group]` to numeric IDs. A UID without a group is also used as the GID.
+ * `readImageFile` returns a text file of the image, or null if it is missing.
  */
 async function resolveOwner(
   text: string,
