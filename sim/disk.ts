@@ -41,7 +41,7 @@ interface Durable {
 }
 
 /**
- * Creates a disk whose saves take from 0 to `slowMsMax` milliseconds. `observe` is called when a
+ * Creates a disk whose saves take from 0 to `saveLatencyMsMax` milliseconds. `observe` is called when a
  * save becomes durable.
  */
 export function createDisk(

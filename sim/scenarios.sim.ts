@@ -6,14 +6,14 @@ import { type RunResult, runSeed } from "./simulation.ts";
 const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "leader-crash": ({ faults }) => faults.crashes,
   "task-exits": ({ faults }) => faults.clockJumps,
-  silence: ({ resumedTasks: continued, placementsOnDataNode: returnedToData }) =>
-    continued + returnedToData,
+  silence: ({ resumedTasks: resumedTasks, placementsOnDataNode: placementsOnDataNode }) =>
+    resumedTasks + placementsOnDataNode,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,
   bridge: ({ faults }) => faults.partitions,
   "worker-power-off": ({ faults }) => faults.powerOffs,
   moves: ({ faults }) => faults.powerOffs,
-  priorities: ({ preemptedTasks: madeRoom }) => madeRoom,
+  priorities: ({ preemptedTasks: preemptedTasks }) => preemptedTasks,
   "promote-demote": ({ faults }) => faults.crashes + faults.powerOffs + faults.partitions,
 };
 

@@ -524,8 +524,8 @@ export class Host implements Endpoint {
       let command: Command | null = null;
       if (entry.kind === "normal") {
         command = decodeCommand(entry.data);
-        const { isNew: fresh, result } = registers.apply(command);
-        if (fresh) checker.onEffect(entry.index, command.client, command.sequence, result);
+        const { isNew: isNew, result } = registers.apply(command);
+        if (isNew) checker.onEffect(entry.index, command.client, command.sequence, result);
       }
       checker.onApply(watch, entry, registers.hash);
       if (command !== null) respondToWaiter(running, command);

@@ -125,38 +125,43 @@ export async function prunableContainers(
 }
 
 function matchesNetwork(filters: Filters, container: Container): boolean {
-  const wanted = filters.get("network");
-  if (wanted === undefined || wanted.length === 0) return true;
+  const filterValues = filters.get("network");
+  if (filterValues === undefined || filterValues.length === 0) return true;
   const mode = networkMode(container);
   return (
-    (["host", "none"].includes(mode) && wanted.includes(mode)) ||
+    (["host", "none"].includes(mode) && filterValues.includes(mode)) ||
     connectedNetworks(container).some(
       ({ networkName, networkId }) =>
-        wanted.includes(networkName) || wanted.some((id) => id !== "" && networkId.startsWith(id)),
+        filterValues.includes(networkName) ||
+        filterValues.some((id) => id !== "" && networkId.startsWith(id)),
     )
   );
 }
 
 function matchesVolume(filters: Filters, container: Container): boolean {
-  const wanted = filters.get("volume");
-  if (wanted === undefined || wanted.length === 0) return true;
+  const filterValues = filters.get("volume");
+  if (filterValues === undefined || filterValues.length === 0) return true;
   return container.mounts.some(
-    (mount) => wanted.includes(mount.target) || wanted.includes(mount.source ?? mount.target),
+    (mount) =>
+      filterValues.includes(mount.target) || filterValues.includes(mount.source ?? mount.target),
   );
 }
 
 /** As in Docker, a container matches if any of its published or exposed ports matches. */
-function matchesPorts(filters: Filters, { state, ports = [], host }: Container): boolean {
+function matchesPorts(
+  filters: Filters,
+  { state, ports = [], host: hostConfig }: Container,
+): boolean {
   const published = filters.get("publish") ?? [];
   const exposed = filters.get("expose") ?? [];
   if (published.length + exposed.length === 0) return true;
   if (state !== "running") return false;
   const matchesAnyRange = (
-    wanted: readonly string[],
+    filterValues: readonly string[],
     number: number,
     protocol: string | undefined,
   ) =>
-    wanted.some((text) => {
+    filterValues.some((text) => {
       const range = portRange(text);
       return range.first <= number && number <= range.last && range.protocol === protocol;
     });
@@ -166,7 +171,7 @@ function matchesPorts(filters: Filters, { state, ports = [], host }: Container):
         matchesAnyRange(published, port.published, port.protocol) ||
         matchesAnyRange(exposed, port.target, port.protocol),
     ) ||
-    (host?.exposedPorts ?? []).some((port) => {
+    (hostConfig?.exposedPorts ?? []).some((port) => {
       const [number, protocol] = port.split("/");
       return matchesAnyRange(exposed, Number(number), protocol);
     })
@@ -175,9 +180,9 @@ function matchesPorts(filters: Filters, { state, ports = [], host }: Container):
 
 /** Resolves the image references in the `ancestor` filter to image IDs. */
 async function ancestorIds(backend: Backend, filters: Filters): Promise<ReadonlySet<string>> {
-  const wanted = filters.get("ancestor") ?? [];
-  const found = wanted.map((name) => backend.images.get(name).catch(() => null));
-  return new Set((await Promise.all(found)).flatMap((image) => image?.id ?? []));
+  const filterValues = filters.get("ancestor") ?? [];
+  const lookups = filterValues.map((name) => backend.images.get(name).catch(() => null));
+  return new Set((await Promise.all(lookups)).flatMap((image) => image?.id ?? []));
 }
 
 /**
@@ -189,11 +194,12 @@ function matchesAncestor(
   ids: ReadonlySet<string>,
   container: Container,
 ): boolean {
-  const wanted = filters.get("ancestor");
-  if (wanted === undefined || wanted.length === 0 || ids.has(container.imageId)) return true;
+  const filterValues = filters.get("ancestor");
+  if (filterValues === undefined || filterValues.length === 0 || ids.has(container.imageId))
+    return true;
   const hex = container.imageId.replace(/^sha256:/, "");
   const name = container.imageRef.replace(/@.*$/, "");
-  return wanted.some(
+  return filterValues.some(
     (image) =>
       container.imageRef === image ||
       name === image ||

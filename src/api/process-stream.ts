@@ -60,7 +60,7 @@ export function withoutFrames(output: Writable): Writable {
  * `framed` is true, terminal output is wrapped in Docker's frames.
  */
 export async function connectStreams(
-  { terminal, stream, waitUntilExitRecorded: untilRecorded }: ProcessStream,
+  { terminal, stream, waitUntilExitRecorded: waitUntilExitRecorded }: ProcessStream,
   { input, output }: ClientStream,
   detachKeys: Uint8Array,
   framed = false,
@@ -95,7 +95,7 @@ export async function connectStreams(
   );
   // Wait until the exit is recorded, because clients inspect the container for its exit code as
   // soon as the stream ends.
-  if (isComplete) await untilRecorded?.();
+  if (isComplete) await waitUntilExitRecorded?.();
   output.off("close", disconnect);
   output.end();
   input?.resume();

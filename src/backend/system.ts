@@ -45,7 +45,7 @@ export interface SystemInfo {
   readonly architecture: string;
   readonly cpus: number;
   /** The available CPUs in the kernel's list format, such as `0-3,8`. */
-  readonly cpuList: string;
+  readonly processors: string;
   /** The available NUMA memory nodes, in the kernel's list format. */
   readonly memoryNodes: string;
   readonly memoryBytes: number;

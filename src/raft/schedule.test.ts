@@ -31,7 +31,7 @@ const LATE_SAVES = { asyncStorageWrites: true };
  * proposals until the application intervened.
  */
 const ETCD_TIMING = {
-  appendsAtOnce: true,
+  sendAppendsImmediately: true,
   preVote: false,
   refusedMembership: "empty-entry",
 } as const;

@@ -112,7 +112,7 @@ export class Table<R extends Stored> {
   }
 }
 
-/** The version token that all empty results share. */
+/** The stamp that all empty results share. */
 const emptyStamp: object = {};
 
 interface Index<R> {

@@ -24,9 +24,9 @@ export class ClientSession {
 
   constructor(connection: Duplex) {
     this.#client = new RpcClient(connection);
-    const ended = new AbortController();
-    this.signal = ended.signal;
-    this.#client.onClose(() => ended.abort());
+    const abortController = new AbortController();
+    this.signal = abortController.signal;
+    this.#client.onClose(() => abortController.abort());
   }
 
   close(): void {
@@ -62,10 +62,10 @@ export class ClientSession {
   /** Returns the secret `id`, or null if the user did not provide it. */
   async secret(id: string): Promise<Uint8Array | null> {
     const path = "/moby.buildkit.secrets.v1.Secrets/GetSecret";
-    const found = await nullIfMissing(
+    const response = await nullIfMissing(
       this.#client.callUnary(path, ["SecretRequest", { id }], "Secret"),
     );
-    return found?.data ?? null;
+    return response?.data ?? null;
   }
 
   /** Returns whether the client forwards the SSH agent `id`. */
@@ -95,12 +95,12 @@ export class ClientSession {
 
   async credentials(host: string): Promise<RegistryCredentials | null> {
     const path = "/moby.filesync.v1.Auth/Credentials";
-    const found = await nullIfMissing(
+    const response = await nullIfMissing(
       this.#client.callUnary(path, ["CredentialsRequest", { host }], "Credentials"),
     );
-    if (found === null || found.secret === "") return null;
+    if (response === null || response.secret === "") return null;
     // A secret without a username is an identity token.
-    const { username, secret } = found;
+    const { username, secret } = response;
     const isToken = username === "";
     return {
       username,
@@ -157,7 +157,7 @@ function encodeHeader(name: string, values: readonly string[]): OutgoingHttpHead
 /** The open sessions, keyed by the ID that the client chose. */
 export class Sessions {
   readonly #open = new Map<string, ClientSession>();
-  readonly #waiting = new Set<() => void>();
+  readonly #waiters = new Set<() => void>();
 
   add(connection: Duplex, headers: IncomingHttpHeaders): ClientSession {
     const id = String(headers["x-docker-expose-session-uuid"] ?? "");
@@ -166,7 +166,7 @@ export class Sessions {
     session.signal.addEventListener("abort", () => {
       if (this.#open.get(id) === session) this.#open.delete(id);
     });
-    for (const wake of [...this.#waiting]) wake();
+    for (const wake of [...this.#waiters]) wake();
     return session;
   }
 
@@ -186,13 +186,13 @@ export class Sessions {
       };
       const cleanUp = () => {
         clearTimeout(timer);
-        this.#waiting.delete(check);
+        this.#waiters.delete(check);
       };
       const timer = setTimeout(() => {
         cleanUp();
         reject(failure("not-found", `no active session for ${id}: the client disconnected`));
       }, sessionWaitMs);
-      this.#waiting.add(check);
+      this.#waiters.add(check);
     });
   }
 

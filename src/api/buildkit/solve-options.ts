@@ -11,9 +11,10 @@ import { readCreateRequest } from "../convert/create-container.ts";
 import type { HostCapabilities } from "../convert/host-resources.ts";
 
 /** Options that are purely informational or that are handled by the caller. */
-const informational = /^(frontend\.caps|cmdline|vcs:.*|local-sessionid:.*|input-metadata:.*)$/;
+const informationalOptions =
+  /^(frontend\.caps|cmdline|vcs:.*|local-sessionid:.*|input-metadata:.*)$/;
 /** Options that are supported only with values that have no effect. */
-const restricted: ReadonlyMap<string, RegExp> = new Map([
+const restrictedOptions: ReadonlyMap<string, RegExp> = new Map([
   ["contextkey", /^context$/],
   ["dockerfilekey", /^dockerfile$/],
   ["multi-platform", /^(0|f|false)$/i],
@@ -46,16 +47,16 @@ const hostNumberFields: ReadonlyMap<string, string> = new Map([
 export function readSolveOptions(
   options: Readonly<Record<string, string>>,
   inputs: ReadonlyMap<string, string>,
-  machine: HostCapabilities,
+  capabilities: HostCapabilities,
 ): Omit<BuildRequest, "context" | "client" | "take" | "signal"> {
   const args = new Map<string, string>();
   const labels: Record<string, string> = {};
   const contexts = new Map<string, string>();
-  const host: Record<string, unknown> = { NetworkMode: "default" };
-  let basics = { remote: "", dockerfile: "", target: "", platform: null as string | null };
+  const hostConfig: Record<string, unknown> = { NetworkMode: "default" };
+  let baseOptions = { remote: "", dockerfile: "", target: "", platform: null as string | null };
   let usesCache = true;
   let uncachedStages: readonly string[] = [];
-  let pulls = false;
+  let alwaysPull = false;
   let embedsCache = false;
   const cacheImages: string[] = [];
   for (const [name, value] of Object.entries(options)) {
@@ -63,34 +64,39 @@ export function readSolveOptions(
     const stringField = hostStringFields.get(name);
     const numberField = hostNumberFields.get(name);
     if (name === `build-arg:${inlineCacheArgument}`) embedsCache = value === "1";
-    if (restricted.get(name)?.test(value) === false) throw unsupported(name, value);
+    if (restrictedOptions.get(name)?.test(value) === false) throw unsupported(name, value);
     if (name.startsWith("build-arg:")) args.set(key, value);
-    else if (informational.test(name) || restricted.has(name)) continue;
+    else if (informationalOptions.test(name) || restrictedOptions.has(name)) continue;
     else if (name === "source") args.set("BUILDKIT_SYNTAX", value);
     else if (name === "hostname") args.set(hostnameArgument, value);
     else if (name.startsWith("label:")) labels[key] = value;
     else if (name.startsWith("context:")) contexts.set(key, resolveNamedContext(value, inputs));
-    else if (name === "context") basics = { ...basics, remote: value };
-    else if (name === "filename") basics = { ...basics, dockerfile: value };
-    else if (name === "target") basics = { ...basics, target: value };
-    else if (name === "platform") basics = { ...basics, platform: requireSinglePlatform(value) };
+    else if (name === "context") baseOptions = { ...baseOptions, remote: value };
+    else if (name === "filename") baseOptions = { ...baseOptions, dockerfile: value };
+    else if (name === "target") baseOptions = { ...baseOptions, target: value };
+    else if (name === "platform")
+      baseOptions = { ...baseOptions, platform: requireSinglePlatform(value) };
     else if (name === "no-cache") {
       usesCache = value !== "";
       uncachedStages = value.toLowerCase().split(",");
     } else if (name === "cache-from") cacheImages.push(...splitList(value));
     else if (name === "cache-imports") cacheImages.push(...registryCacheImages(value));
-    else if (name === "image-resolve-mode") pulls = value === "pull";
-    else if (name === "force-network-mode") host["NetworkMode"] = value;
-    else if (name === "add-hosts") host["ExtraHosts"] = splitList(value);
-    else if (name === "ulimit") host["Ulimits"] = splitList(value).map(parseUlimit);
-    else if (stringField !== undefined) host[stringField] = value;
-    else if (numberField !== undefined) host[numberField] = Number(value);
+    else if (name === "image-resolve-mode") alwaysPull = value === "pull";
+    else if (name === "force-network-mode") hostConfig["NetworkMode"] = value;
+    else if (name === "add-hosts") hostConfig["ExtraHosts"] = splitList(value);
+    else if (name === "ulimit") hostConfig["Ulimits"] = splitList(value).map(parseUlimit);
+    else if (stringField !== undefined) hostConfig[stringField] = value;
+    else if (numberField !== undefined) hostConfig[numberField] = Number(value);
     else throw unsupported(name, value);
   }
-  const config = { Image: "scratch", Hostname: args.get(hostnameArgument) ?? "", HostConfig: host };
+  const config = {
+    Image: "scratch",
+    Hostname: args.get(hostnameArgument) ?? "",
+    HostConfig: hostConfig,
+  };
   return {
-    ...basics,
-    sendsDockerfile: basics.remote === "" || options["dockerfilekey"] !== undefined,
+    ...baseOptions,
+    sendsDockerfile: baseOptions.remote === "" || options["dockerfilekey"] !== undefined,
     contexts,
     tags: [],
     args,
@@ -102,10 +108,10 @@ export function readSolveOptions(
       .map(({ Type = "" }) => Type)
       .filter((type) => type !== "registry" && type !== "local"),
     embedsCache,
-    alwaysPull: pulls,
+    alwaysPull: alwaysPull,
     credentials: new Map(),
     // "scratch" is a placeholder; each build step supplies its own image.
-    container: readCreateRequest(config, machine).request,
+    container: readCreateRequest(config, capabilities).request,
   };
 }
 

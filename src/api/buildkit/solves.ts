@@ -57,8 +57,8 @@ class Solve {
   readonly cacheExports: readonly Output[];
   /** Whether to embed cache metadata in the image. All types of cache export need it. */
   readonly embedsCache: boolean;
-  readonly ended: AbortController = new AbortController();
-  readonly built: Map<string, RetainedImage> = new Map();
+  readonly abortController: AbortController = new AbortController();
+  readonly builtImages: Map<string, RetainedImage> = new Map();
   readonly running: Promise<unknown>[] = [];
   readonly returned: Promise<ReturnRequest>;
   return: (value: ReturnRequest) => void = () => {};
@@ -83,7 +83,7 @@ export class Solves {
   readonly #sessions: Sessions;
   readonly #open = new Map<string, Solve>();
   readonly #progress = new Map<string, BuildProgress>();
-  readonly #waiting = new Set<() => void>();
+  readonly #waiters = new Set<() => void>();
 
   constructor(context: ApiContext, sessions: Sessions) {
     this.#context = context;
@@ -97,34 +97,34 @@ export class Solves {
     const { ref, frontend, options, inputs } = request;
     const progress = this.progress(ref);
     const solve = new Solve(request);
-    const end = () => solve.ended.abort();
-    call.signal.addEventListener("abort", end);
+    const abortSolve = () => solve.abortController.abort();
+    call.signal.addEventListener("abort", abortSolve);
     try {
       refuseUnsupported(request);
       this.#open.set(ref, solve);
-      for (const wake of [...this.#waiting]) wake();
+      for (const wake of [...this.#waiters]) wake();
       let id = "";
       if (frontend === "") {
-        const { error, result } = await unlessAborted(solve.returned, solve.ended.signal);
+        const { error, result } = await unlessAborted(solve.returned, solve.abortController.signal);
         if (error !== null) throw new RpcError(error.code, error.message, error.details);
         id = result?.ref?.id ?? "";
       } else {
         id = await this.#build(solve, progress, frontend, options, inputs);
       }
-      const built = solve.built.get(id);
+      const built = solve.builtImages.get(id);
       // Clients that only probe the builder's capabilities return no result.
       if (built === undefined) return {};
       const session = await this.#sessions.get(solve.session);
       const { backend } = this.#context;
-      const { signal } = solve.ended;
+      const { signal } = solve.abortController;
       const exportContext = { image: built.image, session, backend, progress, signal };
       const values = await exportOutputs(solve.outputs, exportContext);
       return { values: { ...values, ...(await exportCache(solve.cacheExports, exportContext)) } };
     } finally {
-      call.signal.removeEventListener("abort", end);
-      for (const { finish } of solve.built.values()) finish();
+      call.signal.removeEventListener("abort", abortSolve);
+      for (const { finish } of solve.builtImages.values()) finish();
       await Promise.allSettled(solve.running);
-      solve.ended.abort();
+      solve.abortController.abort();
       this.#open.delete(ref);
       await progress.end();
     }
@@ -135,7 +135,7 @@ export class Solves {
     ref: string,
     { frontend, options, inputs, definition }: Decoded<"FrontendRequest">,
   ): Promise<Encodable<"FrontendResponse">> {
-    const solve = await this.#get(ref);
+    const solve = await this.#waitForSolve(ref);
     if (frontend === "") {
       if (definition !== null && isRemoteContext(definition)) {
         return { result: { ref: { id: remoteContextRef, definition } } };
@@ -150,7 +150,7 @@ export class Solves {
       };
     }
     const id = await this.#build(solve, this.progress(ref), frontend, options, inputs);
-    const image = solve.built.get(id)?.image.id ?? "";
+    const image = solve.builtImages.get(id)?.image.id ?? "";
     return { result: { ref: { id, definition: toDefinition(image) } } };
   }
 
@@ -161,12 +161,12 @@ export class Solves {
   }
 
   async return(ref: string, value: ReturnRequest): Promise<void> {
-    (await this.#get(ref)).return(value);
+    (await this.#waitForSolve(ref)).return(value);
   }
 
   /** Waits until the build is open. */
   async waitUntilOpen(ref: string): Promise<void> {
-    await this.#get(ref);
+    await this.#waitForSolve(ref);
   }
 
   /** Returns the progress of a build. Clients may request it before the build is open. */
@@ -217,12 +217,12 @@ export class Solves {
       digest,
       blobs: session.directory(`local:${path}`),
     }));
-    const { signal } = solve.ended;
+    const { signal } = solve.abortController;
     return await new Promise((resolve, reject) => {
       const onImage = (image: BuiltImage) =>
         new Promise<void>((finish) => {
           const id = randomUUID();
-          solve.built.set(id, { image, finish });
+          solve.builtImages.set(id, { image, finish });
           // If the build was aborted, the client will never finish it, so release the image now.
           if (signal.aborted) finish();
           signal.addEventListener("abort", () => finish(), { once: true });
@@ -261,7 +261,7 @@ export class Solves {
     const { cpus, cgroupVersion } = await backend.system.info();
     const buildOptions = readSolveOptions(options, new Map(), { cpus, cgroupVersion });
     const client = await this.#createBuildClient(solve, options);
-    const { signal } = solve.ended;
+    const { signal } = solve.abortController;
     const request = { ...buildOptions, context: emptyStream(), client, take: null, signal };
     const report = (line: BuildLine) => progress.report(line);
     if (requestid === "frontend.lint") {
@@ -278,7 +278,7 @@ export class Solves {
 
   async #createBuildClient(solve: Solve, options: FrontendOptions): Promise<BuildClient> {
     const session = await this.#sessions.get(solve.session);
-    session.signal.addEventListener("abort", () => solve.ended.abort());
+    session.signal.addEventListener("abort", () => solve.abortController.abort());
     // Builds started by the same command may share the directories of one session.
     const directorySessions = new Map<string, ClientSession>();
     for (const [name, value] of Object.entries(options)) {
@@ -286,8 +286,8 @@ export class Solves {
       directorySessions.set(name.slice("local-sessionid:".length), await this.#sessions.get(value));
     }
     return {
-      files: (directory, wanted) =>
-        (directorySessions.get(directory) ?? session).files(directory, wanted),
+      files: (directory, filter) =>
+        (directorySessions.get(directory) ?? session).files(directory, filter),
       upload: (address) => session.upload(address),
       secret: (id) => session.secret(id),
       hasAgent: (id) => session.hasAgent(id),
@@ -296,7 +296,7 @@ export class Solves {
     };
   }
 
-  async #get(ref: string): Promise<Solve> {
+  async #waitForSolve(ref: string): Promise<Solve> {
     const found = this.#open.get(ref);
     if (found !== undefined) return found;
     return await new Promise((resolve, reject) => {
@@ -308,13 +308,13 @@ export class Solves {
       };
       const cleanUp = () => {
         clearTimeout(timer);
-        this.#waiting.delete(check);
+        this.#waiters.delete(check);
       };
       const timer = setTimeout(() => {
         cleanUp();
         reject(failure("not-found", `no such build: ${ref}`));
       }, solveWaitMs);
-      this.#waiting.add(check);
+      this.#waiters.add(check);
     });
   }
 }
@@ -346,28 +346,28 @@ function notDockerfileError(feature: string): Error {
 }
 
 async function unlessAborted<T>(value: Promise<T>, signal: AbortSignal): Promise<T> {
-  let stop = () => {};
+  let onAbort = () => {};
   const ended = new Promise<never>((_resolve, reject) => {
-    stop = () => reject(failure("unavailable", "the client disconnected"));
-    if (signal.aborted) stop();
-    signal.addEventListener("abort", stop, { once: true });
+    onAbort = () => reject(failure("unavailable", "the client disconnected"));
+    if (signal.aborted) onAbort();
+    signal.addEventListener("abort", onAbort, { once: true });
   });
   try {
     return await Promise.race([value, ended]);
   } finally {
-    signal.removeEventListener("abort", stop);
+    signal.removeEventListener("abort", onAbort);
   }
 }
 
 /** Attaches the failing Dockerfile lines to an error, so that clients can display them. */
-function withSourceLocation(error: unknown, place: BuildErrorLocation | null): RpcError {
+function withSourceLocation(error: unknown, location: BuildErrorLocation | null): RpcError {
   const { code, message, details } = toRpcError(error);
-  if (place === null) return new RpcError(code, message, details);
-  const { file, first, last } = place;
+  if (location === null) return new RpcError(code, message, details);
+  const { file, first, last } = location;
   const source = {
     info: {
       filename: file,
-      data: Buffer.from(createExcerpt(place)).toString("base64"),
+      data: Buffer.from(createExcerpt(location)).toString("base64"),
       language: "Dockerfile",
     },
     ranges: [{ start: { line: first }, end: { line: last } }],

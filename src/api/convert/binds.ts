@@ -11,7 +11,7 @@ import { mergeTmpfsOptions } from "../../model/tmpfs-options.ts";
 import { validateVolume, volumeSpecForMount } from "../../model/volume.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
 import { propagations, readMount } from "./mount.ts";
-import { refuseAny } from "./refusals.ts";
+import { throwFirstFailure } from "./refusals.ts";
 
 type OptionKind = "access" | "label" | "propagation" | "copy" | "consistency";
 type Modes = Readonly<Partial<Record<OptionKind, string>>>;
@@ -31,13 +31,13 @@ const knownTypes = ["bind", "volume", "tmpfs", "image", "npipe", "cluster"];
  */
 export function readContainerMounts(
   config: GoJsonReader,
-  host: GoJsonReader,
+  hostConfig: GoJsonReader,
   volumeDriver: string,
 ): readonly Mount[] {
   const lists = [
-    host.texts("Binds"),
-    host.objects("Mounts"),
-    Object.keys(host.textMap("Tmpfs")),
+    hostConfig.strings("Binds"),
+    hostConfig.objects("Mounts"),
+    Object.keys(hostConfig.textMap("Tmpfs")),
     config.keys("Volumes"),
   ];
   requireAtMost(
@@ -46,16 +46,16 @@ export function readContainerMounts(
     lists.reduce((sum, { length }) => sum + length, 0),
   );
   const mounts = [
-    ...host.texts("Binds").map((bind) => readBind(bind, volumeDriver)),
-    ...host.objects("Mounts").map(readContainerMount),
-    ...Object.entries(host.textMap("Tmpfs")).map(([target, text]) => readTmpfs(target, text)),
+    ...hostConfig.strings("Binds").map((bind) => readBind(bind, volumeDriver)),
+    ...hostConfig.objects("Mounts").map(readContainerMount),
+    ...Object.entries(hostConfig.textMap("Tmpfs")).map(([target, text]) => readTmpfs(target, text)),
   ];
   const usedTargets = new Set<string>();
   for (const mount of mounts) {
     const { target } = mount;
     if (usedTargets.has(target)) throw failure("invalid", `Duplicate mount point: ${target}`);
     usedTargets.add(target);
-    requireVolume(mount);
+    validateVolumeMount(mount);
   }
   const volumes = config
     .entries("Volumes")
@@ -81,8 +81,8 @@ function readBind(bind: string, volumeDriver: string): Mount {
   // `TARGET:MODE` is invalid, because a mode requires a source.
   const isModeOnly = parts.length === 2 && parseModes(second ?? "") !== null;
   if (first === "" || parts.length > 3 || isModeOnly) throw invalidSpec("");
-  const found = parseModes(text);
-  if (found === null) throw failure("invalid", `invalid mode: ${text}`);
+  const bindOptions = parseModes(text);
+  if (bindOptions === null) throw failure("invalid", `invalid mode: ${text}`);
   const source = second === undefined ? null : first;
   const isBind = source?.startsWith("/") ?? false;
   const mount: Mount = {
@@ -90,19 +90,19 @@ function readBind(bind: string, volumeDriver: string): Mount {
     kind: isBind ? "bind" : "volume",
     source: isBind && source !== null ? posix.resolve(source) : source,
     target: second ?? first,
-    readOnly: found.access === "ro",
-    propagation: found.propagation ?? null,
+    readOnly: bindOptions.access === "ro",
+    propagation: bindOptions.propagation ?? null,
     createSource: isBind,
-    volume: isBind ? null : volumeOptions(found, volumeDriver),
+    volume: isBind ? null : volumeOptions(bindOptions, volumeDriver),
   };
   try {
-    refuseAny([
+    throwFirstFailure([
       [
-        isBind && found.copy !== undefined,
+        isBind && bindOptions.copy !== undefined,
         'invalid mount config for type "bind": field VolumeOptions must not be specified',
       ],
       [
-        !isBind && found.propagation !== undefined,
+        !isBind && bindOptions.propagation !== undefined,
         'invalid mount config for type "volume": field BindOptions must not be specified',
       ],
     ]);
@@ -129,15 +129,15 @@ export function isTmpfsOption({ sizeBytes, mode, tmpfsOptions }: Mount): boolean
 
 /** Parses the options of a bind. Returns null if an option is unknown or conflicts with another. */
 function parseModes(text: string): Modes | null {
-  const found: Partial<Record<OptionKind, string>> = {};
+  const bindOptions: Partial<Record<OptionKind, string>> = {};
   for (const word of text === "" ? [] : text.split(",")) {
     const kind = (Object.keys(modes) as OptionKind[]).find((candidate) =>
       modes[candidate].includes(word),
     );
-    if (kind === undefined || found[kind] !== undefined) return null;
-    found[kind] = word;
+    if (kind === undefined || bindOptions[kind] !== undefined) return null;
+    bindOptions[kind] = word;
   }
-  return found;
+  return bindOptions;
 }
 
 function volumeOptions({ copy }: Modes, driver: string): VolumeOptions | null {
@@ -160,7 +160,7 @@ function readContainerMount(fields: GoJsonReader): Mount {
 function readTmpfs(target: string, text: string): Mount {
   const options = text === "" ? [] : text.split(",");
   mergeTmpfsOptions(options);
-  requireTarget(target);
+  validateTarget(target);
   return {
     ...mountDefaults,
     kind: "tmpfs",
@@ -175,9 +175,9 @@ function validateMount(mount: Mount): Mount {
   const { kind, source, target, volume } = mount;
   const subpath = volume?.subpath ?? "";
   try {
-    refuseAny([[target === "", "field Target must not be empty"]]);
-    requireTarget(target);
-    refuseAny([
+    throwFirstFailure([[target === "", "field Target must not be empty"]]);
+    validateTarget(target);
+    throwFirstFailure([
       [kind === "bind" && source === null, "field Source must not be empty"],
       [
         kind === "bind" && !source?.startsWith("/"),
@@ -200,14 +200,14 @@ function validateMount(mount: Mount): Mount {
   return { ...mount, target: posix.resolve(target) };
 }
 
-function requireVolume({ kind, source, volume }: Mount): void {
+function validateVolumeMount({ kind, source, volume }: Mount): void {
   if (kind !== "volume") return;
   const { driver, spec } = volumeSpecForMount(source ?? "anonymous", volume);
   validateVolume(driver, spec);
 }
 
-function requireTarget(target: string): void {
-  refuseAny([
+function validateTarget(target: string): void {
+  throwFirstFailure([
     [posix.normalize(target) === "/", "invalid specification: destination can't be '/'"],
     [!target.startsWith("/"), `invalid mount path: '${target}' mount path must be absolute`],
   ]);

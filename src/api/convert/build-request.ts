@@ -39,7 +39,7 @@ const hostStringFields = {
 export function readBuildQuery(
   query: Query,
   registryConfig: string,
-  machine: HostCapabilities,
+  capabilities: HostCapabilities,
 ): Omit<BuildRequest, "context" | "signal"> {
   if (query.flag("squash")) {
     throw failure("invalid", "squash is only supported with experimental mode");
@@ -75,7 +75,7 @@ export function readBuildQuery(
     platform: query.get("platform") || null,
     credentials: readRegistryConfig(registryConfig),
     ...(version === "1" && readKeptContainers(query)),
-    container: readContainerSettings(query, machine),
+    container: readContainerSettings(query, capabilities),
   };
 }
 
@@ -91,8 +91,11 @@ export function readCacheSources(query: Query): readonly string[] {
   throw failure("invalid", `build: cachefrom=${query.get("cachefrom")} is not a list of images`);
 }
 
-function readContainerSettings(query: Query, machine: HostCapabilities): BuildRequest["container"] {
-  const host: Record<string, unknown> = {
+function readContainerSettings(
+  query: Query,
+  capabilities: HostCapabilities,
+): BuildRequest["container"] {
+  const hostConfig: Record<string, unknown> = {
     NetworkMode: query.get("networkmode") || "default",
     ExtraHosts: query
       .all("extrahosts")
@@ -106,13 +109,15 @@ function readContainerSettings(query: Query, machine: HostCapabilities): BuildRe
     if (text === "") continue;
     if (!/^-?\d{1,15}$/.test(text))
       throw failure("invalid", `build: ${name}="${text}" is not a number`);
-    host[field] = Number(text);
+    hostConfig[field] = Number(text);
   }
-  for (const [name, field] of Object.entries(hostStringFields)) host[field] = query.get(name);
+  for (const [name, field] of Object.entries(hostStringFields)) hostConfig[field] = query.get(name);
   // The image "scratch" below is a placeholder; each build step supplies its own image.
   const hostname = readJsonMap(query, "buildargs")[hostnameArgument] ?? "";
-  return readCreateRequest({ Image: "scratch", Hostname: hostname, HostConfig: host }, machine)
-    .request;
+  return readCreateRequest(
+    { Image: "scratch", Hostname: hostname, HostConfig: hostConfig },
+    capabilities,
+  ).request;
 }
 
 function readJson(query: Query, name: string): unknown {

@@ -44,9 +44,10 @@ export function writeNodeTls(
   cluster: Pick<Cluster, "rootCa" | "nextRoot">,
 ): Partial<TlsInfo> {
   const { rootCa, nextRoot } = cluster;
-  const earlier = rootCa.earlier ?? [];
-  if (nodeDigests === undefined) return earlier.length === 0 ? writeClusterTls({ rootCa }) : {};
-  const roots = [rootCa, ...(nextRoot == null ? [] : [nextRoot]), ...earlier];
+  const previousRoots = rootCa.earlier ?? [];
+  if (nodeDigests === undefined)
+    return previousRoots.length === 0 ? writeClusterTls({ rootCa }) : {};
+  const roots = [rootCa, ...(nextRoot == null ? [] : [nextRoot]), ...previousRoots];
   const trusted = roots.find(({ digest }) => digest === nodeDigests.trustRoot);
   // A root created by an earlier release has no key digest. Such a swarm has only that root.
   const issuer = roots.find(
@@ -59,8 +60,8 @@ export function writeNodeTls(
 }
 
 function parseIssuer(pem: string): Issuer {
-  const found = issuerCache.get(pem);
-  if (found !== undefined) return found;
+  const cached = issuerCache.get(pem);
+  if (cached !== undefined) return cached;
   const certificate = new X509Certificate(pem);
   const issuer = {
     CertIssuerSubject: Buffer.from(extractSubject(certificate.raw)).toString("base64"),

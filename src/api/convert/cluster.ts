@@ -48,11 +48,11 @@ export function readInitRequest(body: unknown): InitRequest {
     forceNewCluster: fields.flag("ForceNewCluster"),
     autoLockManagers: autoLock,
     availability: readAvailability(fields.text("Availability") || "active"),
-    addressPools: fields.texts("DefaultAddrPool"),
+    addressPools: fields.strings("DefaultAddrPool"),
     subnetSize: fields.number("SubnetSize", "uint64") || defaultSubnetSize,
     spec: { ...spec, ...(autoLock && { autoLockManagers: true }) },
   };
-  fields.done();
+  fields.rejectUnknownFields();
   return request;
 }
 
@@ -72,11 +72,11 @@ export function readJoinRequest(body: unknown): JoinSwarmRequest {
     listenAddress: fields.text("ListenAddr") || defaultListenAddress,
     advertiseAddress: fields.text("AdvertiseAddr"),
     dataPathAddress: fields.text("DataPathAddr"),
-    remoteAddresses: fields.texts("RemoteAddrs"),
+    remoteAddresses: fields.strings("RemoteAddrs"),
     joinToken: fields.text("JoinToken"),
     availability: readAvailability(fields.text("Availability") || "active"),
   };
-  fields.done();
+  fields.rejectUnknownFields();
   if (request.remoteAddresses.length === 0) {
     throw failure("invalid", "at least 1 RemoteAddr is required to join");
   }
@@ -116,7 +116,7 @@ function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSp
   const encryption = fields.object("EncryptionConfig");
   // These fields are read by readSigningCa().
   ca?.ignore("SigningCACert", "SigningCAKey");
-  taskDefaults?.refuse("LogDriver", "default log drivers");
+  taskDefaults?.rejectIfSet("LogDriver", "default log drivers");
   const heartbeatNs = dispatcher?.number("HeartbeatPeriod") || null;
   const heartbeatIsSet = heartbeatNs === null ? null : heartbeatNs !== unsetHeartbeatNs;
   const hasLabels = fields.has("Labels");
@@ -144,7 +144,7 @@ function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSp
       throw fields.unsupported(`${description} cannot be ${requested}`);
   }
   for (const section of [orchestration, raft, dispatcher, ca, taskDefaults, encryption, fields]) {
-    section?.done();
+    section?.rejectUnknownFields();
   }
   return Object.fromEntries(
     Object.entries(specified).filter(([, value]) => value !== null),
@@ -159,7 +159,7 @@ function readExternalCa(fields: GoJsonReader): ExternalCa {
     options: fields.textMap("Options"),
     certificatePem: fields.text("CACert"),
   };
-  fields.done();
+  fields.rejectUnknownFields();
   return external;
 }
 
@@ -181,9 +181,9 @@ export function writeSwarm(cluster: Cluster): object {
   const { spec } = cluster;
   const isDefault = spec.heartbeatPeriodNs === defaultClusterSpec.heartbeatPeriodNs;
   const isUnset = isDefault && spec.heartbeatIsSet !== true;
-  const shown = isUnset ? { ...spec, heartbeatPeriodNs: unsetHeartbeatNs } : spec;
+  const reportedSpec = isUnset ? { ...spec, heartbeatPeriodNs: unsetHeartbeatNs } : spec;
   return {
-    ...writeClusterInfo({ ...cluster, spec: shown }),
+    ...writeClusterInfo({ ...cluster, spec: reportedSpec }),
     JoinTokens: { Worker: cluster.joinTokens.worker, Manager: cluster.joinTokens.manager },
   };
 }

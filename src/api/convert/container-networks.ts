@@ -10,8 +10,8 @@ const anyAddress = "0.0.0.0";
 const anyIpv6Address = "::";
 
 /** Returns the value of HostConfig.NetworkMode. */
-export function networkMode({ host, hostNetwork, networks }: Container): string {
-  if (host !== undefined) return host.networkMode;
+export function networkMode({ host: hostConfig, hostNetwork, networks }: Container): string {
+  if (hostConfig !== undefined) return hostConfig.networkMode;
   if (hostNetwork) return "host";
   if (networks.length === 0) return "none";
   return networks.every(({ networkName }) => networkName === defaultNetwork)
@@ -35,10 +35,10 @@ export function getPredefinedNetwork(container: Container): "host" | "none" | nu
 /**
  * Returns `Config.MacAddress`, the address that the user chose for the container's primary network.
  */
-export function configuredMac({ host }: Container): string | null {
+export function configuredMac({ host: hostConfig }: Container): string | null {
   const isPrimary = ({ networkId, networkName }: EndpointConfig) =>
-    [networkId, networkName].includes(host?.networkMode ?? "");
-  return host?.endpoints.find(isPrimary)?.mac ?? null;
+    [networkId, networkName].includes(hostConfig?.networkMode ?? "");
+  return hostConfig?.endpoints.find(isPrimary)?.mac ?? null;
 }
 
 /**
@@ -80,9 +80,13 @@ export function writePortMap(container: Container): Readonly<Record<string, obje
  * Returns the published ports. A port bound to all addresses is listed once for each IP family that
  * the container has.
  */
-function publishedPorts({ host, networks, ports = [] }: Container): readonly PublishedPort[] {
+function publishedPorts({
+  host: hostConfig,
+  networks,
+  ports = [],
+}: Container): readonly PublishedPort[] {
   // A container that was disconnected from its last network has no published ports.
-  if (host?.endpoints.length === 0) return [];
+  if (hostConfig?.endpoints.length === 0) return [];
   if (!networks.some(({ ipv6 }) => ipv6 !== undefined && ipv6.gateway !== "")) return ports;
   return ports.flatMap((port) =>
     port.hostAddress === undefined ? [port, { ...port, hostAddress: anyIpv6Address }] : [port],
@@ -91,8 +95,8 @@ function publishedPorts({ host, networks, ports = [] }: Container): readonly Pub
 
 /** Returns the ports that are exposed but not published. A container without networks has none. */
 function unpublishedPorts(container: Container): readonly string[] {
-  const { host, networks, ports = [] } = container;
-  if ((host?.endpoints ?? networks).length === 0) return [];
+  const { host: hostConfig, networks, ports = [] } = container;
+  if ((hostConfig?.endpoints ?? networks).length === 0) return [];
   const published = new Set(ports.map(({ protocol, target }) => `${target}/${protocol}`));
   return getExposedPorts(container).filter((port) => !published.has(port));
 }
@@ -101,10 +105,14 @@ function unpublishedPorts(container: Container): readonly string[] {
  * Returns the exposed ports. For a task, these are the ports of its image and the ports that it
  * publishes in host mode.
  */
-export function getExposedPorts({ host, declared, ports = [] }: Container): readonly string[] {
-  if (host !== undefined) return host.exposedPorts;
+export function getExposedPorts({
+  host: hostConfig,
+  declared: imageDeclarations,
+  ports = [],
+}: Container): readonly string[] {
+  if (hostConfig !== undefined) return hostConfig.exposedPorts;
   const published = ports.map(({ protocol, target }) => `${target}/${protocol}`);
-  return [...new Set([...published, ...(declared?.exposedPorts ?? [])])];
+  return [...new Set([...published, ...(imageDeclarations?.exposedPorts ?? [])])];
 }
 
 /** The IDs of the node-local networks, keyed by name. */
@@ -150,29 +158,31 @@ export function writeNetworkSettings(container: Container, ids: NodeNetworkIds):
  * that is not running has no addresses.
  */
 export function connectedNetworks({
-  networks: all,
+  networks: allNetworks,
   state,
-  host,
+  host: hostConfig,
 }: Container): Container["networks"] {
-  const networks = all.filter(({ isGateway }) => !isGateway);
-  const unset = { address: "", prefixLength: 0, gateway: "", mac: "" };
+  const networks = allNetworks.filter(({ isGateway }) => !isGateway);
+  const emptyFields = { address: "", prefixLength: 0, gateway: "", mac: "" };
   // For a stopped container, omit the networks from which it has been disconnected since its last
   // run.
   const isConfigured = ({ networkId }: { readonly networkId: string }) =>
-    host?.endpoints.some((endpoint) => endpoint.networkId === networkId) ?? true;
+    hostConfig?.endpoints.some((endpoint) => endpoint.networkId === networkId) ?? true;
   const current =
     state === "running"
       ? networks
-      : networks.filter(isConfigured).map(({ ipv6: _, ...network }) => ({ ...network, ...unset }));
+      : networks
+          .filter(isConfigured)
+          .map(({ ipv6: _, ...network }) => ({ ...network, ...emptyFields }));
   const ids = new Set(current.map(({ networkId }) => networkId));
-  const pending = (host?.endpoints ?? []).filter(({ networkId }) => !ids.has(networkId));
+  const pending = (hostConfig?.endpoints ?? []).filter(({ networkId }) => !ids.has(networkId));
   return [
     ...current,
     ...pending.map(({ networkId, networkName, aliases }) => ({
       networkId,
       networkName,
       aliases,
-      ...unset,
+      ...emptyFields,
     })),
   ];
 }
@@ -182,11 +192,11 @@ export function writeEndpoints(
   container: Container,
   ids: NodeNetworkIds,
 ): Readonly<Record<string, object>> {
-  const endpointOn = (networkId: string) => ({
+  const endpointIds = (networkId: string) => ({
     NetworkID: networkId,
     EndpointID: container.state === "running" ? endpointId(container.id, networkId) : "",
   });
-  const unset = {
+  const emptyFields = {
     IPAMConfig: null,
     Links: null,
     Aliases: null,
@@ -206,14 +216,14 @@ export function writeEndpoints(
   const networks = connectedNetworks(container);
   const predefined = getPredefinedNetwork(container);
   if (predefined !== null)
-    return { [predefined]: { ...unset, ...endpointOn(ids.get(predefined) ?? "") } };
+    return { [predefined]: { ...emptyFields, ...endpointIds(ids.get(predefined) ?? "") } };
   return Object.fromEntries(
     networks.map((network) => [
       network.networkName,
       {
-        ...unset,
+        ...emptyFields,
         ...writeEndpointConfig(container, network),
-        ...endpointOn(network.networkId),
+        ...endpointIds(network.networkId),
         Gateway: network.gateway,
         IPAddress: network.address,
         IPPrefixLen: network.prefixLength,
@@ -229,10 +239,10 @@ export function writeEndpoints(
 
 /** Returns the user-configured settings of an endpoint and the resulting DNS names. */
 function writeEndpointConfig(
-  { id, name, hostname, host }: Container,
+  { id, name, hostname, host: hostConfig }: Container,
   { networkId, networkName, mac, aliases, address: allocated, ipv6 }: Container["networks"][number],
 ): object {
-  const configured = host?.endpoints.find(
+  const configured = hostConfig?.endpoints.find(
     (endpoint) => endpoint.networkId === networkId && endpoint.networkName === networkName,
   );
   const dnsNames = [

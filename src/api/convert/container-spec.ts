@@ -20,20 +20,20 @@ export function readContainerSpec(task: GoJsonReader): ContainerSpec {
   const spec: ContainerSpec = {
     image: fields.text("Image"),
     labels: fields.textMap("Labels"),
-    command: fields.texts("Command"),
-    args: fields.texts("Args"),
+    command: fields.strings("Command"),
+    args: fields.strings("Args"),
     hostname: fields.textOrNull("Hostname"),
-    env: fields.texts("Env"),
+    env: fields.strings("Env"),
     dir: fields.textOrNull("Dir"),
     user: fields.textOrNull("User"),
-    groups: fields.texts("Groups"),
+    groups: fields.strings("Groups"),
     readOnly: fields.flag("ReadOnly"),
     stopSignal: fields.textOrNull("StopSignal"),
     stopGraceNs: fields.numberOrNull("StopGracePeriod"),
-    hosts: fields.texts("Hosts"),
+    hosts: fields.strings("Hosts"),
     dns: readDns(fields),
-    capabilityAdd: fields.texts("CapabilityAdd"),
-    capabilityDrop: fields.texts("CapabilityDrop"),
+    capabilityAdd: fields.strings("CapabilityAdd"),
+    capabilityDrop: fields.strings("CapabilityDrop"),
     sysctls: fields.textMap("Sysctls"),
     ulimits: readUlimits(fields),
     mounts: readMounts(fields),
@@ -48,15 +48,15 @@ export function readContainerSpec(task: GoJsonReader): ContainerSpec {
     configs: fields.objects("Configs").map((reference) => readFileReference(reference, "Config")),
     registryAuth: null,
   };
-  fields.done();
+  fields.rejectUnknownFields();
   return spec;
 }
 
 /**
- * Converts a container spec to Docker's JSON. If `defaults` is true, unset options are filled with
- * their default values.
+ * Converts a container spec to Docker's JSON. If `includeDefaults` is true, unset options are
+ * filled with their default values.
  */
-export function writeContainerSpec(spec: ContainerSpec, defaults: boolean): object {
+export function writeContainerSpec(spec: ContainerSpec, includeDefaults: boolean): object {
   return {
     ...omitEmpty({
       Image: spec.image,
@@ -85,8 +85,8 @@ export function writeContainerSpec(spec: ContainerSpec, defaults: boolean): obje
     }),
     ...omitNull({
       Init: spec.init,
-      StopGracePeriod: spec.stopGraceNs ?? (defaults ? defaultStopGraceNs : null),
-      DNSConfig: writeDns(spec.dns, defaults),
+      StopGracePeriod: spec.stopGraceNs ?? (includeDefaults ? defaultStopGraceNs : null),
+      DNSConfig: writeDns(spec.dns, includeDefaults),
       Healthcheck: spec.health && writeHealth(spec.health),
       Isolation: "default",
     }),
@@ -100,7 +100,7 @@ export function readUlimits(fields: GoJsonReader): ContainerSpec["ulimits"] {
       soft: limit.number("Soft"),
       hard: limit.number("Hard"),
     };
-    limit.done();
+    limit.rejectUnknownFields();
     return result;
   });
 }
@@ -110,14 +110,14 @@ export function readHealth(fields: GoJsonReader): HealthConfig | null {
   const health = fields.object("Healthcheck");
   if (health === null) return null;
   const result: HealthConfig = {
-    test: health.texts("Test"),
+    test: health.strings("Test"),
     intervalNs: health.number("Interval"),
     timeoutNs: health.number("Timeout"),
     startPeriodNs: health.number("StartPeriod"),
     startIntervalNs: health.number("StartInterval"),
     retries: health.number("Retries"),
   };
-  health.done();
+  health.rejectUnknownFields();
   return result;
 }
 
@@ -134,7 +134,7 @@ export function writeHealth(health: HealthConfig): object {
 }
 
 function readFileReference(reference: GoJsonReader, kind: "Secret" | "Config"): FileReference {
-  // The value is an empty object, which `refuse` would treat as unset.
+  // The value is an empty object, which `rejectIfSet` would treat as unset.
   if (reference.has("Runtime")) {
     throw reference.unsupported("configs for credential specs are not supported yet (Runtime)");
   }
@@ -157,8 +157,8 @@ function readFileReference(reference: GoJsonReader, kind: "Secret" | "Config"): 
       mode: file.number("Mode", "uint64"),
     },
   };
-  file.done();
-  reference.done();
+  file.rejectUnknownFields();
+  reference.rejectUnknownFields();
   return result;
 }
 
@@ -174,16 +174,16 @@ function readDns(fields: GoJsonReader): ContainerSpec["dns"] {
   const dns = fields.object("DNSConfig");
   if (dns === null) return null;
   const result = {
-    nameservers: dns.texts("Nameservers"),
-    search: dns.texts("Search"),
-    options: dns.texts("Options"),
+    nameservers: dns.strings("Nameservers"),
+    search: dns.strings("Search"),
+    options: dns.strings("Options"),
   };
-  dns.done();
+  dns.rejectUnknownFields();
   return result;
 }
 
-function writeDns(dns: ContainerSpec["dns"], defaults: boolean): object | null {
-  if (dns === null) return defaults ? {} : null;
+function writeDns(dns: ContainerSpec["dns"], includeDefaults: boolean): object | null {
+  if (dns === null) return includeDefaults ? {} : null;
   return omitEmpty({ Nameservers: dns.nameservers, Search: dns.search, Options: dns.options });
 }
 
@@ -192,15 +192,16 @@ function readPrivileges(
 ): Pick<ContainerSpec, "noNewPrivileges" | "seccomp" | "selinuxDisabled" | "appArmorDisabled"> {
   const privileges = fields.object("Privileges");
   if (privileges === null) return { noNewPrivileges: false, seccomp: null };
-  privileges.refuse("CredentialSpec", "credential specs");
+  privileges.rejectIfSet("CredentialSpec", "credential specs");
   const selinux = privileges.object("SELinuxContext");
-  for (const part of ["User", "Role", "Type", "Level"]) selinux?.refuse(part, "SELinux contexts");
+  for (const part of ["User", "Role", "Type", "Level"])
+    selinux?.rejectIfSet(part, "SELinux contexts");
   const appArmor = privileges.object("AppArmor");
   const appArmorMode = appArmor?.text("Mode") ?? "";
   if (!["", "default", "disabled"].includes(appArmorMode)) {
     throw privileges.unsupported(`AppArmor mode ${appArmorMode} is not supported`);
   }
-  appArmor?.done();
+  appArmor?.rejectUnknownFields();
   const seccomp = privileges.object("Seccomp");
   const result = {
     noNewPrivileges: privileges.flag("NoNewPrivileges"),
@@ -208,8 +209,8 @@ function readPrivileges(
     ...(selinux?.flag("Disable") && { selinuxDisabled: true as const }),
     ...(appArmorMode === "disabled" && { appArmorDisabled: true as const }),
   };
-  selinux?.done();
-  privileges.done();
+  selinux?.rejectUnknownFields();
+  privileges.rejectUnknownFields();
   return result;
 }
 
@@ -217,7 +218,7 @@ function readSeccomp(seccomp: GoJsonReader): ContainerSpec["seccomp"] {
   const mode = seccomp.text("Mode");
   // Go encodes byte slices as base64.
   const profile = Buffer.from(seccomp.text("Profile"), "base64").toString("utf8");
-  seccomp.done();
+  seccomp.rejectUnknownFields();
   if (profile !== "" && mode !== "custom") {
     throw failure("invalid", `Seccomp.Profile requires the mode "custom", not "${mode}"`);
   }

@@ -3,7 +3,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import { toGoErrorText } from "../../lib/go-errors.ts";
 import type { Container, ContainerHealth } from "../../model/container.ts";
-import { humanDuration, timeText } from "./time.ts";
+import { formatTime, humanDuration } from "./time.ts";
 
 /**
  * Returns whether the container is running or waiting to restart. `docker ps` lists such containers
@@ -49,8 +49,8 @@ export function writeState(container: Container): object {
     Pid: container.state === "running" ? container.pid : 0,
     ExitCode: container.exitCode,
     Error: toGoErrorText(container.error),
-    StartedAt: timeText(container.startedAt),
-    FinishedAt: timeText(container.finishedAt),
+    StartedAt: formatTime(container.startedAt),
+    FinishedAt: formatTime(container.finishedAt),
     ...(container.health !== null && { Health: writeHealthState(container, container.health) }),
   };
 }
@@ -75,8 +75,8 @@ function writeHealthState(container: Container, health: ContainerHealth): object
     Status: getHealthStatus(container),
     FailingStreak: health.failingStreak,
     Log: health.results.map((result) => ({
-      Start: timeText(result.startedAtMs as InstantMs),
-      End: timeText(result.endedAtMs as InstantMs),
+      Start: formatTime(result.startedAtMs as InstantMs),
+      End: formatTime(result.endedAtMs as InstantMs),
       ExitCode: result.exitCode,
       Output: result.output,
     })),

@@ -16,7 +16,7 @@ import {
 import { writeHealth } from "./container-spec.ts";
 import { getStatus, statusText, writeState } from "./container-state.ts";
 import { omitEmpty } from "./omit-empty.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 import { writeHostConfig } from "./write-host-config.ts";
 
 /** Converts a container to a list entry. */
@@ -25,7 +25,7 @@ export function writeContainerSummary(
   now: InstantMs,
   networkIds: NodeNetworkIds,
 ): object {
-  const { host, entrypoint, args } = container;
+  const { host: hostConfig, entrypoint, args } = container;
   const [path = "", ...words] = [...entrypoint, ...args];
   return {
     Id: container.id,
@@ -40,7 +40,7 @@ export function writeContainerSummary(
     Status: statusText(container, now),
     HostConfig: {
       NetworkMode: networkMode(container),
-      ...omitEmpty({ Annotations: host?.annotations }),
+      ...omitEmpty({ Annotations: hostConfig?.annotations }),
     },
     NetworkSettings: { Networks: writeEndpoints(container, networkIds) },
     Mounts: writeMountPoints(container),
@@ -62,7 +62,7 @@ export function writeContainer(
   const [path = "", ...args] = [...container.entrypoint, ...container.args];
   return {
     Id: container.id,
-    Created: timeText(container.createdAt),
+    Created: formatTime(container.createdAt),
     Path: path,
     Args: args,
     State: writeState(container),
@@ -96,22 +96,22 @@ export function writeContainer(
 }
 
 function writeConfig(container: Container): object {
-  const { host, spec, entrypoint, args } = container;
+  const { host: hostConfig, spec, entrypoint, args } = container;
   // The default, SIGTERM, is reported only if it was set explicitly.
   const stopSignal = spec.stopSignal || container.stopSignal.replace(/^SIGTERM$/, "");
   const volumes = declaredVolumes(container);
   const toGoSet = (names: readonly string[]) => Object.fromEntries(names.map((name) => [name, {}]));
   return {
     Hostname: container.hostname,
-    Domainname: host?.domainname ?? "",
+    Domainname: hostConfig?.domainname ?? "",
     User: container.user,
-    AttachStdin: host?.attachStdin ?? false,
-    AttachStdout: host?.attachStdout ?? false,
-    AttachStderr: host?.attachStderr ?? false,
+    AttachStdin: hostConfig?.attachStdin ?? false,
+    AttachStdout: hostConfig?.attachStdout ?? false,
+    AttachStderr: hostConfig?.attachStderr ?? false,
     ...omitEmpty({ ExposedPorts: toGoSet(getExposedPorts(container)) }),
     Tty: spec.tty,
     OpenStdin: spec.openStdin,
-    StdinOnce: host?.stdinOnce ?? false,
+    StdinOnce: hostConfig?.stdinOnce ?? false,
     Env: container.env.length === 0 ? null : container.env,
     Cmd: args.length === 0 ? null : args,
     ...(container.healthcheck !== null && { Healthcheck: writeHealth(container.healthcheck) }),
@@ -123,17 +123,17 @@ function writeConfig(container: Container): object {
     OnBuild: null,
     Labels: container.labels,
     ...omitEmpty({ StopSignal: stopSignal }),
-    ...(host !== undefined &&
+    ...(hostConfig !== undefined &&
       spec.stopGraceNs !== null && { StopTimeout: container.stopTimeoutSeconds }),
   };
 }
 
 /** Returns the `Mounts` field. As in Docker, a `--tmpfs` mount appears only in HostConfig. */
 function writeMountPoints(container: Container): readonly object[] {
-  const { mounts, host, spec } = container;
-  const modes = bindModes(host?.binds ?? []);
+  const { mounts, host: hostConfig, spec } = container;
+  const modes = bindModes(hostConfig?.binds ?? []);
   // Docker gives the SELinux mode `z` to the volumes of `Binds` and `Mounts`.
-  const labeled = new Set(
+  const selinuxLabeledTargets = new Set(
     spec.mounts
       .filter((mount) => mount.kind === "volume" && !isVolumesEntry(container, mount))
       .map(({ target }) => target),
@@ -141,7 +141,10 @@ function writeMountPoints(container: Container): readonly object[] {
   return mounts
     .filter((mount) => !isTmpfsOption(mount))
     .map((mount) =>
-      writeMountPoint(mount, modes.get(mount.target) || (labeled.has(mount.target) ? "z" : "")),
+      writeMountPoint(
+        mount,
+        modes.get(mount.target) || (selinuxLabeledTargets.has(mount.target) ? "z" : ""),
+      ),
     );
 }
 

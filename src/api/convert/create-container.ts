@@ -16,7 +16,7 @@ import { GoJsonReader } from "./go-json-reader.ts";
 import { readHostConfig } from "./host-config.ts";
 import type { HostCapabilities } from "./host-resources.ts";
 import { readMounts } from "./mount.ts";
-import { refuseAny } from "./refusals.ts";
+import { throwFirstFailure } from "./refusals.ts";
 import { readSecurityOptions } from "./security-options.ts";
 
 /** The parsed request, and the warnings for the Docker CLI to display. */
@@ -29,23 +29,27 @@ export interface ParsedCreateRequest {
  * Parses the body as dockerd does. Throws ShoalError("invalid") with dockerd's message for an
  * invalid value, and ShoalError("not-implemented") for an unsupported option.
  */
-export function readCreateRequest(body: unknown, machine: HostCapabilities): ParsedCreateRequest {
+export function readCreateRequest(
+  body: unknown,
+  capabilities: HostCapabilities,
+): ParsedCreateRequest {
   if (body === null) {
     throw failure("invalid", "config cannot be empty in order to create a container");
   }
   const type = "ContainerConfigWrapper";
   const config = GoJsonReader.root(body, "container create", type);
-  const host = config.object("HostConfig") ?? GoJsonReader.root(null, "container create", type);
-  const parsed = readHostConfig(config, host, machine);
-  const spec = readSpec(config, host, parsed.host.volumeDriver);
+  const hostConfig =
+    config.object("HostConfig") ?? GoJsonReader.root(null, "container create", type);
+  const parsed = readHostConfig(config, hostConfig, capabilities);
+  const spec = readSpec(config, hostConfig, parsed.host.volumeDriver);
   validateEtcEntries(spec, parsed.host.domainname);
-  const logDriver = readLogConfig(host);
-  const warnings = [...parsed.warnings, ...readDeprecationWarnings(config, host)];
+  const logDriver = readLogConfig(hostConfig);
+  const warnings = [...parsed.warnings, ...readDeprecationWarnings(config, hostConfig)];
   // These fields are for Windows, for builds, or for the client itself. dockerd also ignores them.
   config.ignore("OnBuild", "ArgsEscaped", "PortSpecs");
   config.ignore("name", "platform", "authconfig", "abortSignal");
-  host.done();
-  config.done();
+  hostConfig.rejectUnknownFields();
+  config.rejectUnknownFields();
   return {
     request: { spec, limits: parsed.limits, logDriver, host: parsed.host },
     warnings,
@@ -53,44 +57,57 @@ export function readCreateRequest(body: unknown, machine: HostCapabilities): Par
 }
 
 /** Returns warnings for fields that have been superseded by other fields. */
-function readDeprecationWarnings(config: GoJsonReader, host: GoJsonReader): readonly string[] {
-  const isIgnored =
-    host.text("VolumeDriver") !== "" &&
-    readMounts(host).some(({ kind, volume }) => kind === "volume" && !volume?.driver?.name);
+function readDeprecationWarnings(
+  config: GoJsonReader,
+  hostConfig: GoJsonReader,
+): readonly string[] {
+  const isVolumeDriverIgnored =
+    hostConfig.text("VolumeDriver") !== "" &&
+    readMounts(hostConfig).some(({ kind, volume }) => kind === "volume" && !volume?.driver?.name);
   const volumeDriver =
     "WARNING: the container-wide volume-driver configuration is ignored for volumes specified via 'mount'. Use '--mount type=volume,volume-driver=...' instead";
-  const mac =
+  const macWarning =
     "The container-wide MacAddress field is now deprecated. It should be specified in EndpointsConfig instead.";
-  return [...(isIgnored ? [volumeDriver] : []), ...(config.text("MacAddress") === "" ? [] : [mac])];
+  return [
+    ...(isVolumeDriverIgnored ? [volumeDriver] : []),
+    ...(config.text("MacAddress") === "" ? [] : [macWarning]),
+  ];
 }
 
-function readSpec(config: GoJsonReader, host: GoJsonReader, volumeDriver: string): ContainerSpec {
-  const { options: _, ...security } = readSecurityOptions(host, host.flag("Privileged"));
-  const shell = config.textOrTexts("Shell") ?? [];
+function readSpec(
+  config: GoJsonReader,
+  hostConfig: GoJsonReader,
+  volumeDriver: string,
+): ContainerSpec {
+  const { options: _, ...security } = readSecurityOptions(
+    hostConfig,
+    hostConfig.flag("Privileged"),
+  );
+  const shell = config.stringOrStrings("Shell") ?? [];
   const stopSeconds = config.numberOrNull("StopTimeout");
   const spec: ContainerSpec = {
     image: config.text("Image"),
     labels: config.textMap("Labels"),
     ...readCommand(config),
     hostname: config.textOrNull("Hostname"),
-    env: config.texts("Env"),
+    env: config.strings("Env"),
     dir: config.textOrNull("WorkingDir"),
     user: config.textOrNull("User"),
-    groups: host.texts("GroupAdd"),
-    readOnly: host.flag("ReadonlyRootfs"),
+    groups: hostConfig.strings("GroupAdd"),
+    readOnly: hostConfig.flag("ReadonlyRootfs"),
     stopSignal: config.textOrNull("StopSignal"),
     stopGraceNs: stopSeconds === null ? null : stopSeconds * nsPerSecond,
-    hosts: host.texts("ExtraHosts").map(readExtraHost),
-    dns: readDns(host),
-    capabilityAdd: readCapabilities(host, "CapAdd"),
-    capabilityDrop: readCapabilities(host, "CapDrop"),
-    sysctls: host.textMap("Sysctls"),
-    ulimits: readUlimits(host),
-    mounts: readContainerMounts(config, host, volumeDriver),
+    hosts: hostConfig.strings("ExtraHosts").map(readExtraHost),
+    dns: readDns(hostConfig),
+    capabilityAdd: readCapabilities(hostConfig, "CapAdd"),
+    capabilityDrop: readCapabilities(hostConfig, "CapDrop"),
+    sysctls: hostConfig.textMap("Sysctls"),
+    ulimits: readUlimits(hostConfig),
+    mounts: readContainerMounts(config, hostConfig, volumeDriver),
     ...security,
-    oomScoreAdj: host.number("OomScoreAdj"),
-    init: host.flagOrNull("Init"),
-    isolation: host.textOrNull("Isolation"),
+    oomScoreAdj: hostConfig.number("OomScoreAdj"),
+    init: hostConfig.flagOrNull("Init"),
+    isolation: hostConfig.textOrNull("Isolation"),
     tty: config.flag("Tty"),
     openStdin: config.flag("OpenStdin"),
     health: readHealth(config),
@@ -110,8 +127,8 @@ function readSpec(config: GoJsonReader, host: GoJsonReader, volumeDriver: string
 function readCommand(
   config: GoJsonReader,
 ): Pick<ContainerSpec, "command" | "ignoresEntrypoint" | "args"> {
-  const entrypoint = config.textOrTexts("Entrypoint");
-  const args = config.textOrTexts("Cmd") ?? [];
+  const entrypoint = config.stringOrStrings("Entrypoint");
+  const args = config.stringOrStrings("Cmd") ?? [];
   const clearsBoth = entrypoint?.length === 1 && entrypoint[0] === "";
   if (clearsBoth && args.length === 0) throw failure("invalid", "no command specified");
   if (entrypoint === null) return { command: [], args };
@@ -123,7 +140,7 @@ function readCommand(
 function validateSpec(spec: ContainerSpec): void {
   const { hostname, dir, oomScoreAdj } = spec;
   const badVariable = spec.env.find((variable) => variable === "" || variable.startsWith("="));
-  refuseAny([
+  throwFirstFailure([
     [spec.image === "", "container create: no image specified"],
     [
       dir !== null && !dir.startsWith("/"),
@@ -140,7 +157,7 @@ function validateSpec(spec: ContainerSpec): void {
     ],
   ]);
   for (const { name, soft, hard } of spec.ulimits) {
-    refuseAny([
+    throwFirstFailure([
       [!ulimitNames.has(name), `invalid ulimit type: ${name}`],
       [
         hard !== -1 && (soft === -1 || soft > hard),
@@ -158,7 +175,7 @@ function validateHealth(health: HealthConfig): void {
     StartPeriod: health.startPeriodNs,
     StartInterval: health.startIntervalNs,
   };
-  refuseAny([
+  throwFirstFailure([
     ...Object.entries(durations).map(
       ([name, ns]) =>
         [ns !== 0 && ns < nsPerMs, `${name} in Healthcheck cannot be less than 1ms`] as const,
@@ -170,44 +187,44 @@ function validateHealth(health: HealthConfig): void {
 /** Converts `NAME:ADDRESS` or `NAME=ADDRESS` to an /etc/hosts line. */
 function readExtraHost(text: string): string {
   const [, name = "", address = ""] = /^([^:=]+)[:=](.*)$/s.exec(text) ?? [];
-  const bare = address.replace(/^\[(.*)\]$/, "$1");
-  refuseAny([
+  const unbracketedAddress = address.replace(/^\[(.*)\]$/, "$1");
+  throwFirstFailure([
     [name === "" || /\s/.test(name), `bad format for add-host: ${JSON.stringify(text)}`],
     [
-      bare !== "host-gateway" && isIP(bare) === 0,
+      unbracketedAddress !== "host-gateway" && isIP(unbracketedAddress) === 0,
       `invalid IP address in add-host: ${JSON.stringify(address)}`,
     ],
   ]);
-  return `${bare} ${name}`;
+  return `${unbracketedAddress} ${name}`;
 }
 
-function readDns(host: GoJsonReader): ContainerSpec["dns"] {
+function readDns(hostConfig: GoJsonReader): ContainerSpec["dns"] {
   const dns = {
-    nameservers: host.texts("Dns"),
-    search: host.texts("DnsSearch"),
-    options: host.texts("DnsOptions"),
+    nameservers: hostConfig.strings("Dns"),
+    search: hostConfig.strings("DnsSearch"),
+    options: hostConfig.strings("DnsOptions"),
   };
   const invalid = dns.nameservers.find((server) => isIP(server) === 0);
-  refuseAny([[invalid !== undefined, `bad nameserver address: ${invalid}`]]);
+  throwFirstFailure([[invalid !== undefined, `bad nameserver address: ${invalid}`]]);
   return Object.values(dns).every((list) => list.length === 0) ? null : dns;
 }
 
-function readCapabilities(host: GoJsonReader, name: "CapAdd" | "CapDrop"): readonly string[] {
-  const capabilities = host.texts(name);
+function readCapabilities(hostConfig: GoJsonReader, name: "CapAdd" | "CapDrop"): readonly string[] {
+  const capabilities = hostConfig.strings(name);
   const unknown = capabilities.find((capability) => !isCapability(capability));
   if (unknown === undefined) return capabilities;
-  const full = `CAP_${unknown.toUpperCase().replace(/^CAP_/, "")}`;
-  throw failure("invalid", `invalid ${name}: unknown capability: ${JSON.stringify(full)}`);
+  const canonicalName = `CAP_${unknown.toUpperCase().replace(/^CAP_/, "")}`;
+  throw failure("invalid", `invalid ${name}: unknown capability: ${JSON.stringify(canonicalName)}`);
 }
 
 /**
  * Reads `LogConfig`. The driver is validated later, after the daemon's default options have been
  * merged in.
  */
-function readLogConfig(host: GoJsonReader): TaskSpec["logDriver"] {
-  const log = host.object("LogConfig");
+function readLogConfig(hostConfig: GoJsonReader): TaskSpec["logDriver"] {
+  const log = hostConfig.object("LogConfig");
   const name = log?.text("Type") ?? "";
   const options = log?.textMap("Config") ?? {};
-  log?.done();
+  log?.rejectUnknownFields();
   return name === "" && Object.keys(options).length === 0 ? null : { name, options };
 }

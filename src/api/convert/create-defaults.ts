@@ -9,10 +9,12 @@ export function withCreateDefaults<R extends Request>(
   version: ClientVersion,
   cgroupVersion: string,
 ): R {
-  const { spec, host } = request;
-  const sharesIpc = host.ipcMode === "" && !version.has("1.40");
+  const { spec, host: hostConfig } = request;
+  const sharesIpc = hostConfig.ipcMode === "" && !version.has("1.40");
   const sharesCgroups =
-    host.cgroupnsMode === "" && cgroupVersion === "1" && (host.privileged || !version.has("1.41"));
+    hostConfig.cgroupnsMode === "" &&
+    cgroupVersion === "1" &&
+    (hostConfig.privileged || !version.has("1.41"));
   // Before API 1.44, the submounts of a read-only bind mount stay writable.
   const mounts = spec.mounts.map((mount) =>
     mount.kind === "bind" && mount.readOnly && !version.has("1.44")
@@ -23,9 +25,9 @@ export function withCreateDefaults<R extends Request>(
     ...request,
     spec: { ...spec, mounts },
     host: {
-      ...host,
-      ipcMode: sharesIpc ? "shareable" : host.ipcMode,
-      cgroupnsMode: sharesCgroups ? "host" : host.cgroupnsMode,
+      ...hostConfig,
+      ipcMode: sharesIpc ? "shareable" : hostConfig.ipcMode,
+      cgroupnsMode: sharesCgroups ? "host" : hostConfig.cgroupnsMode,
     },
   };
 }

@@ -12,13 +12,13 @@ import {
   type HostConfig,
 } from "../../model/host-config.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
-import { refuseAny } from "./refusals.ts";
+import { throwFirstFailure } from "./refusals.ts";
 
 const defaultNetwork = "bridge";
 
 /** Reads `NetworkMode`, and resolves "default" to the name of the default network. */
-export function readNetworkMode(config: GoJsonReader, host: GoJsonReader): string {
-  const mode = host.text("NetworkMode");
+export function readNetworkMode(config: GoJsonReader, hostConfig: GoJsonReader): string {
+  const mode = hostConfig.text("NetworkMode");
   if (config.flag("NetworkDisabled")) return "none";
   return mode === "" || mode === "default" ? defaultNetwork : mode;
 }
@@ -35,7 +35,7 @@ export function isContainerMode(mode: string): boolean {
 export function readEndpoint(networkName: string, settings: GoJsonReader): EndpointConfig {
   const addresses = settings.object("IPAMConfig");
   const ipv6Address = addresses?.textOrNull("IPv6Address") ?? null;
-  const linkLocal = [...new Set(addresses?.texts("LinkLocalIPs"))];
+  const linkLocal = [...new Set(addresses?.strings("LinkLocalIPs"))];
   if (linkLocal.some((address) => address.includes(":"))) {
     throw settings.unsupported("IPv6 link-local addresses are not supported");
   }
@@ -43,20 +43,20 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
   const endpoint: EndpointConfig = {
     networkId: "",
     networkName,
-    aliases: settings.texts("Aliases"),
+    aliases: settings.strings("Aliases"),
     address: addresses?.textOrNull("IPv4Address") ?? null,
     ...(ipv6Address !== null && { ipv6Address: normalizeIpv6(ipv6Address) }),
     ...(linkLocal.length > 0 && { linkLocal }),
     mac: readMac(settings),
-    links: settings.texts("Links").map(readLink),
+    links: settings.strings("Links").map(readLink),
     driverOptions: settings.textMap("DriverOpts"),
     ...(gatewayPriority !== 0 && { gatewayPriority }),
   };
-  addresses?.done();
+  addresses?.rejectUnknownFields();
   // These fields are runtime state from an inspect response, which clients send back.
   settings.ignore("NetworkID", "EndpointID", "Gateway", "IPAddress", "IPPrefixLen", "DNSNames");
   settings.ignore("IPv6Gateway", "GlobalIPv6Address", "GlobalIPv6PrefixLen");
-  settings.done();
+  settings.rejectUnknownFields();
   try {
     validateEndpoint(endpoint);
     validateEndpointOptions(endpoint.driverOptions);
@@ -75,7 +75,7 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
  */
 export function readEndpoints(
   config: GoJsonReader,
-  host: GoJsonReader,
+  hostConfig: GoJsonReader,
   mode: string,
 ): readonly EndpointConfig[] {
   const networking = config.object("NetworkingConfig");
@@ -83,12 +83,12 @@ export function readEndpoints(
     const name = key === "default" ? defaultNetwork : key;
     return { name, settings: entry.object(key) };
   });
-  networking?.done();
-  const links = host.texts("Links").map(readLink);
+  networking?.rejectUnknownFields();
+  const links = hostConfig.strings("Links").map(readLink);
   const mac = readMac(config);
   if (["host", "none"].includes(mode) || isContainerMode(mode)) {
     const hasOtherNetworks = requested.some(({ name }) => name !== mode);
-    refuseAny([
+    throwFirstFailure([
       [
         hasOtherNetworks && mode === "none",
         "container cannot be connected to multiple networks with one of the networks in private (none) mode",
@@ -168,7 +168,7 @@ function validateEndpoint(endpoint: EndpointConfig): void {
   const invalidLinkLocal = endpoint.linkLocal?.find(
     (candidate) => !isIPv4(candidate) || !candidate.startsWith("169.254."),
   );
-  refuseAny([
+  throwFirstFailure([
     [invalidLinkLocal !== undefined, `invalid link-local IP address: ${invalidLinkLocal}`],
     [
       isPredefined && (address !== null || ipv6Address !== null),

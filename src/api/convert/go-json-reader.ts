@@ -19,7 +19,8 @@ interface JsonLocation {
 type NumberKind = "int64" | "uint64" | "float64";
 
 /**
- * A reader for one JSON object. It records which fields were read, and `done` rejects the others.
+ * A reader for one JSON object. It records which fields were read, and `rejectUnknownFields`
+ * rejects the others.
  */
 export class GoJsonReader {
   readonly #location: JsonLocation;
@@ -92,7 +93,7 @@ export class GoJsonReader {
     return value;
   }
 
-  texts(name: string): readonly string[] {
+  strings(name: string): readonly string[] {
     const values = this.#list(name, "string");
     for (const value of values) {
       if (typeof value !== "string") throw typeMismatch(value, this.#fieldLocation(name), "string");
@@ -104,16 +105,16 @@ export class GoJsonReader {
    * Reads a string or a list of strings, as the API allows for commands. Returns null if the field
    * is unset.
    */
-  textOrTexts(name: string): readonly string[] | null {
+  stringOrStrings(name: string): readonly string[] | null {
     const value = this.#consume(name);
     if (value === null) return null;
-    return typeof value === "string" ? [value] : this.texts(name);
+    return typeof value === "string" ? [value] : this.strings(name);
   }
 
   /** Reads a list of string lists. */
-  lists(name: string): readonly (readonly string[])[] {
+  stringLists(name: string): readonly (readonly string[])[] {
     return this.#list(name, "[]string").map((value) =>
-      new GoJsonReader({ [name]: value }, this.#fieldLocation(name)).texts(name),
+      new GoJsonReader({ [name]: value }, this.#fieldLocation(name)).strings(name),
     );
   }
 
@@ -189,7 +190,7 @@ export class GoJsonReader {
    * Throws if a field for an unsupported feature is set. `feature` is a plural noun, such as
    * "secrets".
    */
-  refuse(name: string, feature: string): void {
+  rejectIfSet(name: string, feature: string): void {
     if (!isSet(this.#consume(name))) return;
     throw this.unsupported(`${feature} are not supported yet (${this.#fieldLocation(name).path})`);
   }
@@ -207,7 +208,7 @@ export class GoJsonReader {
   /**
    * Throws if a field was set but not read, so that a misspelled option is not silently accepted.
    */
-  done(): void {
+  rejectUnknownFields(): void {
     for (const [key, { name, value }] of this.#values) {
       if (this.#readKeys.has(key) || !isSet(value)) continue;
       // Docker's fields are capitalized. JavaScript client libraries also send their own options,

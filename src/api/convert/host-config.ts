@@ -9,7 +9,7 @@ import { isContainerMode, readEndpoints, readNetworkMode } from "./endpoints.ts"
 import type { GoJsonReader } from "./go-json-reader.ts";
 import { type HostCapabilities, type ParsedResources, readResources } from "./host-resources.ts";
 import { readExposedPorts, readPortBindings } from "./port-bindings.ts";
-import { refuseAny } from "./refusals.ts";
+import { throwFirstFailure } from "./refusals.ts";
 
 const restartNames = ["no", "always", "on-failure", "unless-stopped"] as const;
 /** The name of the only runtime. */
@@ -32,74 +32,74 @@ const namespaceModes = {
 
 /**
  * Reads the settings that are not part of the container spec. `config` is the whole request, and
- * `host` is its HostConfig.
+ * `hostFields` is its HostConfig.
  */
 export function readHostConfig(
   config: GoJsonReader,
-  host: GoJsonReader,
-  machine: HostCapabilities,
+  hostFields: GoJsonReader,
+  capabilities: HostCapabilities,
 ): { readonly host: HostConfig } & Omit<ParsedResources, "resources"> {
-  const networkMode = readNetworkMode(config, host);
-  requireNoConflict(config, host, networkMode);
-  const { limits, resources, warnings } = readResources(host, machine);
-  const ports = readPortBindings(host);
+  const networkMode = readNetworkMode(config, hostFields);
+  validateNetworkConflicts(config, hostFields, networkMode);
+  const { limits, resources, warnings } = readResources(hostFields, capabilities);
+  const ports = readPortBindings(hostFields);
   const discardsPorts = networkMode === "host" && ports.length > 0;
-  const restart = readContainerRestart(host);
-  const autoRemove = host.flag("AutoRemove");
+  const restart = readContainerRestart(hostFields);
+  const autoRemove = hostFields.flag("AutoRemove");
   // docker-py sends this field at the top level instead of in HostConfig.
-  const runtime = host.text("Runtime") || config.text("Runtime");
-  const storageOptions = host.textMap("StorageOpt");
-  refuseAny([
+  const runtime = hostFields.text("Runtime") || config.text("Runtime");
+  const storageOptions = hostFields.textMap("StorageOpt");
+  throwFirstFailure([
     [
       autoRemove && restart.name !== "no",
       "can't create 'AutoRemove' container with restart policy",
     ],
     [!runtimes.includes(runtime), `unknown or invalid runtime name: ${runtime}`],
     [
-      Object.hasOwn(host.textMap("Annotations"), ""),
+      Object.hasOwn(hostFields.textMap("Annotations"), ""),
       "invalid Annotations: the empty string is not permitted as an annotation key",
     ],
-    [host.number("ShmSize") < 0, "SHM size can not be less than 0"],
+    [hostFields.number("ShmSize") < 0, "SHM size can not be less than 0"],
     [
       Object.keys(storageOptions).length > 0,
       "--storage-opt is supported only for overlay over xfs with 'pquota' mount option.",
     ],
     [
-      !["", "default"].includes(host.text("Isolation")),
-      `invalid --isolation: ${JSON.stringify(host.text("Isolation"))} - linux only supports 'default'`,
+      !["", "default"].includes(hostFields.text("Isolation")),
+      `invalid --isolation: ${JSON.stringify(hostFields.text("Isolation"))} - linux only supports 'default'`,
     ],
   ]);
-  host.ignore("ContainerIDFile", "Cgroup");
-  const terminalSize = readConsoleSize(host);
+  hostFields.ignore("ContainerIDFile", "Cgroup");
+  const terminalSize = readConsoleSize(hostFields);
   const parsed: HostConfig = {
     restart,
     autoRemove,
-    privileged: host.flag("Privileged"),
+    privileged: hostFields.flag("Privileged"),
     networkMode,
-    endpoints: readEndpoints(config, host, networkMode),
-    pidMode: readMode(host, "PidMode"),
-    ipcMode: readMode(host, "IpcMode"),
-    utsMode: readMode(host, "UTSMode"),
-    cgroupnsMode: readMode(host, "CgroupnsMode"),
-    usernsMode: readMode(host, "UsernsMode"),
+    endpoints: readEndpoints(config, hostFields, networkMode),
+    pidMode: readMode(hostFields, "PidMode"),
+    ipcMode: readMode(hostFields, "IpcMode"),
+    utsMode: readMode(hostFields, "UTSMode"),
+    cgroupnsMode: readMode(hostFields, "CgroupnsMode"),
+    usernsMode: readMode(hostFields, "UsernsMode"),
     ports: discardsPorts ? [] : ports,
-    publishAll: host.flag("PublishAllPorts"),
+    publishAll: hostFields.flag("PublishAllPorts"),
     exposedPorts: readExposedPorts(config),
-    binds: host.texts("Binds"),
-    volumesFrom: host.texts("VolumesFrom"),
-    volumeDriver: host.text("VolumeDriver"),
+    binds: hostFields.strings("Binds"),
+    volumesFrom: hostFields.strings("VolumesFrom"),
+    volumeDriver: hostFields.text("VolumeDriver"),
     resources,
-    devices: host.objects("Devices").map(readDevice),
-    deviceCgroupRules: host.texts("DeviceCgroupRules"),
-    deviceRequests: host.objects("DeviceRequests").map(readDeviceRequest),
-    shmBytes: host.number("ShmSize"),
-    cgroupParent: host.text("CgroupParent"),
-    securityOptions: host.texts("SecurityOpt"),
-    maskedPaths: host.has("MaskedPaths") ? host.texts("MaskedPaths") : null,
-    readonlyPaths: host.has("ReadonlyPaths") ? host.texts("ReadonlyPaths") : null,
+    devices: hostFields.objects("Devices").map(readDevice),
+    deviceCgroupRules: hostFields.strings("DeviceCgroupRules"),
+    deviceRequests: hostFields.objects("DeviceRequests").map(readDeviceRequest),
+    shmBytes: hostFields.number("ShmSize"),
+    cgroupParent: hostFields.text("CgroupParent"),
+    securityOptions: hostFields.strings("SecurityOpt"),
+    maskedPaths: hostFields.has("MaskedPaths") ? hostFields.strings("MaskedPaths") : null,
+    readonlyPaths: hostFields.has("ReadonlyPaths") ? hostFields.strings("ReadonlyPaths") : null,
     runtime,
     domainname: config.text("Domainname"),
-    annotations: host.textMap("Annotations"),
+    annotations: hostFields.textMap("Annotations"),
     storageOptions,
     attachStdin: config.flag("AttachStdin"),
     attachStdout: config.flag("AttachStdout"),
@@ -120,7 +120,7 @@ export function readContainerRestart(fields: GoJsonReader): ContainerRestart {
   const policy = fields.object("RestartPolicy");
   const text = policy?.text("Name") || "no";
   const count = policy?.number("MaximumRetryCount") ?? 0;
-  policy?.done();
+  policy?.rejectUnknownFields();
   const name = restartNames.find((candidate) => candidate === text);
   if (name === undefined) {
     throw failure(
@@ -128,7 +128,7 @@ export function readContainerRestart(fields: GoJsonReader): ContainerRestart {
       `invalid restart policy: unknown policy '${text}'; use one of 'no', 'always', 'on-failure', or 'unless-stopped'`,
     );
   }
-  refuseAny([
+  throwFirstFailure([
     [
       name !== "on-failure" && count !== 0,
       `invalid restart policy: maximum retry count can only be used with 'on-failure'${count < 0 ? " and cannot be negative" : ""}`,
@@ -138,25 +138,29 @@ export function readContainerRestart(fields: GoJsonReader): ContainerRestart {
   return { name, maximumRetryCount: count };
 }
 
-function requireNoConflict(config: GoJsonReader, host: GoJsonReader, mode: string): void {
+function validateNetworkConflicts(
+  config: GoJsonReader,
+  hostFields: GoJsonReader,
+  mode: string,
+): void {
   const sharesNetwork = isContainerMode(mode);
   const hasHostname = config.text("Hostname") !== "";
-  refuseAny([
+  throwFirstFailure([
     [
       mode === "container" || mode === "container:",
       "Invalid network mode: invalid container format container:<name|id>",
     ],
     [sharesNetwork && hasHostname, "conflicting options: hostname and the network mode"],
     [
-      sharesNetwork && host.texts("Links").length > 0,
+      sharesNetwork && hostFields.strings("Links").length > 0,
       "conflicting options: container type network can't be used with links. This would result in undefined behavior",
     ],
     [
-      sharesNetwork && host.texts("Dns").length > 0,
+      sharesNetwork && hostFields.strings("Dns").length > 0,
       "conflicting options: dns and the network mode",
     ],
     [
-      sharesNetwork && host.texts("ExtraHosts").length > 0,
+      sharesNetwork && hostFields.strings("ExtraHosts").length > 0,
       "conflicting options: custom host-to-IP mapping and the network mode",
     ],
     [
@@ -164,7 +168,8 @@ function requireNoConflict(config: GoJsonReader, host: GoJsonReader, mode: strin
       "conflicting options: mac-address and the network mode",
     ],
     [
-      sharesNetwork && (host.entries("PortBindings").length > 0 || host.flag("PublishAllPorts")),
+      sharesNetwork &&
+        (hostFields.entries("PortBindings").length > 0 || hostFields.flag("PublishAllPorts")),
       "conflicting options: port publishing and the container type network mode",
     ],
     [
@@ -172,18 +177,18 @@ function requireNoConflict(config: GoJsonReader, host: GoJsonReader, mode: strin
       "conflicting options: port exposing and the container type network mode",
     ],
     [
-      host.text("UTSMode") === "host" && hasHostname,
+      hostFields.text("UTSMode") === "host" && hasHostname,
       "conflicting options: hostname and the UTS mode",
     ],
     [
-      mode === "host" && host.texts("Links").length > 0,
+      mode === "host" && hostFields.strings("Links").length > 0,
       "conflicting options: host type networking can't be used with links. This would result in undefined behavior",
     ],
   ]);
 }
 
-function readMode(host: GoJsonReader, name: keyof typeof namespaceModes): string {
-  const mode = host.text(name);
+function readMode(hostFields: GoJsonReader, name: keyof typeof namespaceModes): string {
+  const mode = hostFields.text(name);
   const [description, ...validModes] = namespaceModes[name];
   const joinsContainer = (name === "PidMode" || name === "IpcMode") && /^container:./.test(mode);
   if (joinsContainer || (validModes as readonly string[]).includes(mode)) return mode;
@@ -197,7 +202,7 @@ function readDevice(device: GoJsonReader): HostConfig["devices"][number] {
     pathInContainer: device.text("PathInContainer") || pathOnHost,
     permissions: device.text("CgroupPermissions") || "rwm",
   };
-  device.done();
+  device.rejectUnknownFields();
   return parsed;
 }
 
@@ -205,10 +210,10 @@ function readDeviceRequest(request: GoJsonReader): HostConfig["deviceRequests"][
   const parsed = {
     driver: request.text("Driver"),
     count: request.number("Count"),
-    deviceIds: request.texts("DeviceIDs"),
-    capabilities: request.lists("Capabilities"),
+    deviceIds: request.strings("DeviceIDs"),
+    capabilities: request.stringLists("Capabilities"),
     options: request.textMap("Options"),
   };
-  request.done();
+  request.rejectUnknownFields();
   return parsed;
 }

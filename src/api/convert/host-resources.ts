@@ -5,7 +5,7 @@
 import type { DeviceLimit, HostResources } from "../../model/host-config.ts";
 import type { Limits } from "../../model/resources.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
-import { type Refusal, refuseAny } from "./refusals.ts";
+import { throwFirstFailure, type ValidationCheck } from "./refusals.ts";
 
 /** The minimum memory limit, which is 6 MB as in Docker. */
 const memoryBytesMin: number = 6 * 1024 * 1024;
@@ -36,51 +36,51 @@ export interface ParsedResources {
  * setting memory.
  */
 export function readResources(
-  host: GoJsonReader,
+  hostConfig: GoJsonReader,
   capabilities: HostCapabilities,
   isUpdate = false,
 ): ParsedResources {
-  const swappiness = host.numberOrNull("MemorySwappiness");
+  const swappiness = hostConfig.numberOrNull("MemorySwappiness");
   const requested: HostResources = {
-    memoryReservationBytes: host.number("MemoryReservation"),
-    memorySwapBytes: host.number("MemorySwap"),
+    memoryReservationBytes: hostConfig.number("MemoryReservation"),
+    memorySwapBytes: hostConfig.number("MemorySwap"),
     // The Docker CLI sends -1 to select the kernel's default.
     memorySwappiness: swappiness === -1 ? null : swappiness,
-    oomKillDisable: host.flag("OomKillDisable"),
-    cpuShares: host.number("CpuShares"),
-    cpuPeriod: host.number("CpuPeriod"),
-    cpuQuota: host.number("CpuQuota"),
-    cpuRealtimePeriod: host.number("CpuRealtimePeriod"),
-    cpuRealtimeRuntime: host.number("CpuRealtimeRuntime"),
-    cpusetCpus: host.text("CpusetCpus"),
-    cpusetMems: host.text("CpusetMems"),
-    blockWeight: host.number("BlkioWeight", "uint64"),
-    blockWeightDevices: readDeviceLimits(host, "BlkioWeightDevice", "Weight"),
-    blockReadBytes: readDeviceLimits(host, "BlkioDeviceReadBps", "Rate"),
-    blockWriteBytes: readDeviceLimits(host, "BlkioDeviceWriteBps", "Rate"),
-    blockReadOperations: readDeviceLimits(host, "BlkioDeviceReadIOps", "Rate"),
-    blockWriteOperations: readDeviceLimits(host, "BlkioDeviceWriteIOps", "Rate"),
+    oomKillDisable: hostConfig.flag("OomKillDisable"),
+    cpuShares: hostConfig.number("CpuShares"),
+    cpuPeriod: hostConfig.number("CpuPeriod"),
+    cpuQuota: hostConfig.number("CpuQuota"),
+    cpuRealtimePeriod: hostConfig.number("CpuRealtimePeriod"),
+    cpuRealtimeRuntime: hostConfig.number("CpuRealtimeRuntime"),
+    cpusetCpus: hostConfig.text("CpusetCpus"),
+    cpusetMems: hostConfig.text("CpusetMems"),
+    blockWeight: hostConfig.number("BlkioWeight", "uint64"),
+    blockWeightDevices: readDeviceLimits(hostConfig, "BlkioWeightDevice", "Weight"),
+    blockReadBytes: readDeviceLimits(hostConfig, "BlkioDeviceReadBps", "Rate"),
+    blockWriteBytes: readDeviceLimits(hostConfig, "BlkioDeviceWriteBps", "Rate"),
+    blockReadOperations: readDeviceLimits(hostConfig, "BlkioDeviceReadIOps", "Rate"),
+    blockWriteOperations: readDeviceLimits(hostConfig, "BlkioDeviceWriteIOps", "Rate"),
   };
   const limits: Limits = {
-    nanoCpus: host.number("NanoCpus"),
-    memoryBytes: host.number("Memory"),
+    nanoCpus: hostConfig.number("NanoCpus"),
+    memoryBytes: hostConfig.number("Memory"),
     // Zero or a negative value means unlimited.
-    pids: Math.max(0, host.number("PidsLimit")),
+    pids: Math.max(0, hostConfig.number("PidsLimit")),
   };
   validateMemory(limits, requested, isUpdate);
   validateCpu(limits, requested, capabilities);
-  refuseAny([
+  throwFirstFailure([
     [
       requested.blockWeight !== 0 && (requested.blockWeight < 10 || requested.blockWeight > 1000),
       "Range of blkio weight is from 10 to 1000",
     ],
     [
-      host.number("IOMaximumIOps") !== 0 || host.number("IOMaximumBandwidth") !== 0,
+      hostConfig.number("IOMaximumIOps") !== 0 || hostConfig.number("IOMaximumBandwidth") !== 0,
       "Invalid QoS settings: linux does not support Maximum IO Bandwidth or Maximum IO IOps",
     ],
   ]);
   // These fields have no effect on Linux or were removed from the API.
-  host.ignore("CpuCount", "CpuPercent", "KernelMemory", "KernelMemoryTCP");
+  hostConfig.ignore("CpuCount", "CpuPercent", "KernelMemory", "KernelMemoryTCP");
   return { limits, ...dropUnsupported(capabilities, limits, requested) };
 }
 
@@ -116,7 +116,7 @@ function validateMemory(
   isUpdate: boolean,
 ): void {
   const { memorySwapBytes: swap, memoryReservationBytes: reserved, memorySwappiness } = requested;
-  refuseAny([
+  throwFirstFailure([
     [memory !== 0 && memory < memoryBytesMin, "Minimum memory limit allowed is 6MB"],
     [
       memory > 0 && swap > 0 && swap < memory,
@@ -144,7 +144,7 @@ function validateCpu(
   capabilities: HostCapabilities,
 ): void {
   const { cpuPeriod, cpuQuota, cpuShares, cpuRealtimePeriod, cpuRealtimeRuntime } = requested;
-  refuseAny([
+  throwFirstFailure([
     [
       capabilities.cgroupVersion === "2" && (cpuRealtimePeriod !== 0 || cpuRealtimeRuntime !== 0),
       "Your kernel does not support CPU real-time scheduler",
@@ -182,7 +182,7 @@ function cpusetChecks(
   title: string,
   requested: string,
   available: string | undefined,
-): readonly Refusal[] {
+): readonly ValidationCheck[] {
   const isWellFormed = /^(?:\d+(?:-\d+)?(?:,\d+(?:-\d+)?)*)?$/.test(requested);
   const availableRanges = available === undefined ? null : parseRanges(available);
   const isAvailable = ([first, last]: Range) =>
@@ -209,13 +209,13 @@ function parseRanges(set: string): readonly Range[] {
 }
 
 function readDeviceLimits(
-  host: GoJsonReader,
+  hostConfig: GoJsonReader,
   name: string,
   value: "Weight" | "Rate",
 ): readonly DeviceLimit[] {
-  return host.objects(name).map((limit) => {
+  return hostConfig.objects(name).map((limit) => {
     const parsed = { path: limit.text("Path"), value: limit.number(value, "uint64") };
-    limit.done();
+    limit.rejectUnknownFields();
     return parsed;
   });
 }

@@ -2,7 +2,7 @@
 import type { Image, ImageConfig, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { HealthConfig } from "../../model/task.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 
 /**
  * Converts an image to a list entry. Missing usage values are reported as -1, which means "not
@@ -34,7 +34,7 @@ export function writeImage(image: Image, storageDriver: string): object {
     Parent: image.parentId ?? "",
     // As in Docker, an image without a comment uses the comment of its last history entry.
     Comment: image.comment || (image.history.at(-1)?.comment ?? ""),
-    ...(image.createdAt !== null && { Created: timeText(image.createdAt) }),
+    ...(image.createdAt !== null && { Created: formatTime(image.createdAt) }),
     DockerVersion: "",
     Author: image.author,
     Config: config,

@@ -65,8 +65,8 @@ export function readMount(mount: GoJsonReader): Mount {
   }
   // Consistency applies to Docker Desktop on macOS. dockerd on Linux also ignores it.
   mount.ignore("Consistency");
-  mount.refuse("ImageOptions", "image mount options");
-  mount.refuse("ClusterOptions", "cluster volume options");
+  mount.rejectIfSet("ImageOptions", "image mount options");
+  mount.rejectIfSet("ClusterOptions", "cluster volume options");
   const bind = mount.object("BindOptions");
   const volume = mount.object("VolumeOptions");
   const tmpfs = mount.object("TmpfsOptions");
@@ -89,15 +89,15 @@ export function readMount(mount: GoJsonReader): Mount {
     mode: tmpfs?.numberOrNull("Mode", "uint64") ?? null,
     ...(tmpfs?.has("Options") && { tmpfsOptions: readTmpfsOptions(tmpfs) }),
   };
-  bind?.done();
-  tmpfs?.done();
-  mount.done();
+  bind?.rejectUnknownFields();
+  tmpfs?.rejectUnknownFields();
+  mount.rejectUnknownFields();
   return parsed;
 }
 
 /** Reads the `Options` of a tmpfs. As in Docker, each entry must be `["exec"]` or `["noexec"]`. */
 function readTmpfsOptions(tmpfs: GoJsonReader): readonly string[] {
-  return tmpfs.lists("Options").map(([option = "", ...values]) => {
+  return tmpfs.stringLists("Options").map(([option = "", ...values]) => {
     if (values.length > 0 || !["exec", "noexec"].includes(option)) {
       throw failure("invalid", `invalid option: ${option}`);
     }
@@ -113,8 +113,8 @@ function readVolumeOptions(options: GoJsonReader): VolumeOptions {
     labels: options.textMap("Labels"),
     driver: driver && { name: driver.text("Name"), options: driver.textMap("Options") },
   };
-  driver?.done();
-  options.done();
+  driver?.rejectUnknownFields();
+  options.rejectUnknownFields();
   return parsed;
 }
 

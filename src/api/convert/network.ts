@@ -18,7 +18,7 @@ import { type Task, taskName } from "../../model/task.ts";
 import { endpointId, getPredefinedNetwork } from "./container-networks.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { omitEmpty } from "./omit-empty.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 
 type DriverOptions = Readonly<Record<string, string>>;
 
@@ -48,8 +48,8 @@ export function readNetworkSpec(
   }
   const hasIpv6 = readEnabled(fields, driverOptions, "EnableIPv6", enableIpv6Option) ?? false;
   if (driver === "overlay") {
-    fields.refuse("ConfigOnly", "swarm-scoped config-only networks");
-    fields.refuse("ConfigFrom", "swarm-scoped networks based on a config-only network");
+    fields.rejectIfSet("ConfigOnly", "swarm-scoped config-only networks");
+    fields.rejectIfSet("ConfigFrom", "swarm-scoped networks based on a config-only network");
   }
   const common = {
     name: fields.text("Name"),
@@ -69,8 +69,8 @@ export function readNetworkSpec(
       "routing-mesh networks require the overlay driver; add `--driver overlay`",
     );
   }
-  const configs = driver === "overlay" ? {} : readConfigs(fields, common);
-  fields.done();
+  const configs = driver === "overlay" ? {} : readConfigNetworkOptions(fields, common);
+  fields.rejectUnknownFields();
   return driver === "overlay" ? { ...common, driver, ingress } : { ...common, driver, ...configs };
 }
 
@@ -100,14 +100,14 @@ function readEnabled(
 }
 
 /** Reads `ConfigOnly` and `ConfigFrom`. The error messages match moby's libnetwork. */
-function readConfigs(
+function readConfigNetworkOptions(
   fields: GoJsonReader,
   spec: Omit<LocalNetworkSpec, "driver">,
 ): Pick<LocalNetworkSpec, "configOnly" | "configFrom"> {
   const configOnly = fields.flag("ConfigOnly");
   const source = fields.object("ConfigFrom");
   const configFrom = source?.text("Network") ?? "";
-  source?.done();
+  source?.rejectUnknownFields();
   if (configOnly && (spec.internal || spec.attachable || configFrom !== "")) {
     throw failure(
       "forbidden",
@@ -173,10 +173,10 @@ function readIpam(fields: GoJsonReader, hasIpv6: boolean): Ipam {
       addressRange: pool.textOrNull("IPRange"),
       reservedAddresses: pool.textMap("AuxiliaryAddresses"),
     };
-    pool.done();
+    pool.rejectUnknownFields();
     return parsed;
   });
-  ipam.done();
+  ipam.rejectUnknownFields();
   const isIpv6Pool = ({ subnet }: Pool) => subnet?.includes(":") === true;
   const [pool = emptyPool, ...extraPools] = pools.filter((candidate) => !isIpv6Pool(candidate));
   const [ipv6Pool = emptyPool, ...extraIpv6Pools] = pools.filter(isIpv6Pool);
@@ -249,7 +249,7 @@ export function writeNetwork(network: Network, detail: NetworkDetail | null): ob
   return {
     Name: spec.name,
     Id: network.id,
-    Created: timeText(network.meta.createdAt),
+    Created: formatTime(network.meta.createdAt),
     Scope: "swarm",
     Driver: spec.driver,
     EnableIPv4: true,
@@ -288,7 +288,7 @@ export function writeLocalNetwork(network: LocalNetwork, detail: NetworkDetail |
   return {
     Name: network.name,
     Id: network.id,
-    Created: timeText(network.createdAtMs as Parameters<typeof timeText>[0]),
+    Created: formatTime(network.createdAtMs as Parameters<typeof formatTime>[0]),
     Scope: "local",
     Driver: network.driver,
     EnableIPv4: true,
@@ -319,8 +319,8 @@ export function writeAttachedNetwork(network: Network): object {
   return {
     ID: network.id,
     Version: { Index: network.meta.version },
-    CreatedAt: timeText(network.meta.createdAt),
-    UpdatedAt: timeText(network.meta.updatedAt),
+    CreatedAt: formatTime(network.meta.createdAt),
+    UpdatedAt: formatTime(network.meta.updatedAt),
     Spec: {
       Name: spec.name,
       Labels: spec.labels,
@@ -381,7 +381,7 @@ function writeAttachedServices(
 ): Readonly<Record<string, object>> {
   const nodes = new Map(swarm.nodes.map((node) => [node.id, node.address]));
   const found = swarm.services.flatMap(({ id, spec, endpoint }) => {
-    const virtual = endpoint?.virtualAddresses.find((item) => item.networkId === network.id);
+    const virtualAddress = endpoint?.virtualAddresses.find((item) => item.networkId === network.id);
     const tasks = swarm.tasks.flatMap((task) => {
       if (task.serviceId !== id || task.status.state !== "running") return [];
       const attachment = task.attachments.find((item) => item.networkId === network.id);
@@ -395,12 +395,17 @@ function writeAttachedServices(
         },
       ];
     });
-    if (virtual === undefined && tasks.length === 0) return [];
+    if (virtualAddress === undefined && tasks.length === 0) return [];
     const published = network.spec.ingress ? (endpoint?.ports ?? []) : [];
     const ports = published
       .filter((port) => port.mode === "ingress")
       .map((port) => `Target: ${port.target}, Publish: ${port.published}`);
-    const service = { VIP: virtual?.address ?? "", Ports: ports, LocalLBIndex: 0, Tasks: tasks };
+    const service = {
+      VIP: virtualAddress?.address ?? "",
+      Ports: ports,
+      LocalLBIndex: 0,
+      Tasks: tasks,
+    };
     return [[spec.name, service] as const];
   });
   return Object.fromEntries(found);

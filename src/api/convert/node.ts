@@ -31,7 +31,7 @@ export function readNodeSpec(body: unknown): NodeSpec {
     role: readRole(fields.text("Role")),
     availability: readAvailability(fields.text("Availability")),
   };
-  fields.done();
+  fields.rejectUnknownFields();
   return spec;
 }
 

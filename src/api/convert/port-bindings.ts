@@ -38,7 +38,7 @@ export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
     return bindings.map((binding): PublishedPort => {
       const address = binding.text("HostIp");
       const hostPorts = binding.text("HostPort");
-      binding.done();
+      binding.rejectUnknownFields();
       const host = hostPorts === "" ? { first: 0, last: 0 } : portRange(hostPorts, 0);
       return {
         name: "",

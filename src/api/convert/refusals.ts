@@ -4,10 +4,10 @@
  */
 import { failure } from "../../lib/errors.ts";
 
-export type Refusal = readonly [failed: boolean, message: string];
+export type ValidationCheck = readonly [failed: boolean, message: string];
 
 /** Throws ShoalError("invalid") with the message of the first condition that is true. */
-export function refuseAny(refusals: readonly Refusal[]): void {
-  const found = refusals.find(([failed]) => failed);
-  if (found !== undefined) throw failure("invalid", found[1]);
+export function throwFirstFailure(checks: readonly ValidationCheck[]): void {
+  const failedCheck = checks.find(([failed]) => failed);
+  if (failedCheck !== undefined) throw failure("invalid", failedCheck[1]);
 }

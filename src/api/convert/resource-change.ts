@@ -53,7 +53,7 @@ export function readResourceChange(
     blockWeight: resources.blockWeight || null,
     restart: hasPolicy ? readContainerRestart(fields) : null,
   };
-  fields.done();
+  fields.rejectUnknownFields();
   return { change, warnings };
 }
 

@@ -13,11 +13,11 @@ import { writeMeta } from "./stored.ts";
 export function readFileSpec(body: unknown, noun: "secret" | "config"): SecretSpec {
   const type = noun === "secret" ? "SecretSpec" : "ConfigSpec";
   const fields = GoJsonReader.root(body, `${noun} create`, type);
-  fields.refuse("Driver", "secret drivers");
+  fields.rejectIfSet("Driver", "secret drivers");
   const templating = fields.object("Templating");
   const template = templating?.text("Name") ?? "";
-  templating?.refuse("Options", "options of the template driver");
-  templating?.done();
+  templating?.rejectIfSet("Options", "options of the template driver");
+  templating?.rejectUnknownFields();
   if (template !== "" && template !== "golang") {
     throw failure(
       "invalid",
@@ -30,7 +30,7 @@ export function readFileSpec(body: unknown, noun: "secret" | "config"): SecretSp
     data: normalizeBase64(fields.text("Data")),
     templating: template === "" ? null : "golang",
   };
-  fields.done();
+  fields.rejectUnknownFields();
   if (spec.templating !== null) {
     checkFileTemplate(`${noun} ${spec.name}`, Buffer.from(spec.data, "base64").toString());
   }
@@ -55,11 +55,11 @@ export function writeSecretOrConfig(row: Secret, noun: "secret" | "config"): obj
 
 /** Validates base64 data and returns it in canonical form. */
 function normalizeBase64(text: string): string {
-  const bare = text.replaceAll(/[\r\n]/g, "");
-  const invalidIndex = bare.search(/[^A-Za-z0-9+/]/);
-  const end = invalidIndex < 0 ? bare.length : invalidIndex;
-  if (bare.length % 4 !== 0 || !/^={0,2}$/.test(bare.slice(end, end + 3))) {
+  const base64Text = text.replaceAll(/[\r\n]/g, "");
+  const invalidIndex = base64Text.search(/[^A-Za-z0-9+/]/);
+  const end = invalidIndex < 0 ? base64Text.length : invalidIndex;
+  if (base64Text.length % 4 !== 0 || !/^={0,2}$/.test(base64Text.slice(end, end + 3))) {
     throw failure("invalid", `invalid JSON: illegal base64 data at input byte ${end}`);
   }
-  return Buffer.from(bare, "base64").toString("base64");
+  return Buffer.from(base64Text, "base64").toString("base64");
 }

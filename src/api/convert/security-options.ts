@@ -15,19 +15,19 @@ type Security = Pick<ContainerSpec, "noNewPrivileges" | "seccomp">;
  * seccomp filter unless it requests one.
  */
 export function readSecurityOptions(
-  host: GoJsonReader,
+  hostConfig: GoJsonReader,
   privileged: boolean,
 ): Security & { readonly options: readonly string[] } {
-  const options = host.texts("SecurityOpt");
+  const options = hostConfig.strings("SecurityOpt");
   let security: Security = {
     noNewPrivileges: false,
     seccomp: privileged ? "unconfined" : null,
   };
-  for (const option of options) security = { ...security, ...readOption(option, host) };
+  for (const option of options) security = { ...security, ...readOption(option, hostConfig) };
   return { ...security, options };
 }
 
-function readOption(option: string, host: GoJsonReader): Partial<Security> {
+function readOption(option: string, hostConfig: GoJsonReader): Partial<Security> {
   if (option === "no-new-privileges") return { noNewPrivileges: true };
   // `writable-cgroups` is applied when the mounts are set up.
   if (option === "disable" || option === "writable-cgroups") return {};
@@ -43,7 +43,7 @@ function readOption(option: string, host: GoJsonReader): Partial<Security> {
       return { noNewPrivileges: readFlag(value, option) };
     case "label":
       if (value === "disable") return {};
-      throw host.unsupported(`SELinux labels are not supported (--security-opt ${option})`);
+      throw hostConfig.unsupported(`SELinux labels are not supported (--security-opt ${option})`);
     case "apparmor":
       // The engine reads the profile name from the original options.
       return {};

@@ -34,22 +34,22 @@ export function readServiceSpec(body: unknown, operation: string): ServiceSpec {
     rollback: readUpdateConfig(fields, "RollbackConfig", "rollback"),
     ...readEndpointSpec(fields),
   };
-  fields.done();
+  fields.rejectUnknownFields();
   return spec;
 }
 
 /**
- * Converts a spec to Docker's JSON. If `defaults` is true, unset options are filled with their
- * default values.
+ * Converts a spec to Docker's JSON. If `includeDefaults` is true, unset options are filled with
+ * their default values.
  */
-export function writeServiceSpec(spec: ServiceSpec, defaults: boolean): object {
+export function writeServiceSpec(spec: ServiceSpec, includeDefaults: boolean): object {
   // Jobs cannot have an update config. A default one would be rejected when a client sends the spec
   // back.
-  const config = defaults && !isJob(spec) ? defaultUpdate : null;
+  const config = includeDefaults && !isJob(spec) ? defaultUpdate : null;
   const update = spec.update ?? config;
   const rollback = spec.rollback ?? config;
-  const endpoint = writeEndpointSpec(spec, defaults);
-  const task = writeTaskSpec(spec.task, defaults);
+  const endpoint = writeEndpointSpec(spec, includeDefaults);
+  const task = writeTaskSpec(spec.task, includeDefaults);
   return {
     Name: spec.name,
     Labels: spec.labels,
@@ -68,12 +68,12 @@ function readMode(fields: GoJsonReader): ServiceMode {
     const found = mode?.object(name) ?? null;
     return found === null ? [] : [{ found, read }];
   });
-  mode?.done();
+  mode?.rejectUnknownFields();
   const [first, ...others] = specified;
   if (others.length > 0) throw failure("invalid", "must specify only one service mode");
   if (first === undefined) return { kind: "replicated", replicas: 1 };
   const read = first.read(first.found);
-  first.found.done();
+  first.found.rejectUnknownFields();
   return read;
 }
 
@@ -137,7 +137,7 @@ function readUpdateConfig(
       (text) => `unrecognized ${operation} order ${text}`,
     ),
   };
-  config.done();
+  config.rejectUnknownFields();
   return parsed;
 }
 
@@ -157,7 +157,7 @@ function readEndpointSpec(fields: GoJsonReader): Pick<ServiceSpec, "endpointMode
   if (endpoint === null) return { endpointMode: null, ports: [] };
   const ports = endpoint.objects("Ports").map(readPort);
   const mode = endpoint.text("Mode");
-  endpoint.done();
+  endpoint.rejectUnknownFields();
   const endpointMode =
     mode === ""
       ? null
@@ -185,16 +185,16 @@ function readPort(port: GoJsonReader): PublishedPort {
       (text) => `invalid PublishMode "${text}"`,
     ),
   };
-  port.done();
+  port.rejectUnknownFields();
   return parsed;
 }
 
 /** Converts the endpoint spec to Docker's JSON. Returns null if it has neither a mode nor ports. */
 export function writeEndpointSpec(
   spec: Pick<ServiceSpec, "endpointMode" | "ports">,
-  defaults: boolean,
+  includeDefaults: boolean,
 ): object | null {
-  const mode = spec.endpointMode ?? (defaults ? "vip" : null);
+  const mode = spec.endpointMode ?? (includeDefaults ? "vip" : null);
   if (mode === null && spec.ports.length === 0) return null;
   return omitEmpty({ Mode: mode, Ports: spec.ports.map(writePort) });
 }

@@ -5,7 +5,7 @@ import type { JobStatus, Service, UpdateStatus } from "../../model/service.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 import { writeEndpointSpec, writePort, writeServiceSpec } from "./service-spec.ts";
 import { writeMeta } from "./stored.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 
 /**
  * Converts a service. `counts` is set only if the client requested the status. `defaults` fills
@@ -52,14 +52,14 @@ function writeEndpoint({ spec, endpoint }: Service, defaults: boolean): object {
 }
 
 function writeJobStatus({ iteration, startedAt }: JobStatus): object {
-  return { JobIteration: omitEmpty({ Index: iteration }), LastExecution: timeText(startedAt) };
+  return { JobIteration: omitEmpty({ Index: iteration }), LastExecution: formatTime(startedAt) };
 }
 
 function writeUpdateStatus(status: UpdateStatus): object {
   return omitNull({
     State: status.state,
-    StartedAt: timeText(status.startedAt),
-    CompletedAt: status.completedAt === null ? null : timeText(status.completedAt),
+    StartedAt: formatTime(status.startedAt),
+    CompletedAt: status.completedAt === null ? null : formatTime(status.completedAt),
     Message: status.message,
   });
 }

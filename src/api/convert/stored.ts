@@ -1,6 +1,6 @@
 /** The metadata fields that all swarm objects share in Docker's JSON. */
 import type { Stored } from "../../model/stored.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 
 /** Returns the ID, version and timestamps of a row. */
 export function writeMeta(row: Stored): {
@@ -12,7 +12,7 @@ export function writeMeta(row: Stored): {
   return {
     ID: row.id,
     Version: { Index: row.meta.version },
-    CreatedAt: timeText(row.meta.createdAt),
-    UpdatedAt: timeText(row.meta.updatedAt),
+    CreatedAt: formatTime(row.meta.createdAt),
+    UpdatedAt: formatTime(row.meta.updatedAt),
   };
 }

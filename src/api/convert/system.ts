@@ -10,7 +10,7 @@ import { apiVersion, comparableVersion, minApiVersion } from "../version.ts";
 import { writeClusterInfo } from "./cluster.ts";
 import { writeGenericResource } from "./generic-resource.ts";
 import { defaultRuntime } from "./host-config.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 
 /** Maps kernel architecture names to Go's, which the Docker CLI prints after "linux/". */
 const goArchitectures: Readonly<Record<string, string>> = { x86_64: "amd64", aarch64: "arm64" };
@@ -113,7 +113,7 @@ export function writeInfo(
     Debug: info.debug,
     NFd: -1,
     NGoroutines: 0,
-    SystemTime: timeText(now),
+    SystemTime: formatTime(now),
     LoggingDriver: info.logDriver,
     CgroupDriver: "cgroupfs",
     CgroupVersion: info.cgroupVersion,

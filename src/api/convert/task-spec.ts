@@ -25,8 +25,8 @@ export function readTaskSpec(
   legacyNetworks: readonly NetworkAttachmentSpec[],
 ): TaskSpec {
   const task = service.object("TaskTemplate") ?? GoJsonReader.root(null, "service", "ServiceSpec");
-  task.refuse("PluginSpec", "plugin tasks");
-  task.refuse("NetworkAttachmentSpec", "network attachment tasks");
+  task.rejectIfSet("PluginSpec", "plugin tasks");
+  task.rejectIfSet("NetworkAttachmentSpec", "network attachment tasks");
   const runtime = task.text("Runtime");
   if (runtime !== "" && runtime !== "container") {
     throw task.unsupported(`runtime ${runtime} is not supported yet`);
@@ -43,19 +43,19 @@ export function readTaskSpec(
     logDriver: readLogDriver(task),
     forceUpdate: task.number("ForceUpdate", "uint64"),
   };
-  resources?.done();
-  task.done();
+  resources?.rejectUnknownFields();
+  task.rejectUnknownFields();
   return spec;
 }
 
 /**
- * Converts a task spec to Docker's JSON. If `defaults` is true, unset options are filled with their
- * default values.
+ * Converts a task spec to Docker's JSON. If `includeDefaults` is true, unset options are filled
+ * with their default values.
  */
-export function writeTaskSpec(spec: TaskSpec, defaults: boolean): Record<string, unknown> {
-  const restart = defaults ? withDefaults(spec.restart) : spec.restart;
+export function writeTaskSpec(spec: TaskSpec, includeDefaults: boolean): Record<string, unknown> {
+  const restart = includeDefaults ? withDefaults(spec.restart) : spec.restart;
   return omitNull({
-    ContainerSpec: writeContainerSpec(spec.container, defaults),
+    ContainerSpec: writeContainerSpec(spec.container, includeDefaults),
     Resources: writeResources(spec),
     RestartPolicy: restart === null ? null : writeRestartPolicy(restart),
     Placement: spec.placement === null ? null : writePlacement(spec.placement),
@@ -79,8 +79,8 @@ export function readNetworks(fields: GoJsonReader): readonly NetworkAttachmentSp
   const networks = fields.objects("Networks").map((network): NetworkAttachmentSpec => {
     const driverOptions = network.textMap("DriverOpts");
     validateEndpointOptions(driverOptions);
-    const attachment = { target: network.text("Target"), aliases: network.texts("Aliases") };
-    network.done();
+    const attachment = { target: network.text("Target"), aliases: network.strings("Aliases") };
+    network.rejectUnknownFields();
     return Object.keys(driverOptions).length === 0 ? attachment : { ...attachment, driverOptions };
   });
   try {
@@ -106,7 +106,7 @@ function readLimits(resources: GoJsonReader): Limits | null {
     ...(swapBytes !== null && { swapBytes }),
     ...(swappiness !== null && { swappiness }),
   };
-  limits?.done();
+  limits?.rejectUnknownFields();
   return parsed;
 }
 
@@ -122,7 +122,7 @@ function readReservations(
     },
     genericReservations: reservations.objects("GenericResources").map(readGenericReservation),
   };
-  reservations.done();
+  reservations.rejectUnknownFields();
   return parsed;
 }
 
@@ -130,15 +130,15 @@ function readGenericReservation(resource: GoJsonReader): GenericReservation {
   const named = resource.object("NamedResourceSpec");
   if (named !== null) {
     const parsed = { kind: named.text("Kind"), value: 1, name: named.text("Value") };
-    named.done();
-    resource.done();
+    named.rejectUnknownFields();
+    resource.rejectUnknownFields();
     return parsed;
   }
   const discrete = resource.object("DiscreteResourceSpec");
-  const read = { kind: discrete?.text("Kind") ?? "", value: discrete?.number("Value") ?? 0 };
-  discrete?.done();
-  resource.done();
-  return read;
+  const reservation = { kind: discrete?.text("Kind") ?? "", value: discrete?.number("Value") ?? 0 };
+  discrete?.rejectUnknownFields();
+  resource.rejectUnknownFields();
+  return reservation;
 }
 
 function writeResources({ limits, reservations, genericReservations }: TaskSpec): object | null {
@@ -180,7 +180,7 @@ function readRestartPolicy(task: GoJsonReader): RestartPolicy | null {
     maxAttempts: policy.numberOrNull("MaxAttempts", "uint64"),
     windowNs: policy.numberOrNull("Window"),
   };
-  policy.done();
+  policy.rejectUnknownFields();
   return parsed;
 }
 
@@ -207,7 +207,7 @@ function readPlacement(task: GoJsonReader): Placement | null {
   const placement = task.object("Placement");
   if (placement === null) return null;
   const parsed: Placement = {
-    constraints: placement.texts("Constraints"),
+    constraints: placement.strings("Constraints"),
     spreadOver: placement.objects("Preferences").map(readSpread),
     maxReplicas: placement.number("MaxReplicas", "uint64"),
     platforms: placement.objects("Platforms").map((platform) => {
@@ -215,22 +215,22 @@ function readPlacement(task: GoJsonReader): Placement | null {
         os: platform.text("OS"),
         architecture: platform.text("Architecture"),
       };
-      platform.refuse("Variant", "platform variants");
-      platform.done();
+      platform.rejectIfSet("Variant", "platform variants");
+      platform.rejectUnknownFields();
       return parsedPlatform;
     }),
   };
-  placement.done();
+  placement.rejectUnknownFields();
   return parsed;
 }
 
 function readSpread(preference: GoJsonReader): string {
   const spread = preference.object("Spread");
-  preference.done();
+  preference.rejectUnknownFields();
   if (spread === null)
     throw failure("invalid", "unknown placement preference: only spread is supported");
   const descriptor = spread.text("SpreadDescriptor");
-  spread.done();
+  spread.rejectUnknownFields();
   return descriptor;
 }
 
@@ -258,6 +258,6 @@ function readLogDriver(task: GoJsonReader): TaskSpec["logDriver"] {
     );
   }
   const options = driver.textMap("Options");
-  driver.done();
+  driver.rejectUnknownFields();
   return { name, options };
 }

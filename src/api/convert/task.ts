@@ -10,7 +10,7 @@ import { omitEmpty, omitNull } from "./omit-empty.ts";
 import { writePort } from "./service-spec.ts";
 import { writeMeta } from "./stored.ts";
 import { writeTaskSpec } from "./task-spec.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 
 /** The serialized JSON of a task, and the network rows that it includes. */
 interface CachedJson {
@@ -86,7 +86,7 @@ function writeTaskStatus(task: Task): object {
           ExitCode: status.exitCode ?? 0,
         };
   return omitNull({
-    Timestamp: timeText(status.at),
+    Timestamp: formatTime(status.at),
     State: status.state,
     Message: status.message,
     Err: errorWithNotice(toGoErrorText(status.error ?? ""), task),

@@ -1,7 +1,7 @@
 /** Table-driven tests that timestamps and durations have the same format as in Go and Docker. */
 import { expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
-import { humanDuration, parseTimestamp, timeText, withNineDigits, zeroTime } from "./time.ts";
+import { formatTime, humanDuration, parseTimestamp, withNineDigits, zeroTime } from "./time.ts";
 
 const base = Date.UTC(2026, 10, 20, 15, 1, 7);
 test.each([
@@ -11,11 +11,11 @@ test.each([
   [base + 700, "2026-11-20T15:01:07.7Z"],
   [base + 7, "2026-11-20T15:01:07.007Z"],
 ])("formats %d as %s", (ms, text) => {
-  expect(timeText(ms as InstantMs)).toBe(text);
+  expect(formatTime(ms as InstantMs)).toBe(text);
 });
 
 test("formats null as Go's zero time", () => {
-  expect(timeText(null)).toBe(zeroTime);
+  expect(formatTime(null)).toBe(zeroTime);
 });
 
 test.each([

@@ -10,7 +10,7 @@ import { goDurationNs } from "../../lib/go-duration.ts";
 export const zeroTime = "0001-01-01T00:00:00Z";
 
 /** Formats a time like Go's RFC3339Nano, without trailing zeros. Returns the zero time for null. */
-export function timeText(at: InstantMs | null): string {
+export function formatTime(at: InstantMs | null): string {
   if (at === null) return zeroTime;
   const text = new Date(at).toISOString();
   const fraction = at % 1000;
@@ -41,9 +41,9 @@ export function parseTimestamp(
     const fraction = BigInt((parts[2] ?? "").padEnd(9, "0"));
     return BigInt(parts[1] ?? "0") * 1_000_000_000n + fraction;
   }
-  const ago = now === null ? null : goDurationNs(text);
-  if (ago !== null && now !== null) {
-    return BigInt(Math.round(now - ago / 1_000_000)) * 1_000_000n;
+  const durationNs = now === null ? null : goDurationNs(text);
+  if (durationNs !== null && now !== null) {
+    return BigInt(Math.round(now - durationNs / 1_000_000)) * 1_000_000n;
   }
   const [, day, time = "T00:00", zone = ""] =
     /^(\d{4}-\d\d-\d\d)(T\d\d:\d\d[\d:.]*)?(Z|[+-]\d\d:\d\d)?$/.exec(text) ?? [];

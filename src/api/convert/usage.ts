@@ -6,7 +6,7 @@
 import type { ContainerUsage } from "../../backend/containers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Container } from "../../model/container.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 
 /** `previous` is the earlier sample for computing CPU usage, or null if there is none. */
 export function writeUsage(
@@ -16,7 +16,7 @@ export function writeUsage(
   cgroupVersion: "1" | "2",
 ): object {
   const readTime = (sample: ContainerUsage | null) =>
-    timeText(sample === null ? null : (sample.readAtMs as InstantMs));
+    formatTime(sample === null ? null : (sample.readAtMs as InstantMs));
   return {
     name: `/${container.name}`,
     id: container.id,

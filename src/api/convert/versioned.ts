@@ -30,9 +30,9 @@ export function containerForVersion(inspected: object, version: ClientVersion): 
   const { Config, HostConfig, NetworkSettings } = inspected as Record<string, Fields>;
   return {
     ...inspected,
-    Config: without(Config, ["MacAddress", ...(Config?.["OnBuild"] ? [] : ["OnBuild"])]),
-    HostConfig: without(HostConfig, ["KernelMemoryTCP"]),
-    NetworkSettings: without(NetworkSettings, defaultEndpointFields),
+    Config: omitFields(Config, ["MacAddress", ...(Config?.["OnBuild"] ? [] : ["OnBuild"])]),
+    HostConfig: omitFields(HostConfig, ["KernelMemoryTCP"]),
+    NetworkSettings: omitFields(NetworkSettings, defaultEndpointFields),
   };
 }
 
@@ -70,7 +70,7 @@ export function containerSummaryForVersion(
   const { HostConfig } = summary as Record<string, Fields>;
   return {
     ...summary,
-    ...(!version.has("1.46") && { HostConfig: without(HostConfig, ["Annotations"]) }),
+    ...(!version.has("1.46") && { HostConfig: omitFields(HostConfig, ["Annotations"]) }),
     ...(version.has("1.52") && {
       Health: { Status: health?.status ?? "none", FailingStreak: health?.failingStreak ?? 0 },
     }),
@@ -81,7 +81,10 @@ export function containerSummaryForVersion(
 export function imageForVersion(inspected: object, version: ClientVersion): object {
   if (version.keeps("1.52")) return inspected;
   const removed = ["Container", "ContainerConfig", "VirtualSize"];
-  const { Author, Comment, Config, DockerVersion, Parent, ...rest } = without(inspected, removed);
+  const { Author, Comment, Config, DockerVersion, Parent, ...rest } = omitFields(
+    inspected,
+    removed,
+  );
   return {
     ...rest,
     ...omitEmpty({ Author, Comment, DockerVersion, Parent }),
@@ -91,13 +94,13 @@ export function imageForVersion(inspected: object, version: ClientVersion): obje
 
 /** Adapts an entry of `GET /images/json`. */
 export function imageSummaryForVersion(summary: object, version: ClientVersion): object {
-  return version.keeps("1.52") ? summary : without(summary, ["VirtualSize"]);
+  return version.keeps("1.52") ? summary : omitFields(summary, ["VirtualSize"]);
 }
 
 /** Adapts the response of `GET /info`. */
 export function infoForVersion(info: object, version: ClientVersion): object {
   return {
-    ...without(info, [
+    ...omitFields(info, [
       ...(version.has("1.49") ? [] : ["FirewallBackend"]),
       ...(version.has("1.50") ? [] : ["DiscoveredDevices"]),
     ]),
@@ -105,6 +108,6 @@ export function infoForVersion(info: object, version: ClientVersion): object {
   };
 }
 
-function without(fields: object | undefined, names: readonly string[]): Fields {
+function omitFields(fields: object | undefined, names: readonly string[]): Fields {
   return Object.fromEntries(Object.entries(fields ?? {}).filter(([name]) => !names.includes(name)));
 }

@@ -1,7 +1,7 @@
 /** Converts volumes to and from Docker's JSON. */
 import type { Volume, VolumeSpec } from "../../model/volume.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
-import { timeText } from "./time.ts";
+import { formatTime } from "./time.ts";
 
 /**
  * Reads the body of `volume create`. Throws ShoalError("invalid") for a malformed body and
@@ -12,14 +12,14 @@ export function readVolumeSpec(body: unknown): {
   readonly spec: VolumeSpec;
 } {
   const fields = GoJsonReader.root(body, "volume create", "CreateOptions");
-  fields.refuse("ClusterVolumeSpec", "cluster volumes");
+  fields.rejectIfSet("ClusterVolumeSpec", "cluster volumes");
   const driver = fields.text("Driver");
   const spec = {
     name: fields.text("Name"),
     labels: fields.textMap("Labels"),
     options: fields.textMap("DriverOpts"),
   };
-  fields.done();
+  fields.rejectUnknownFields();
   return { driver, spec };
 }
 
@@ -27,7 +27,7 @@ export function readVolumeSpec(body: unknown): {
 export function writeVolume(volume: Volume): object {
   const { name, labels, options, mountpoint, createdAt } = volume;
   return {
-    CreatedAt: timeText(createdAt).replace(/\.\d+/, ""),
+    CreatedAt: formatTime(createdAt).replace(/\.\d+/, ""),
     Driver: "local",
     Labels: Object.keys(labels).length === 0 ? null : labels,
     Mountpoint: mountpoint,

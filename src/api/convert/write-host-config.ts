@@ -21,57 +21,57 @@ const shmBytesDefault: number = 64 * 1024 * 1024;
 
 export function writeHostConfig(container: Container): object {
   const { spec } = container;
-  const host = container.host ?? taskHostConfig;
-  const hidden = resolveHiddenPaths(host, []);
-  const written = {
-    Binds: nullIfEmpty(host.binds),
+  const hostConfig = container.host ?? taskHostConfig;
+  const hiddenPaths = resolveHiddenPaths(hostConfig, []);
+  const fields = {
+    Binds: nullIfEmpty(hostConfig.binds),
     ContainerIDFile: "",
     LogConfig: { Type: container.logDriver.name, Config: container.logDriver.options },
     NetworkMode: networkMode(container),
     PortBindings: writePortBindings(container.host?.ports ?? container.ports ?? []),
     RestartPolicy: {
-      Name: host.restart.name,
-      MaximumRetryCount: host.restart.maximumRetryCount,
+      Name: hostConfig.restart.name,
+      MaximumRetryCount: hostConfig.restart.maximumRetryCount,
     },
-    AutoRemove: host.autoRemove,
-    VolumeDriver: host.volumeDriver,
-    VolumesFrom: nullIfEmpty(host.volumesFrom),
-    ConsoleSize: [host.terminalSize?.rows ?? 0, host.terminalSize?.columns ?? 0],
-    ...omitEmpty({ Annotations: host.annotations }),
+    AutoRemove: hostConfig.autoRemove,
+    VolumeDriver: hostConfig.volumeDriver,
+    VolumesFrom: nullIfEmpty(hostConfig.volumesFrom),
+    ConsoleSize: [hostConfig.terminalSize?.rows ?? 0, hostConfig.terminalSize?.columns ?? 0],
+    ...omitEmpty({ Annotations: hostConfig.annotations }),
     CapAdd: nullIfEmpty(container.capabilityAdd),
     CapDrop: nullIfEmpty(container.capabilityDrop),
-    CgroupnsMode: host.cgroupnsMode || "private",
+    CgroupnsMode: hostConfig.cgroupnsMode || "private",
     Dns: spec.dns?.nameservers ?? [],
     DnsOptions: spec.dns?.options ?? [],
     DnsSearch: spec.dns?.search ?? [],
     ExtraHosts: nullIfEmpty(spec.hosts.flatMap(writeExtraHosts)),
     GroupAdd: nullIfEmpty(spec.groups),
-    IpcMode: host.ipcMode || "private",
+    IpcMode: hostConfig.ipcMode || "private",
     Cgroup: "",
-    Links: nullIfEmpty(writeLinks(container.name, host)),
+    Links: nullIfEmpty(writeLinks(container.name, hostConfig)),
     OomScoreAdj: spec.oomScoreAdj,
-    PidMode: host.pidMode,
-    Privileged: host.privileged,
-    PublishAllPorts: host.publishAll,
+    PidMode: hostConfig.pidMode,
+    Privileged: hostConfig.privileged,
+    PublishAllPorts: hostConfig.publishAll,
     ReadonlyRootfs: container.readOnly,
     SecurityOpt: nullIfEmpty(
-      container.host === undefined ? securityOptions(spec) : host.securityOptions,
+      container.host === undefined ? securityOptions(spec) : hostConfig.securityOptions,
     ),
-    ...omitEmpty({ StorageOpt: host.storageOptions, Tmpfs: writeTmpfs(spec) }),
-    UTSMode: host.utsMode,
-    UsernsMode: host.usernsMode,
-    ShmSize: host.shmBytes || spec.defaultShmBytes || shmBytesDefault,
+    ...omitEmpty({ StorageOpt: hostConfig.storageOptions, Tmpfs: writeTmpfs(spec) }),
+    UTSMode: hostConfig.utsMode,
+    UsernsMode: hostConfig.usernsMode,
+    ShmSize: hostConfig.shmBytes || spec.defaultShmBytes || shmBytesDefault,
     ...omitEmpty({ Sysctls: spec.sysctls }),
-    Runtime: host.runtime || defaultRuntime,
+    Runtime: hostConfig.runtime || defaultRuntime,
     Isolation: spec.isolation ?? "",
-    ...writeResources(container, host),
+    ...writeResources(container, hostConfig),
     Ulimits: spec.ulimits.map(({ name, soft, hard }) => ({ Name: name, Hard: hard, Soft: soft })),
     ...omitEmpty({ Mounts: explicitMounts(container).map(writeMount) }),
-    MaskedPaths: host.maskedPaths ?? nullIfEmpty(hidden.masked),
-    ReadonlyPaths: host.readonlyPaths ?? nullIfEmpty(hidden.readonly),
+    MaskedPaths: hostConfig.maskedPaths ?? nullIfEmpty(hiddenPaths.masked),
+    ReadonlyPaths: hostConfig.readonlyPaths ?? nullIfEmpty(hiddenPaths.readonly),
     ...(spec.init !== null && { Init: spec.init }),
   };
-  return container.host === undefined ? withoutEmptyLists(written) : written;
+  return container.host === undefined ? withoutEmptyLists(fields) : fields;
 }
 
 /**
@@ -92,14 +92,14 @@ const taskHostConfig: HostConfig = (() => {
   return readHostConfig(unset, unset, { cpus: 1, cgroupVersion: "2" }).host;
 })();
 
-function writeResources({ limits, hasUpdatedPids }: Container, host: HostConfig): object {
-  const { resources } = host;
+function writeResources({ limits, hasUpdatedPids }: Container, hostConfig: HostConfig): object {
+  const { resources } = hostConfig;
   const { memoryBytes } = limits;
   return {
     CpuShares: resources.cpuShares,
     Memory: memoryBytes,
     NanoCpus: limits.nanoCpus,
-    CgroupParent: host.cgroupParent,
+    CgroupParent: hostConfig.cgroupParent,
     BlkioWeight: resources.blockWeight,
     BlkioWeightDevice: resources.blockWeightDevices.map(({ path, value }) => ({
       Path: path,
@@ -115,13 +115,13 @@ function writeResources({ limits, hasUpdatedPids }: Container, host: HostConfig)
     CpuRealtimeRuntime: resources.cpuRealtimeRuntime,
     CpusetCpus: resources.cpusetCpus,
     CpusetMems: resources.cpusetMems,
-    Devices: host.devices.map(({ pathOnHost, pathInContainer, permissions }) => ({
+    Devices: hostConfig.devices.map(({ pathOnHost, pathInContainer, permissions }) => ({
       PathOnHost: pathOnHost,
       PathInContainer: pathInContainer,
       CgroupPermissions: permissions,
     })),
-    DeviceCgroupRules: nullIfEmpty(host.deviceCgroupRules),
-    DeviceRequests: nullIfEmpty(host.deviceRequests.map(writeDeviceRequest)),
+    DeviceCgroupRules: nullIfEmpty(hostConfig.deviceCgroupRules),
+    DeviceRequests: nullIfEmpty(hostConfig.deviceRequests.map(writeDeviceRequest)),
     MemoryReservation: resources.memoryReservationBytes,
     // If no swap limit was set, memory plus swap defaults to twice the memory limit.
     MemorySwap: resources.memorySwapBytes || memorySwapLimit(limits),
@@ -174,10 +174,10 @@ function writeTmpfs({ mounts }: ContainerSpec): Readonly<Record<string, string>>
 
 /** Returns the mounts that are not already reported in `Binds`, `Tmpfs` or `Volumes`. */
 function explicitMounts(container: Container): ContainerSpec["mounts"] {
-  const bound = bindModes(container.host?.binds ?? []);
+  const bindTargets = bindModes(container.host?.binds ?? []);
   return container.spec.mounts.filter(
     (mount) =>
-      !bound.has(mount.target) && !isTmpfsOption(mount) && !isVolumesEntry(container, mount),
+      !bindTargets.has(mount.target) && !isTmpfsOption(mount) && !isVolumesEntry(container, mount),
   );
 }
 

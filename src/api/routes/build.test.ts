@@ -37,7 +37,7 @@ test("passes the build options to the backend", async () => {
         labels: { l: "2" },
         target: "x",
         usesCache: false,
-        pulls: true,
+        alwaysPull: true,
         platform: "linux/arm64",
         credentials: [["reg:5000", { username: "ana" }]],
         container: {

@@ -34,9 +34,9 @@ function readConfig(body: unknown): ImageConfig | null {
   if (body === null || body === undefined) return null;
   const config = GoJsonReader.root(body, "commit", "Config");
   return {
-    env: config.texts("Env"),
-    entrypoint: config.textOrTexts("Entrypoint") ?? [],
-    command: config.textOrTexts("Cmd") ?? [],
+    env: config.strings("Env"),
+    entrypoint: config.stringOrStrings("Entrypoint") ?? [],
+    command: config.stringOrStrings("Cmd") ?? [],
     workingDir: config.text("WorkingDir"),
     user: config.text("User"),
     labels: config.textMap("Labels"),
@@ -44,8 +44,8 @@ function readConfig(body: unknown): ImageConfig | null {
     exposedPorts: readExposedPorts(config),
     volumes: config.entries("Volumes").map(({ key }) => key),
     health: readHealth(config),
-    shell: config.texts("Shell"),
-    onBuild: config.texts("OnBuild"),
+    shell: config.strings("Shell"),
+    onBuild: config.strings("OnBuild"),
     argsEscaped: false,
   };
 }

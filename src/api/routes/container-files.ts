@@ -4,7 +4,7 @@ import type { PathStatus } from "../../backend/containers.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { ApiContext } from "../context.ts";
-import { timeText } from "../convert/time.ts";
+import { formatTime } from "../convert/time.ts";
 import { clientSignal, openStream, sendEmpty, sendJson } from "../reply.ts";
 import { bodyStream, getQuery, pathParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
@@ -130,7 +130,7 @@ function writeStatus({ name, size, mode, modifiedMs, linkTarget }: PathStatus): 
     name,
     size,
     mode: (goTypes.get(mode & 0o170000) ?? 0) + special + (mode & 0o777),
-    mtime: timeText(modifiedMs as InstantMs),
+    mtime: formatTime(modifiedMs as InstantMs),
     linkTarget,
   };
   return Buffer.from(JSON.stringify(status)).toString("base64");

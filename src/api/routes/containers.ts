@@ -81,10 +81,11 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       let bytes = 0;
       for (const { id } of prunable) {
         try {
-          const { writableLayerBytes: written } = await backend.containers.files.sizes(id);
+          const { writableLayerBytes: writableLayerBytes } =
+            await backend.containers.files.sizes(id);
           await backend.containers.control.remove(id, { force: false, volumes: false });
           removed.push(id);
-          bytes += written;
+          bytes += writableLayerBytes;
         } catch (error) {
           // The container was started or removed in the meantime, or cannot be removed. Continue
           // with the others.
@@ -105,9 +106,12 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       execIds,
       await nodeNetworkIds(backend),
     );
-    const written = containerForVersion(inspected, clientVersion(request.originalUrl));
+    const writableLayerBytes = containerForVersion(inspected, clientVersion(request.originalUrl));
     const withSize = getQuery(request).flag("size");
-    return sendJson(reply, withSize ? await withSizes(backend, container, written) : written);
+    return sendJson(
+      reply,
+      withSize ? await withSizes(backend, container, writableLayerBytes) : writableLayerBytes,
+    );
   };
   routes.get(
     "/containers/:id/json",
@@ -226,9 +230,9 @@ export async function nodeNetworkIds(backend: Backend): Promise<NodeNetworkIds> 
  */
 async function withSizes(backend: Backend, { id }: Container, json: object): Promise<object> {
   try {
-    const { writableLayerBytes: bytes, rootFilesystemBytes: root } =
+    const { writableLayerBytes: bytes, rootFilesystemBytes: rootFilesystemBytes } =
       await backend.containers.files.sizes(id);
-    return { ...json, SizeRw: bytes, SizeRootFs: root };
+    return { ...json, SizeRw: bytes, SizeRootFs: rootFilesystemBytes };
   } catch (error) {
     if (error instanceof ShoalError && error.code === "not-found") return json;
     throw error;

@@ -87,10 +87,10 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
 function readExec(body: unknown): ExecRequest {
   const fields = GoJsonReader.root(body, "container exec", "ExecOptions");
   const parsed: ExecRequest = {
-    command: fields.texts("Cmd"),
+    command: fields.strings("Cmd"),
     terminal: fields.flag("Tty"),
     size: readConsoleSize(fields),
-    env: fields.texts("Env"),
+    env: fields.strings("Env"),
     workingDir: fields.text("WorkingDir"),
     user: fields.text("User"),
     privileged: fields.flag("Privileged"),
@@ -102,7 +102,7 @@ function readExec(body: unknown): ExecRequest {
   // Older clients send these fields here, but they are redundant with the path and the start
   // request.
   fields.ignore("Detach", "Container");
-  fields.done();
+  fields.rejectUnknownFields();
   return parsed;
 }
 
@@ -117,7 +117,7 @@ function readStart(body: unknown): {
     size: readConsoleSize(fields),
     expectsTerminal: fields.flag("Tty"),
   };
-  fields.done();
+  fields.rejectUnknownFields();
   return parsed;
 }
 

@@ -6,7 +6,7 @@ import { type JoinToken, tokenInvalidReason } from "../../model/join-token.ts";
 import type { ApiContext } from "../context.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { readAvailability } from "../convert/node.ts";
-import { timeText } from "../convert/time.ts";
+import { formatTime } from "../convert/time.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { pathParameter, readJson } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
@@ -41,7 +41,7 @@ export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiConte
         labels: fields.textMap("Labels"),
         availability: availability === "" ? null : readAvailability(availability),
       } as const;
-      fields.done();
+      fields.rejectUnknownFields();
       const created = await backend.swarm.createJoinToken(spec);
       // The token value is revealed only in this response.
       return sendJson(reply, { ...writeToken(created, now()), Token: created.token }, 201);
@@ -62,8 +62,8 @@ function writeToken(token: JoinToken, now: InstantMs): object {
   return {
     ID: token.id,
     Role: token.role,
-    CreatedAt: timeText(token.createdAt),
-    ExpiresAt: token.expiresAt === null ? null : timeText(token.expiresAt),
+    CreatedAt: formatTime(token.createdAt),
+    ExpiresAt: token.expiresAt === null ? null : formatTime(token.expiresAt),
     Uses: token.uses,
     UsesMax: token.usesMax,
     Labels: token.labels,

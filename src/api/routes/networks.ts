@@ -163,7 +163,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
       const settings =
         fields.object("EndpointConfig") ?? new GoJsonReader(null, endpointConfigLocation);
       const endpoint = { ...readEndpoint(name, settings), networkId: id };
-      fields.done();
+      fields.rejectUnknownFields();
       await backend.containers.control.connect(container, endpoint);
       return sendEmpty(reply, 200);
     },
@@ -180,7 +180,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
       );
       const container = fields.text("Container");
       const force = fields.flag("Force");
-      fields.done();
+      fields.rejectUnknownFields();
       const network = await resolveNetworkToDisconnect(
         backend,
         pathParameter(request, "id"),

@@ -11,7 +11,7 @@ import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { ApiContext } from "../context.ts";
 import { writeService } from "../convert/service.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";
-import { timeText } from "../convert/time.ts";
+import { formatTime } from "../convert/time.ts";
 import {
   type Filters,
   matchesExactly,
@@ -173,7 +173,7 @@ function writeExplanation(task: TaskExplanation): object {
     NodeID: task.nodeId,
     NodeName: task.nodeName,
     Reason: task.reason,
-    Since: timeText(task.sinceMs as Parameters<typeof timeText>[0]),
+    Since: formatTime(task.sinceMs as Parameters<typeof formatTime>[0]),
     Nodes: task.nodes.map((node) => ({
       NodeID: node.nodeId,
       NodeName: node.nodeName,

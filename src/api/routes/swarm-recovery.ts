@@ -6,7 +6,7 @@
 import type { RecoveryPreview } from "../../backend/swarm.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { ApiContext } from "../context.ts";
-import { timeText } from "../convert/time.ts";
+import { formatTime } from "../convert/time.ts";
 import { sendJson } from "../reply.ts";
 import { bodyStream, getQuery } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
@@ -47,7 +47,7 @@ function writeRecovery(preview: RecoveryPreview): object {
   const { lastIndex, changedAtMs, hasLeader, counts, otherManagers } = preview;
   return {
     LastIndex: lastIndex,
-    ChangedAt: timeText(changedAtMs as InstantMs),
+    ChangedAt: formatTime(changedAtMs as InstantMs),
     HasLeader: hasLeader,
     Nodes: counts.nodes,
     Services: counts.services,

@@ -72,7 +72,7 @@ export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
     async (request, reply) => {
       const fields = GoJsonReader.root(await readJson(request), "swarm unlock", "UnlockRequest");
       const key = fields.text("UnlockKey");
-      fields.done();
+      fields.rejectUnknownFields();
       await backend.swarm.unlock(key);
       return sendEmpty(reply, 200);
     },

@@ -49,7 +49,7 @@ export function fakeBackend(state: FakeState): Backend {
         operatingSystem: "Debian GNU/Linux 12 (bookworm)",
         architecture: "x86_64",
         cpus: 2,
-        cpuList: "0-1",
+        processors: "0-1",
         memoryNodes: "0",
         fileSystem: "extfs",
         memoryBytes: 8 * 1024 ** 3,

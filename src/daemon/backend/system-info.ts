@@ -43,7 +43,7 @@ export function systemInfo({
     operatingSystem: host.operatingSystem,
     architecture: host.architecture,
     cpus: host.cpus,
-    cpuList: host.onlineCpus,
+    processors: host.onlineCpus,
     memoryNodes: host.memoryNodes,
     fileSystem: host.fileSystem,
     memoryBytes: host.memoryBytes,

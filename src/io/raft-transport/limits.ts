@@ -110,7 +110,9 @@ export function scaledLimits(timeouts: Timeouts): Partial<RaftTransportLimits> {
     "snapshotStallMsMax",
     "snapshotPartMsMax",
   ] as const;
-  const { minimumFactor: floor } = timeouts;
-  const scaled = Object.fromEntries(names.map((name) => [name, raftTransportLimits[name] * floor]));
-  return { ...scaled, timeoutFactor: () => timeouts.factor / floor };
+  const { minimumFactor: minimumFactor } = timeouts;
+  const scaled = Object.fromEntries(
+    names.map((name) => [name, raftTransportLimits[name] * minimumFactor]),
+  );
+  return { ...scaled, timeoutFactor: () => timeouts.factor / minimumFactor };
 }
