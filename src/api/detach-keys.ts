@@ -29,12 +29,12 @@ export function parseDetachKeys(text: string): Uint8Array {
  */
 export function detachFilter(
   keys: Uint8Array,
-): (typed: Uint8Array) => { readonly passed: Uint8Array; readonly detached: boolean } {
+): (input: Uint8Array) => { readonly passed: Uint8Array; readonly detached: boolean } {
   /** The prefix of the sequence that has been typed so far. */
   let pending: number[] = [];
-  return (typed) => {
+  return (input) => {
     const passed: number[] = [];
-    for (const byte of typed) {
+    for (const byte of input) {
       pending.push(byte);
       while (pending.some((pendingByte, index) => pendingByte !== keys[index]))
         passed.push(pending.shift() ?? byte);

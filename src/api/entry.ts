@@ -62,9 +62,9 @@ export class RequestEntry {
   }
 
   /** Checks an operation that has no API route, such as the dashboard's live view. */
-  async admit(caller: Caller, operation: Operation): Promise<void> {
+  async authorizeOperation(caller: Caller, operation: Operation): Promise<void> {
     const description = `${operation.action} ${operation.resource}`;
-    await this.#admit({ caller, description, operation, reference: "" });
+    await this.#authorize({ caller, description, operation, reference: "" });
   }
 
   /** Destroys the upgraded connections, which the HTTP servers no longer track. */
@@ -89,12 +89,12 @@ export class RequestEntry {
     this.#options.dispatch(request, createResponse(request, socket));
   }
 
-  /** Admits the request, and returns its route and the node to forward it to, if any. */
+  /** Authorizes the request, and returns its route and the node to forward it to, if any. */
   async #route(request: IncomingMessage, caller: Caller) {
     const { routes } = this.#options;
     const match = routes.match(request.method, request.url);
     const path = withoutVersion(request.url ?? "/").split("?")[0];
-    await this.#admit({
+    await this.#authorize({
       caller,
       description: `${request.method} ${path}`,
       operation: match?.route ?? null,
@@ -110,7 +110,7 @@ export class RequestEntry {
   }
 
   /** Every request passes through this method before it has any effect. */
-  async #admit(request: AccessRequest): Promise<void> {
+  async #authorize(request: AccessRequest): Promise<void> {
     await authorize(request, this.#options.backend);
   }
 

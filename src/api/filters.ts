@@ -13,9 +13,9 @@ export type Filters = ReadonlyMap<string, readonly string[]>;
 
 /**
  * Parses `{"name":{"value":true}}` or the older `{"name":["value"]}`. Throws ShoalError("invalid")
- * for any other format and for a filter that is not in `known`.
+ * for any other format and for a filter that is not in `supported`.
  */
-export function parseFilters(text: string | undefined, known: readonly string[]): Filters {
+export function parseFilters(text: string | undefined, supported: readonly string[]): Filters {
   const filters = new Map<string, readonly string[]>();
   if (text === undefined || text === "") return filters;
   checkJsonLimits(text, "invalid filter: the JSON");
@@ -28,9 +28,9 @@ export function parseFilters(text: string | undefined, known: readonly string[])
   if (parsed === null) return filters;
   if (typeof parsed !== "object" || Array.isArray(parsed))
     throw failure("invalid", "invalid filter");
-  for (const [name, wanted] of Object.entries(parsed)) {
-    if (!known.includes(name)) throw failure("invalid", `invalid filter '${name}'`);
-    const values = [...new Set(parseValues(wanted))];
+  for (const [name, requested] of Object.entries(parsed)) {
+    if (!supported.includes(name)) throw failure("invalid", `invalid filter '${name}'`);
+    const values = [...new Set(parseValues(requested))];
     if (values.length > filterValuesMax) {
       throw failure(
         "invalid",
@@ -52,11 +52,15 @@ export function pruneUntil(filters: Filters, name = "until"): string {
   return value;
 }
 
-function parseValues(wanted: unknown): readonly string[] {
-  if (wanted === null) return [];
-  if (Array.isArray(wanted) && wanted.every((value) => typeof value === "string")) return wanted;
-  if (typeof wanted === "object" && Object.values(wanted).every((on) => typeof on === "boolean")) {
-    return Object.keys(wanted);
+function parseValues(requested: unknown): readonly string[] {
+  if (requested === null) return [];
+  if (Array.isArray(requested) && requested.every((value) => typeof value === "string"))
+    return requested;
+  if (
+    typeof requested === "object" &&
+    Object.values(requested).every((isEnabled) => typeof isEnabled === "boolean")
+  ) {
+    return Object.keys(requested);
   }
   throw failure("invalid", "invalid filter");
 }
@@ -66,22 +70,22 @@ function parseValues(wanted: unknown): readonly string[] {
  * "Running", and Docker accepts that spelling in filters.
  */
 export function lowercaseFilter(filters: Filters, name: string): Filters {
-  const wanted = filters.get(name);
-  if (wanted === undefined) return filters;
-  return new Map([...filters, [name, wanted.map((value) => value.toLowerCase())]]);
+  const requested = filters.get(name);
+  if (requested === undefined) return filters;
+  return new Map([...filters, [name, requested.map((value) => value.toLowerCase())]]);
 }
 
 /** Returns true if the filter is absent or one of its values equals `value`. */
 export function matchesExactly(filters: Filters, name: string, value: string): boolean {
-  const wanted = filters.get(name);
-  return wanted === undefined || wanted.length === 0 || wanted.includes(value);
+  const requested = filters.get(name);
+  return requested === undefined || requested.length === 0 || requested.includes(value);
 }
 
 /** Returns true if the filter is absent or one of its values is a prefix of `value`. */
 export function matchesPrefix(filters: Filters, name: string, value: string): boolean {
-  const wanted = filters.get(name);
-  if (wanted === undefined || wanted.length === 0) return true;
-  return wanted.some((prefix) => value.startsWith(prefix));
+  const requested = filters.get(name);
+  if (requested === undefined || requested.length === 0) return true;
+  return requested.some((prefix) => value.startsWith(prefix));
 }
 
 /**
@@ -94,30 +98,30 @@ export async function patternFilter(
   name: string,
   values: readonly string[],
 ): Promise<(value: string) => boolean> {
-  const wanted = new Set(filters.get(name));
-  if (wanted.size === 0) return () => true;
-  const matched = await matchingValues(`${name} filter`, wanted, values);
-  return (value) => wanted.has(value) || matched.has(value);
+  const requested = new Set(filters.get(name));
+  if (requested.size === 0) return () => true;
+  const matched = await matchingValues(`${name} filter`, requested, values);
+  return (value) => requested.has(value) || matched.has(value);
 }
 
 /** Returns true if the labels contain every `key` and `key=value` of the filter. */
 export function matchesLabels(filters: Filters, name: string, labels: Labels): boolean {
-  return (filters.get(name) ?? []).every((wanted) => {
-    const separatorIndex = wanted.indexOf("=");
-    const key = separatorIndex < 0 ? wanted : wanted.slice(0, separatorIndex);
+  return (filters.get(name) ?? []).every((requested) => {
+    const separatorIndex = requested.indexOf("=");
+    const key = separatorIndex < 0 ? requested : requested.slice(0, separatorIndex);
     if (!Object.hasOwn(labels, key)) return false;
-    return separatorIndex < 0 || labels[key] === wanted.slice(separatorIndex + 1);
+    return separatorIndex < 0 || labels[key] === requested.slice(separatorIndex + 1);
   });
 }
 
 /** Returns the value of a boolean filter, or null if it is absent. */
 export function booleanFilter(filters: Filters, name: string): boolean | null {
-  const wanted = filters.get(name);
-  if (wanted === undefined || wanted.length === 0) return null;
-  const parsedValues = new Set(wanted.map((value) => booleanWords.get(value.toLowerCase())));
-  const [only] = parsedValues;
-  if (parsedValues.size === 1 && only !== undefined) return only;
-  throw failure("invalid", `invalid filter '${name}=[${wanted.join(" ")}]'`);
+  const requested = filters.get(name);
+  if (requested === undefined || requested.length === 0) return null;
+  const parsedValues = new Set(requested.map((value) => booleanWords.get(value.toLowerCase())));
+  const [singleValue] = parsedValues;
+  if (parsedValues.size === 1 && singleValue !== undefined) return singleValue;
+  throw failure("invalid", `invalid filter '${name}=[${requested.join(" ")}]'`);
 }
 
 /** Throws Docker's error if the filter has a value that is not in `allowed`. */

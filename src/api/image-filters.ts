@@ -71,10 +71,10 @@ export function pruneOptions(
 
 function ageAndLabelFilter(
   filters: Filters,
-  untils: readonly string[],
+  untilValues: readonly string[],
   now: InstantMs,
 ): (image: Image) => boolean {
-  const limits = untils.flatMap((text) => parseTimestamp("until", text, now) ?? []);
+  const limits = untilValues.flatMap((text) => parseTimestamp("until", text, now) ?? []);
   const until = Math.min(...limits.map((ns) => Number(ns / 1_000_000n)));
   return (image) => {
     const { labels } = image.config;

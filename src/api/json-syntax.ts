@@ -12,14 +12,14 @@ const contexts = {
   element: "after array element",
 } as const;
 type Expected = keyof typeof contexts;
-interface Problem {
+interface SyntaxProblem {
   readonly at: number;
   readonly context: string;
 }
 
 const literals = ["true", "false", "null"];
 const whitespace = /[ \t\r\n]*/y;
-const number = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
+const numberPattern = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 const escapeSequence = /\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/y;
 
 /** Returns the API error message for input that `JSON.parse` rejected. */
@@ -33,29 +33,29 @@ export function jsonSyntaxError(text: string): string {
 }
 
 /** Returns the first syntax error in the first JSON value, or null if that value is valid. */
-function scan(text: string): Problem | null {
-  const closers: string[] = [];
+function scan(text: string): SyntaxProblem | null {
+  const closingBrackets: string[] = [];
   let expected: Expected = "value";
   let mayClose = false;
-  let at = 0;
+  let offset = 0;
   for (;;) {
-    at = matchEnd(whitespace, text, at) ?? at;
-    const character = text[at];
-    const unexpected = { at, context: contexts[expected] };
-    if (mayClose && character !== undefined && character === closers.at(-1)) {
-      closers.pop();
-      at++;
+    offset = matchEnd(whitespace, text, offset) ?? offset;
+    const character = text[offset];
+    const unexpected = { at: offset, context: contexts[expected] };
+    if (mayClose && character !== undefined && character === closingBrackets.at(-1)) {
+      closingBrackets.pop();
+      offset++;
     } else if (expected === "value" && (character === "{" || character === "[")) {
-      closers.push(character === "{" ? "}" : "]");
+      closingBrackets.push(character === "{" ? "}" : "]");
       expected = character === "{" ? "key" : "value";
       mayClose = true;
-      at++;
+      offset++;
       continue;
     } else if (expected === "value" || expected === "key") {
       if (expected === "key" && character !== '"') return unexpected;
-      const end = scanScalar(text, at);
+      const end = scanScalar(text, offset);
       if (typeof end !== "number") return end;
-      at = end;
+      offset = end;
       if (expected === "key") {
         expected = "colon";
         mayClose = false;
@@ -65,18 +65,18 @@ function scan(text: string): Problem | null {
       if (character !== (expected === "colon" ? ":" : ",")) return unexpected;
       expected = expected === "member" ? "key" : "value";
       mayClose = false;
-      at++;
+      offset++;
       continue;
     }
     // A value has ended.
-    if (closers.length === 0) return null;
-    expected = closers.at(-1) === "}" ? "member" : "element";
+    if (closingBrackets.length === 0) return null;
+    expected = closingBrackets.at(-1) === "}" ? "member" : "element";
     mayClose = true;
   }
 }
 
 /** Returns the end of the string, number or literal that starts at `start`. */
-function scanScalar(text: string, start: number): number | Problem {
+function scanScalar(text: string, start: number): number | SyntaxProblem {
   if (text[start] === '"') return scanString(text, start);
   const literal = literals.find((word) => word[0] === text[start]);
   if (literal !== undefined) {
@@ -89,14 +89,14 @@ function scanScalar(text: string, start: number): number | Problem {
       context: `in literal ${literal} (expecting '${literal[mismatchIndex]}')`,
     };
   }
-  const end = matchEnd(number, text, start);
+  const end = matchEnd(numberPattern, text, start);
   if (end !== null) return end;
   return text[start] === "-"
     ? { at: start + 1, context: "in numeric literal" }
     : { at: start, context: contexts.value };
 }
 
-function scanString(text: string, start: number): number | Problem {
+function scanString(text: string, start: number): number | SyntaxProblem {
   for (let at = start + 1; ; ) {
     const character = text[at];
     if (character === '"') return at + 1;

@@ -26,7 +26,7 @@ export interface TcpSocket {
  * A listening socket inherited from systemd. It stays open while the daemon restarts, so containers
  * that mount it keep working.
  */
-export interface OpenSocket {
+export interface InheritedSocket {
   readonly fd: number;
 }
 
@@ -65,7 +65,7 @@ const options = {
  * ShoalError("unavailable") if the address cannot be bound.
  */
 export async function openListener(
-  endpoint: UnixSocket | TcpSocket | OpenSocket,
+  endpoint: UnixSocket | TcpSocket | InheritedSocket,
   prepare: (server: Server) => void,
   log: Log,
 ): Promise<Server> {
@@ -177,8 +177,8 @@ function startListening(
  * it.
  */
 async function removeStaleSocket(path: string): Promise<void> {
-  const found = await lstat(path).catch(() => null);
-  if (found !== null && !found.isSocket() && !found.isSymbolicLink()) {
+  const stats = await lstat(path).catch(() => null);
+  if (stats !== null && !stats.isSocket() && !stats.isSymbolicLink()) {
     throw failure(
       "unavailable",
       `cannot listen on ${path} for the Engine API: the path exists and is not a socket; move it away or choose another -H`,

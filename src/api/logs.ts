@@ -56,12 +56,12 @@ export async function writeLogs(
   getDetails: (line: TaskLogLine) => string,
   terminal: boolean,
 ): Promise<void> {
-  const framed = (number: 1 | 2 | 3, bytes: Uint8Array) =>
-    terminal ? bytes : frame(number, bytes);
+  const toFrame = (streamNumber: 1 | 2 | 3, bytes: Uint8Array) =>
+    terminal ? bytes : frame(streamNumber, bytes);
   const batch = new WriteBatch(stream);
   try {
     for await (const line of lines) {
-      batch.add(framed(streamNumbers[line.stream], formatLine(line, format, getDetails)));
+      batch.add(toFrame(streamNumbers[line.stream], formatLine(line, format, getDetails)));
       if (batch.isBlocked) await batch.flush();
       if (stream.signal.aborted) break;
     }
@@ -70,7 +70,7 @@ export async function writeLogs(
     await batch.flush();
     if (!stream.signal.aborted) {
       const text = `Error grabbing logs: ${clientMessage(error)}\n`;
-      await stream.write(framed(streamNumbers.systemError, Buffer.from(text)));
+      await stream.write(toFrame(streamNumbers.systemError, Buffer.from(text)));
     }
   } finally {
     stream.end();

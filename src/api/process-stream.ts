@@ -16,7 +16,7 @@ export function streamContentType(terminal: boolean, version: string): string {
     : "application/vnd.docker.multiplexed-stream";
 }
 
-function framer(): Transform {
+function createFramingStream(): Transform {
   return new Transform({
     transform: (chunk: Buffer, _encoding, done) => done(null, frame(1, chunk)),
   });
@@ -60,7 +60,7 @@ export function withoutFrames(output: Writable): Writable {
  * `framed` is true, terminal output is wrapped in Docker's frames.
  */
 export async function connectStreams(
-  { terminal, stream, waitUntilExitRecorded: waitUntilExitRecorded }: ProcessStream,
+  { terminal, stream, waitUntilExitRecorded }: ProcessStream,
   { input, output }: ClientStream,
   detachKeys: Uint8Array,
   framed = false,
@@ -86,7 +86,7 @@ export async function connectStreams(
     else input.on("end", () => stream.end());
   }
   if (output.destroyed) disconnect();
-  const source = framed ? pipeline(stream, framer(), () => {}) : stream;
+  const source = framed ? pipeline(stream, createFramingStream(), () => {}) : stream;
   source.pipe(output, { end: false });
   const isComplete = await finished(source, { writable: false }).then(
     () => true,
@@ -103,7 +103,7 @@ export async function connectStreams(
 }
 
 /** Resolves when `output` can accept more data or is closed. */
-export function untilDrained(output: Writable): Promise<void> {
+export function waitForDrain(output: Writable): Promise<void> {
   return new Promise((resolve) => {
     if (output.destroyed) return resolve();
     const done = () => {

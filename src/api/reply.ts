@@ -79,11 +79,11 @@ export function clientSignal(
   reply: FastifyReply,
   closing: AbortSignal,
 ): AbortSignal {
-  const ended = new AbortController();
-  const end = () => ended.abort();
+  const abortController = new AbortController();
+  const end = () => abortController.abort();
   if (reply.raw.destroyed || request.raw.socket.destroyed || closing.aborted) {
     end();
-    return ended.signal;
+    return abortController.signal;
   }
   // Avoid AbortSignal.any: `closing` lives as long as the server and would retain every derived
   // signal.
@@ -92,7 +92,7 @@ export function clientSignal(
     closing.removeEventListener("abort", end);
     end();
   });
-  return ended.signal;
+  return abortController.signal;
 }
 
 /** Sends the headers immediately and returns a stream for the body. */

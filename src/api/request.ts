@@ -84,13 +84,13 @@ export async function readJsonBody(
   headers: IncomingHttpHeaders,
   body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
 ): Promise<unknown> {
-  const empty =
+  const hasNoBody =
     headers["transfer-encoding"] === undefined && Number(headers["content-length"] ?? 0) === 0;
   const contentType = headers["content-type"] ?? "";
-  if (!(empty && contentType === "")) requireJson(contentType);
+  if (!(hasNoBody && contentType === "")) requireJson(contentType);
   const text = await readText(body);
   if (text.trim() === "") {
-    if (empty) return null;
+    if (hasNoBody) return null;
     throw failure("invalid", "invalid JSON: got EOF while reading request body");
   }
   checkJsonLimits(text, "invalid JSON: the request body");

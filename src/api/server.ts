@@ -14,7 +14,7 @@ import type { Log } from "../lib/log.ts";
 import type { ApiContext } from "./context.ts";
 import { RequestEntry } from "./entry.ts";
 import { closeGraceMs } from "./limits.ts";
-import { type OpenSocket, openListener, type TcpSocket, type UnixSocket } from "./listen.ts";
+import { type InheritedSocket, openListener, type TcpSocket, type UnixSocket } from "./listen.ts";
 import { sendFailure } from "./reply.ts";
 import { RouteTable, routerOptions } from "./route-table.ts";
 import { buildRoutes } from "./routes/build.ts";
@@ -75,7 +75,7 @@ export interface ApiServer {
    * `limitConnections` is called with the server before it accepts connections.
    */
   listen(
-    endpoint: UnixSocket | TcpSocket | OpenSocket,
+    endpoint: UnixSocket | TcpSocket | InheritedSocket,
     limitConnections?: (server: Server) => void,
   ): Promise<void>;
   /** Serves a connection that another manager opened to forward requests. */
@@ -135,7 +135,7 @@ export function createApiServer(options: {
   return {
     handle: (request, response, caller) =>
       void app.ready().then(() => entry.handle(request, response, caller)),
-    admit: (caller, operation) => entry.admit(caller, operation),
+    admit: (caller, operation) => entry.authorizeOperation(caller, operation),
     routes,
     async listen(endpoint, limitConnections = () => {}) {
       await app.ready();

@@ -52,7 +52,7 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
       else if ("text" in line)
         quietOutput = `${quietOutput}${line.text}`.slice(-quietOutputLengthMax);
     };
-    const fail = async (message: string, code?: number) => {
+    const writeError = async (message: string, code?: number) => {
       if (quietOutput !== "") await write(streamLine(quietOutput));
       await write(`${JSON.stringify({ errorDetail: { code, message }, error: message })}\n`);
     };
@@ -69,11 +69,11 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
       }
       const build = { ...buildOptions, context: bodyStream(request), signal };
       const outcome = await backend.builds.build(build, report);
-      if ("message" in outcome) await fail(outcome.message, outcome.exitCode);
+      if ("message" in outcome) await writeError(outcome.message, outcome.exitCode);
       else if (isQuiet) await write(streamLine(`${outcome.imageId}\n`));
     } catch (error) {
       if (stream === null && quietOutput === "") throw error;
-      if (!signal.aborted) await fail(clientMessage(error));
+      if (!signal.aborted) await writeError(clientMessage(error));
     }
     (stream as OpenStream | null)?.end();
     return reply;

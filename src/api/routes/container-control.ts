@@ -16,7 +16,7 @@ import { formatLine, frame, readContainerTail, readLogsQuery, streamNumbers } fr
 import {
   connectStreams,
   streamContentType,
-  untilDrained,
+  waitForDrain,
   withoutFrames,
 } from "../process-stream.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
@@ -30,7 +30,7 @@ import { clientVersion } from "../version.ts";
 export function containerControlRoutes(routes: RouteTable, context: ApiContext): void {
   const { backend, closing } = context;
   const { control } = backend.containers;
-  const post = (path: string, work: (id: string, query: Query) => Promise<unknown>) =>
+  const addControlRoute = (path: string, work: (id: string, query: Query) => Promise<unknown>) =>
     routes.post(
       `/containers/:id/${path}`,
       { action: "control", resource: "container" },
@@ -56,31 +56,31 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
       const createRequest = withCreateDefaults(parsed.request, version, hostInfo.cgroupVersion);
       // If this responds with 404, the Docker CLI pulls the image and retries.
       const { config } = await backend.images.get(parsed.request.spec.image, platform);
-      const { host } = createRequest;
-      const exposedPorts = [...new Set([...host.exposedPorts, ...config.exposedPorts])];
+      const { host: hostConfig } = createRequest;
+      const exposedPorts = [...new Set([...hostConfig.exposedPorts, ...config.exposedPorts])];
       const { id, warnings } = await control.create({
         ...createRequest,
         name: query.get("name").replace(/^\//, ""),
         platform,
-        host: { ...host, exposedPorts },
+        host: { ...hostConfig, exposedPorts },
       });
-      const ports = version.has("1.52") ? emptyBindingWarnings(body) : [];
-      const labels = labelWarnings("container", createRequest.spec.labels);
+      const portWarnings = version.has("1.52") ? emptyBindingWarnings(body) : [];
+      const labelMessages = labelWarnings("container", createRequest.spec.labels);
       return sendJson(
         reply,
-        { Id: id, Warnings: [...parsed.warnings, ...ports, ...labels, ...warnings] },
+        { Id: id, Warnings: [...parsed.warnings, ...portWarnings, ...labelMessages, ...warnings] },
         201,
       );
     },
   );
 
-  post("start", (id) => control.start(id));
-  post("stop", (id, query) => control.stop(id, readStop(query)));
-  post("restart", (id, query) => control.restart(id, readStop(query)));
-  post("kill", (id, query) => control.kill(id, query.get("signal")));
-  post("pause", (id) => control.pause(id));
-  post("unpause", (id) => control.unpause(id));
-  post("rename", (id, query) => control.rename(id, query.get("name")));
+  addControlRoute("start", (id) => control.start(id));
+  addControlRoute("stop", (id, query) => control.stop(id, readStop(query)));
+  addControlRoute("restart", (id, query) => control.restart(id, readStop(query)));
+  addControlRoute("kill", (id, query) => control.kill(id, query.get("signal")));
+  addControlRoute("pause", (id) => control.pause(id));
+  addControlRoute("unpause", (id) => control.unpause(id));
+  addControlRoute("rename", (id, query) => control.rename(id, query.get("name")));
   routes.post(
     "/containers/:id/resize",
     { action: "attach", resource: "container", forwarded: true },
@@ -169,7 +169,7 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
       for await (const line of backend.containers.logs(container.id, { ...logs, follow: false })) {
         const bytes = formatLine(line, format, () => "");
         const chunk = tty ? bytes : frame(streamNumbers[line.stream], bytes);
-        if (!client.output.write(chunk)) await untilDrained(client.output);
+        if (!client.output.write(chunk)) await waitForDrain(client.output);
         if (client.output.destroyed) break;
       }
     }

@@ -10,7 +10,7 @@ import { bodyStream, getQuery, pathParameter } from "../request.ts";
 import type { RouteTable } from "../route-table.ts";
 
 const statusHeader = "x-docker-container-path-stat";
-const kinds = { modified: 0, added: 1, deleted: 2 } as const;
+const changeKindCodes = { modified: 0, added: 1, deleted: 2 } as const;
 /** A tar archive without entries is two blocks of zeros. */
 const emptyArchiveBytes = 1024;
 
@@ -100,7 +100,7 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
       const changes = await files.changes(pathParameter(request, "id"));
       return sendJson(
         reply,
-        changes.map(({ path, kind }) => ({ Path: path, Kind: kinds[kind] })),
+        changes.map(({ path, kind }) => ({ Path: path, Kind: changeKindCodes[kind] })),
       );
     },
   );
@@ -122,14 +122,14 @@ const goTypes: ReadonlyMap<number, number> = new Map([
 
 /** Encodes Docker's path stat header, which is base64-encoded JSON with a Go file mode. */
 function writeStatus({ name, size, mode, modifiedMs, linkTarget }: PathStatus): string {
-  const special =
+  const specialModeBits =
     ((mode & 0o4000) === 0 ? 0 : 2 ** 23) +
     ((mode & 0o2000) === 0 ? 0 : 2 ** 22) +
     ((mode & 0o1000) === 0 ? 0 : 2 ** 20);
   const status = {
     name,
     size,
-    mode: (goTypes.get(mode & 0o170000) ?? 0) + special + (mode & 0o777),
+    mode: (goTypes.get(mode & 0o170000) ?? 0) + specialModeBits + (mode & 0o777),
     mtime: formatTime(modifiedMs as InstantMs),
     linkTarget,
   };

@@ -26,11 +26,11 @@ export function containerWatchRoutes(routes: RouteTable, { backend, closing }: A
       if (condition === undefined) throw failure("invalid", `invalid condition: "${text}"`);
       const { id } = await backend.containers.get(pathParameter(request, "id"));
       const signal = clientSignal(request, reply, closing);
-      const ended = control.wait(id, condition, signal);
+      const exitResult = control.wait(id, condition, signal);
       // The Docker CLI waits for these headers before it starts the container.
       const stream = openStream(reply, "application/json", signal);
       try {
-        const { exitCode, error } = await ended;
+        const { exitCode, error } = await exitResult;
         const body = {
           StatusCode: exitCode,
           ...(error !== "" && { Error: { Message: toGoErrorText(error) } }),
@@ -60,10 +60,10 @@ export function containerWatchRoutes(routes: RouteTable, { backend, closing }: A
       try {
         for (;;) {
           const usage: ContainerUsage | null = await control.usage(container.id);
-          const isFirst = previous === null && usage !== null && !query.flag("one-shot");
+          const isBaselineSample = previous === null && usage !== null && !query.flag("one-shot");
           // A non-streaming response must contain two samples, so the first one is not sent
           // separately.
-          if (isStreaming || !isFirst) {
+          if (isStreaming || !isBaselineSample) {
             const stats = { ...writeUsage(container, usage, previous, cgroupVersion), ...osType };
             await stream.write(`${JSON.stringify(stats)}\n`);
             if (!isStreaming) break;

@@ -42,7 +42,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       const containers = await matchingContainers(backend, filters);
       // As in Docker, a limit or a state filter implies `all`.
       const all = query.flag("all") || limit > 0 || filters.has("status") || filters.has("exited");
-      const shown = containers
+      const visibleContainers = containers
         .filter((container) => all || isActive(container))
         .sort((a, b) => b.createdAt - a.createdAt);
       const now = clock.now();
@@ -51,7 +51,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       const resolveImageId = createImageResolver(backend);
       const version = clientVersion(request.originalUrl);
       const links = linkNames(await backend.containers.list());
-      const summarize = async (container: (typeof shown)[number]) => {
+      const summarize = async (container: (typeof visibleContainers)[number]) => {
         const entry = await withCurrentImage(resolveImageId, container);
         const summary = withSize
           ? await summaryWithSizes(backend, entry, now, ids)
@@ -59,7 +59,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
         const Names = [`/${entry.name}`, ...(links.get(entry.name) ?? [])];
         return containerSummaryForVersion({ ...summary, Names }, entry, version);
       };
-      const listed = limit > 0 ? shown.slice(0, limit) : shown;
+      const listed = limit > 0 ? visibleContainers.slice(0, limit) : visibleContainers;
       const summaries: unknown[] = [];
       const slices = new TimeSlices();
       for (let offset = 0; offset < listed.length; offset += summaryBatchSize) {
@@ -81,15 +81,14 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       let bytes = 0;
       for (const { id } of prunable) {
         try {
-          const { writableLayerBytes: writableLayerBytes } =
-            await backend.containers.files.sizes(id);
+          const { writableLayerBytes } = await backend.containers.files.sizes(id);
           await backend.containers.control.remove(id, { force: false, volumes: false });
           removed.push(id);
           bytes += writableLayerBytes;
         } catch (error) {
           // The container was started or removed in the meantime, or cannot be removed. Continue
           // with the others.
-          log.warn({ id, error: errorMessage(error) }, "a container was not pruned");
+          log.warn({ id, error: errorMessage(error) }, "failed to prune a container");
         }
       }
       return sendJson(reply, { ContainersDeleted: removed, SpaceReclaimed: bytes });
@@ -106,12 +105,9 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       execIds,
       await nodeNetworkIds(backend),
     );
-    const writableLayerBytes = containerForVersion(inspected, clientVersion(request.originalUrl));
+    const response = containerForVersion(inspected, clientVersion(request.originalUrl));
     const withSize = getQuery(request).flag("size");
-    return sendJson(
-      reply,
-      withSize ? await withSizes(backend, container, writableLayerBytes) : writableLayerBytes,
-    );
+    return sendJson(reply, withSize ? await withSizes(backend, container, response) : response);
   };
   routes.get(
     "/containers/:id/json",
@@ -181,7 +177,7 @@ async function followLink(backend: Backend, reference: string): Promise<string> 
  * not exist.
  */
 function createImageResolver(backend: Backend): (name: string) => Promise<string | null> {
-  const found = new Map<string, Promise<string | null>>();
+  const imageIdCache = new Map<string, Promise<string | null>>();
   const find = async (name: string) => {
     try {
       return (await backend.images.get(name)).id;
@@ -191,8 +187,8 @@ function createImageResolver(backend: Backend): (name: string) => Promise<string
     }
   };
   return (name) => {
-    const image = found.get(name) ?? find(name);
-    found.set(name, image);
+    const image = imageIdCache.get(name) ?? find(name);
+    imageIdCache.set(name, image);
     return image;
   };
 }
@@ -205,8 +201,8 @@ async function withCurrentImage(
   resolveImageId: (name: string) => Promise<string | null>,
   container: Container,
 ): Promise<Container> {
-  const { host, imageId, imageRef } = container;
-  if (host === undefined || (await resolveImageId(imageRef)) === imageId) return container;
+  const { host: hostConfig, imageId, imageRef } = container;
+  if (hostConfig === undefined || (await resolveImageId(imageRef)) === imageId) return container;
   return { ...container, imageRef: imageId };
 }
 
@@ -230,7 +226,7 @@ export async function nodeNetworkIds(backend: Backend): Promise<NodeNetworkIds> 
  */
 async function withSizes(backend: Backend, { id }: Container, json: object): Promise<object> {
   try {
-    const { writableLayerBytes: bytes, rootFilesystemBytes: rootFilesystemBytes } =
+    const { writableLayerBytes: bytes, rootFilesystemBytes } =
       await backend.containers.files.sizes(id);
     return { ...json, SizeRw: bytes, SizeRootFs: rootFilesystemBytes };
   } catch (error) {

@@ -113,13 +113,16 @@ async function volumeItems({ backend }: ApiContext): Promise<readonly Item[]> {
   ]);
   const items = volumes.map(async (volume) => {
     const size = await backend.volumes.diskUsageBytes(volume);
-    const users = containers.filter(({ mounts }) =>
+    const mountingContainers = containers.filter(({ mounts }) =>
       mounts.some(({ kind, source }) => kind === "volume" && source === volume.name),
     );
-    const json = { ...writeVolume(volume), UsageData: { Size: size, RefCount: users.length } };
+    const json = {
+      ...writeVolume(volume),
+      UsageData: { Size: size, RefCount: mountingContainers.length },
+    };
     // A size of -1 means that it is unknown.
     const bytes = Math.max(size, 0);
-    return { json, isActive: users.length > 0, bytes, ownBytes: bytes };
+    return { json, isActive: mountingContainers.length > 0, bytes, ownBytes: bytes };
   });
   return await Promise.all(items);
 }

@@ -64,11 +64,11 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
     const query = getQuery(request);
     if (query.get("fromImage") !== "") return await pullRoute(request, reply, context);
     const signal = clientSignal(request, reply, context.closing);
-    const from = query.get("fromSrc");
+    const source = query.get("fromSrc");
     // As in dockerd, a URL without a scheme uses HTTP.
-    const url = from.includes("://") ? from : `http://${from}`;
+    const url = source.includes("://") ? source : `http://${source}`;
     const archive =
-      from === "-" ? bodyStream(request) : await backend.registry.download(url, signal);
+      source === "-" ? bodyStream(request) : await backend.registry.download(url, signal);
     const id = await backend.images.importRoot(archive, importOptions(query));
     const stream = openStream(reply, "application/json", signal);
     await stream.write(`${JSON.stringify({ status: id })}\n`);
@@ -214,8 +214,8 @@ function splitNameAndVerb(request: FastifyRequest): {
   readonly verb: string;
 } {
   const path = pathParameter(request, "*");
-  const at = path.lastIndexOf("/");
-  return { name: path.slice(0, Math.max(at, 0)), verb: path.slice(at + 1) };
+  const slashIndex = path.lastIndexOf("/");
+  return { name: path.slice(0, Math.max(slashIndex, 0)), verb: path.slice(slashIndex + 1) };
 }
 
 function importOptions(query: Query) {

@@ -50,21 +50,22 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
       backend.networks.listLocal(),
     ]);
     const dangling = booleanFilter(filters, "dangling");
-    const used = dangling === null ? null : await networksInUse(backend);
+    const usedNetworkIds = dangling === null ? null : await networksInUse(backend);
     const all = [...swarm, ...local];
     const ids = all.map(({ id }) => id);
     const matchesId = await patternFilter(filters, "id", ids);
     const matchesName = await patternFilter(filters, "name", all.map(getNetworkName));
-    const found = all.filter(
+    const matching = all.filter(
       (network) =>
         matchesId(network.id) &&
         matchesName(getNetworkName(network)) &&
         networkMatches(network, filters) &&
-        (used === null || (isCustom(network) && !used.has(network.id)) === dangling),
+        (usedNetworkIds === null ||
+          (isCustom(network) && !usedNetworkIds.has(network.id)) === dangling),
     );
     return sendJson(
       reply,
-      found.map((network) =>
+      matching.map((network) =>
         isSwarmNetwork(network) ? writeNetwork(network, null) : writeLocalNetwork(network, null),
       ),
     );
@@ -280,8 +281,10 @@ async function resolveNetworkToDisconnect(
     const network = await backend.networks.get(reference);
     return { id: network.id, name: isSwarmNetwork(network) ? network.spec.name : network.name };
   } catch (error) {
-    const { host } = await backend.containers.get(container).catch(() => ({ host: undefined }));
-    const endpoint = host?.endpoints.find(
+    const { host: hostConfig } = await backend.containers
+      .get(container)
+      .catch(() => ({ host: undefined }));
+    const endpoint = hostConfig?.endpoints.find(
       ({ networkId, networkName }) => networkId === reference || networkName === reference,
     );
     if (endpoint === undefined) throw error;
@@ -298,8 +301,10 @@ async function prune(
   const untilNs = parseTimestamp("until", pruneUntil(filters), now);
   const deleted: string[] = [];
   const localCandidates = (await backend.networks.listLocal()).flatMap(
-    ({ asked, createdAtMs, id }) =>
-      asked === undefined ? [] : [{ id, createdAtMs, labels: asked.labels, name: asked.name }],
+    ({ asked: requestedSpec, createdAtMs, id }) =>
+      requestedSpec === undefined
+        ? []
+        : [{ id, createdAtMs, labels: requestedSpec.labels, name: requestedSpec.name }],
   );
   // Only managers can remove swarm networks, although workers know some of them.
   const swarm = backend.system.swarm().controlAvailable ? await backend.networks.list() : [];
@@ -349,18 +354,18 @@ function networkMatches(network: Network | LocalNetwork, filters: Filters): bool
 }
 
 async function networksInUse(backend: Backend): Promise<ReadonlySet<string>> {
-  const used = new Set<string>();
+  const usedNetworkIds = new Set<string>();
   for (const container of await backend.containers.list()) {
-    for (const network of container.networks) used.add(network.networkId);
+    for (const network of container.networks) usedNetworkIds.add(network.networkId);
   }
   // The ingress sandbox of a swarm node is connected to this network.
   const gateway = (await backend.networks.listLocal()).find(
     ({ name }) => name === "docker_gwbridge",
   );
-  if (gateway !== undefined && backend.system.swarm().nodeId) used.add(gateway.id);
-  if (!backend.system.swarm().controlAvailable) return used;
+  if (gateway !== undefined && backend.system.swarm().nodeId) usedNetworkIds.add(gateway.id);
+  if (!backend.system.swarm().controlAvailable) return usedNetworkIds;
   for (const service of await backend.services.list()) {
-    for (const network of service.spec.task.networks) used.add(network.target);
+    for (const network of service.spec.task.networks) usedNetworkIds.add(network.target);
   }
-  return used;
+  return usedNetworkIds;
 }

@@ -39,8 +39,8 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     requireValues(filters, "role", ["worker", "manager"]);
     requireValues(filters, "membership", ["accepted", "pending"]);
     const [nodes, managers] = await Promise.all([backend.nodes.list(), backend.nodes.managers()]);
-    const found = nodes.filter((node) => nodeMatches(node, filters));
-    return sendJsonList(reply, found, createNodeWriter(managers));
+    const matching = nodes.filter((node) => nodeMatches(node, filters));
+    return sendJsonList(reply, matching, createNodeWriter(managers));
   });
 
   routes.get(nodeLoadsPath, { action: "stats", resource: "node" }, async (_request, reply) => {

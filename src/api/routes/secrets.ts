@@ -30,8 +30,8 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
         "names",
       ]);
       requireManager(backend);
-      const found = (await files.list()).filter((row) => fileMatches(row, filters));
-      return sendJsonList(reply, found, (row) => writeSecretOrConfig(row, noun));
+      const matching = (await files.list()).filter((row) => fileMatches(row, filters));
+      return sendJsonList(reply, matching, (row) => writeSecretOrConfig(row, noun));
     });
 
     routes.get(`/${noun}s/:id`, { action: "inspect", resource: noun }, async (request, reply) => {

@@ -54,11 +54,11 @@ function writeRecovery(preview: RecoveryPreview): object {
     Networks: counts.networks,
     Secrets: counts.secrets,
     Configs: counts.configs,
-    OtherManagers: otherManagers.map(({ nodeId, hostname, address, answers }) => ({
+    OtherManagers: otherManagers.map(({ nodeId, hostname, address, answers: isReachable }) => ({
       NodeID: nodeId,
       Hostname: hostname,
       Addr: address,
-      Answers: answers,
+      Answers: isReachable,
     })),
   };
 }

@@ -135,7 +135,7 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
         if (signal.aborted) break;
       }
     } catch (error) {
-      if (!signal.aborted) context.log.warn({ error }, "a stream of events ended early");
+      if (!signal.aborted) context.log.warn({ error }, "streaming events failed");
     } finally {
       stream.end();
     }
@@ -168,16 +168,16 @@ function eventMatches(event: EngineEvent, filters: Filters): boolean {
     matchesAction(filters, event.action) &&
     matchesLabels(filters, "label", attributes) &&
     objectFilters.every((type) => {
-      const wanted = filters.get(type);
-      if (wanted === undefined || wanted.length === 0) return true;
+      const filterValues = filters.get(type);
+      if (filterValues === undefined || filterValues.length === 0) return true;
       if (type === "image" && event.type !== type) {
         const image = attributes["image"] ?? "";
-        return event.type === "container" && wanted.some((name) => matchesImage(image, name));
+        return event.type === "container" && filterValues.some((name) => matchesImage(image, name));
       }
       const { name = "" } = attributes;
       return (
         event.type === type &&
-        wanted.some((value) => actorId.startsWith(value) || name.startsWith(value))
+        filterValues.some((value) => actorId.startsWith(value) || name.startsWith(value))
       );
     })
   );

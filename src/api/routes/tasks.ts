@@ -102,9 +102,9 @@ async function resolveFilterIds(
   name: string,
   resolve: (reference: string) => Promise<string>,
 ): Promise<ReadonlySet<string> | null> {
-  const wanted = filters.get(name);
-  if (wanted === undefined || wanted.length === 0) return null;
-  return new Set(await Promise.all(wanted.map(resolve)));
+  const references = filters.get(name);
+  if (references === undefined || references.length === 0) return null;
+  return new Set(await Promise.all(references.map(resolve)));
 }
 
 function resolveNode(backend: Backend, name: string) {

@@ -27,17 +27,17 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
   routes.get("/volumes", { action: "list", resource: "volume" }, async (request, reply) => {
     const filters = parseFilters(getQuery(request).get("filters"), listFilters);
     const dangling = booleanFilter(filters, "dangling");
-    const used = dangling === null ? null : volumesInUse(await containers.list());
+    const usedVolumeNames = dangling === null ? null : volumesInUse(await containers.list());
     const all = await volumes.list();
     const names = all.map(({ name }) => name);
     const matchesName = await patternFilter(filters, "name", names);
-    const found = all.filter(
+    const matching = all.filter(
       (volume) =>
         matchesName(volume.name) &&
         volumeMatches(volume, filters) &&
-        (used === null || used.has(volume.name) !== dangling),
+        (usedVolumeNames === null || usedVolumeNames.has(volume.name) !== dangling),
     );
-    return sendJson(reply, { Volumes: found.map(writeVolume), Warnings: [] });
+    return sendJson(reply, { Volumes: matching.map(writeVolume), Warnings: [] });
   });
 
   routes.get("/volumes/:name", { action: "inspect", resource: "volume" }, async (request, reply) =>
