@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 /// The capacity of the removal queue. Callers block while it is full.
 const PENDING_MAX: usize = 4096;
-/// While at most this many removals are queued, each one is delayed as long as containers are
-/// starting, by up to `DELAYS_MAX` times `DELAY`.
+/// Removals are delayed while containers are starting, unless more than this many are queued. Each
+/// removal is delayed by at most `DELAYS_MAX` times `DELAY`.
 const DELAYED_MAX: usize = 16;
 const DELAYS_MAX: u32 = 25;
 const DELAY: Duration = Duration::from_millis(8);
@@ -29,7 +29,7 @@ pub struct Cleanup {
 struct Shared {
     state: Mutex<State>,
     /// Signalled when a removal is done.
-    done: Condvar,
+    removal_done: Condvar,
 }
 
 #[derive(Default)]
@@ -45,10 +45,10 @@ impl State {
     /// Returns whether to delay the next removal, which would compete with container starts for CPU
     /// and disk.
     fn should_delay(&self) -> bool {
-        let is_quiet = self
+        let quiet_period_elapsed = self
             .last_start
             .is_none_or(|at| at.elapsed() >= QUIET_PERIOD);
-        self.pending <= DELAYED_MAX && (self.starts > 0 || !is_quiet)
+        self.pending <= DELAYED_MAX && (self.starts > 0 || !quiet_period_elapsed)
     }
 }
 
@@ -90,7 +90,7 @@ impl Cleanup {
                         drop(remove(&path));
                     }
                     thread_shared.lock().pending -= 1;
-                    thread_shared.done.notify_all();
+                    thread_shared.removal_done.notify_all();
                 }
             })?;
         Ok(Self { queue, shared })
@@ -115,7 +115,7 @@ impl Cleanup {
     pub fn finish(&self, timeout: Duration) -> bool {
         let (state, _) = self
             .shared
-            .done
+            .removal_done
             .wait_timeout_while(self.shared.lock(), timeout, |state| state.pending > 0)
             .unwrap_or_else(PoisonError::into_inner);
         state.pending == 0

@@ -31,8 +31,8 @@ impl FrameWriter {
     }
 
     /// Sends the response to request `id`.
-    pub fn answer(&self, id: u64, answer: &Result<Value, Failure>) {
-        self.send(&calls::reply(id, answer));
+    pub fn respond(&self, id: u64, respond: &Result<Value, Failure>) {
+        self.send(&calls::reply(id, respond));
     }
 
     /// Sends one frame. If the write fails, the client is disconnected and has to reconnect.

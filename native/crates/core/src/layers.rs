@@ -69,27 +69,34 @@ pub fn unpack(
         ));
     }
     let _permit = StreamPermit::take()?;
-    let (stopped, stop) = io::pipe().context("preparing a stream")?;
-    let stop = Mutex::new(Some(stop));
+    let (stop_reader, stop_writer) = io::pipe().context("preparing a stream")?;
+    let stop_writer = Mutex::new(Some(stop_writer));
     let mut source = StoppableReader {
         stream: stream.try_clone().context("preparing a stream")?,
-        stopped: stopped.into(),
+        stop_reader: stop_reader.into(),
     };
     let ready = Cell::new(false);
     let result = shoal_layers::unpack_stream(
         body,
         &mut source,
         &|| {
-            writer.answer(id, &Ok(json!({})));
+            writer.respond(id, &Ok(json!({})));
             ready.set(true);
         },
         // Closing the write end of the pipe wakes the reader.
-        &|| drop(stop.lock().unwrap_or_else(PoisonError::into_inner).take()),
+        &|| {
+            drop(
+                stop_writer
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .take(),
+            )
+        },
     );
     if !ready.get() {
         return result.map(drop);
     }
-    writer.answer(id, &result);
+    writer.respond(id, &result);
     if result.is_err() {
         discard(stream);
     }
@@ -110,7 +117,7 @@ pub fn send(
         .context("preparing a stream")?;
     let ready = Cell::new(false);
     let begin = || {
-        writer.answer(id, &Ok(json!({})));
+        writer.respond(id, &Ok(json!({})));
         ready.set(true);
     };
     let result = write(&begin, &mut ChunkWriter(stream));
@@ -120,7 +127,7 @@ pub fn send(
     // If the terminator cannot be written, the client has disconnected and no result is sent.
     let mut out = stream;
     if out.write_all(&0u32.to_be_bytes()).is_ok() {
-        writer.answer(id, &result);
+        writer.respond(id, &result);
     }
     Ok(())
 }
@@ -129,14 +136,14 @@ pub fn send(
 struct StoppableReader {
     stream: UnixStream,
     /// The read end of a pipe. Closing the write end stops the reader.
-    stopped: OwnedFd,
+    stop_reader: OwnedFd,
 }
 
 impl Read for StoppableReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut fds = [
             process::watch(&self.stream, libc::POLLIN),
-            process::watch(&self.stopped, libc::POLLIN),
+            process::watch(&self.stop_reader, libc::POLLIN),
         ];
         process::poll(&mut fds, -1)?;
         if fds[1].revents != 0 {

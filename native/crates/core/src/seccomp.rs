@@ -13,12 +13,12 @@ use std::sync::OnceLock;
 /// Docker's 14 default capabilities, which are the bounding set of most containers.
 const DEFAULT_BOUNDING: u64 = 0xa804_25fb;
 
-/// The default filter for that set. The zygote compiles it, so every monitor inherits it.
+/// The default filter for `DEFAULT_BOUNDING`. The zygote compiles it, so every monitor inherits it.
 static DEFAULT_FILTER: OnceLock<Option<Filter>> = OnceLock::new();
 
 /// Precompiles the default filter. A compilation error is reported later, when a container needs
 /// the filter.
-pub fn warm() {
+pub fn precompile_default_filter() {
     DEFAULT_FILTER.get_or_init(|| default_filter(DEFAULT_BOUNDING).ok());
 }
 

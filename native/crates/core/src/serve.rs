@@ -74,7 +74,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         container_netns: Box::new(move |id| net_containers.network_namespace(id)),
     })?);
     let listener = listen(&options.socket)?;
-    watch(&containers)?;
+    spawn_watcher(&containers)?;
     let server = Arc::new(Server {
         containers,
         cgroup: layout.mode.name(),
@@ -142,7 +142,7 @@ fn listen(path: &Path) -> Result<UnixListener, Failure> {
     bind().map(UnixListener::from).context(operation)
 }
 
-fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
+fn spawn_watcher(containers: &Arc<Containers>) -> Result<(), Failure> {
     let containers = Arc::clone(containers);
     let spawned = std::thread::Builder::new()
         .name("watcher".into())
@@ -152,7 +152,7 @@ fn watch(containers: &Arc<Containers>) -> Result<(), Failure> {
                 .run(&|token, message| containers.handle_monitor_event(token, message));
             // The core cannot work without seeing exits. shoald starts a new core, which recovers
             // the state from disk.
-            eprintln!("shoal-core: watching monitors: {outcome:?}; exiting");
+            eprintln!("shoal-core: failed to watch monitors: {outcome:?}; exiting");
             std::process::exit(1);
         });
     spawned.map(drop).context("starting the watcher")
@@ -175,7 +175,7 @@ struct Connection {
     server: Arc<Server>,
     reader: BufReader<UnixStream>,
     writer: Arc<FrameWriter>,
-    greeted: bool,
+    hello_received: bool,
 }
 
 impl Drop for Connection {
@@ -197,7 +197,7 @@ impl Connection {
             server,
             reader,
             writer,
-            greeted: false,
+            hello_received: false,
         };
         (open_count < CONNECTIONS_MAX).then_some(connection)
     }
@@ -214,22 +214,24 @@ impl Connection {
                         return;
                     };
                     let failure = Failure::invalid("reading a request", error.to_string());
-                    writer.answer(id, &Err(failure));
+                    writer.respond(id, &Err(failure));
                     continue;
                 }
             };
             match header.call {
                 CallName::Hello => match self.server.hello(writer, header.id, &body) {
-                    Ok(()) => self.greeted = true,
-                    Err(failure) => writer.answer(header.id, &Err(failure)),
+                    Ok(()) => self.hello_received = true,
+                    Err(failure) => writer.respond(header.id, &Err(failure)),
                 },
-                call if call.is_stream() && !self.greeted => return self.stream(&header, &body),
-                _ if !self.greeted => {
+                call if call.is_stream() && !self.hello_received => {
+                    return self.stream(&header, &body);
+                }
+                _ if !self.hello_received => {
                     let failure = Failure::conflict(
                         "reading a request",
                         "the first call on a connection must be hello",
                     );
-                    writer.answer(header.id, &Err(failure));
+                    writer.respond(header.id, &Err(failure));
                 }
                 _ => self.server.queue(writer, header, body),
             }
@@ -238,8 +240,8 @@ impl Connection {
 
     fn stream(self, header: &RequestHeader, body: &[u8]) {
         let (containers, stream) = (&self.server.containers, self.reader.get_ref());
-        // Bytes that the client sent before the response are already buffered here and would be
-        // lost.
+        // Reject the request if the client sent data before it received the response. That data is
+        // already in this reader's buffer and would be lost.
         let result = if self.reader.buffer().is_empty() {
             streaming::begin(containers, &self.writer, header, body, stream)
         } else {
@@ -249,7 +251,7 @@ impl Connection {
             ))
         };
         if let Err(failure) = result {
-            self.writer.answer(header.id, &Err(failure));
+            self.writer.respond(header.id, &Err(failure));
         }
     }
 }
@@ -292,7 +294,7 @@ impl Server {
                 "queueing a request",
                 "too many calls of this kind are waiting; try again later",
             );
-            writer.answer(id, &Err(failure));
+            writer.respond(id, &Err(failure));
         }
     }
 
@@ -301,7 +303,7 @@ impl Server {
         let _cleanup_guard = matches!(call, CallName::Create | CallName::Run | CallName::Start)
             .then(|| self.containers.delay_cleanup());
         let result = self.dispatch(call, body);
-        writer.answer(id, &result);
+        writer.respond(id, &result);
         if call == CallName::Shutdown {
             // Containers, monitors and networks keep running, and the next core adopts them. It
             // also replaces a stale socket.

@@ -14,40 +14,40 @@ const NS_PER_TICK: u64 = 10_000_000;
 
 /// Collects the statistics of the container whose init is `pid`. Unreadable values are 0 or
 /// omitted.
-pub fn gather(group: &Group, pid: i32) -> Stats {
+pub fn collect_stats(cgroup_stats: &Group, pid: i32) -> Stats {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let proc_stat = read("/proc/stat");
     Stats {
         read_at_ms: process::now_ms(),
         cpu: Cpu {
-            total_ns: group.cpu.usage.total,
-            user_ns: group.cpu.usage.user,
-            system_ns: group.cpu.usage.kernel,
-            throttled_ns: group.cpu.throttling.throttled_time,
-            periods: group.cpu.throttling.periods,
-            throttled_periods: group.cpu.throttling.throttled_periods,
+            total_ns: cgroup_stats.cpu.usage.total,
+            user_ns: cgroup_stats.cpu.usage.user,
+            system_ns: cgroup_stats.cpu.usage.kernel,
+            throttled_ns: cgroup_stats.cpu.throttling.throttled_time,
+            periods: cgroup_stats.cpu.throttling.periods,
+            throttled_periods: cgroup_stats.cpu.throttling.throttled_periods,
         },
         system_cpu_ns: system_cpu_ns(&proc_stat),
         online_cpus: online_cpus(&proc_stat),
-        memory: memory(group, memory_total(&read("/proc/meminfo"))),
+        memory: memory(cgroup_stats, memory_total(&read("/proc/meminfo"))),
         pids: Pids {
-            current: group.pids.current,
-            limit: (group.pids.limit != 0 && group.pids.limit != u64::MAX)
-                .then_some(group.pids.limit),
+            current: cgroup_stats.pids.current,
+            limit: (cgroup_stats.pids.limit != 0 && cgroup_stats.pids.limit != u64::MAX)
+                .then_some(cgroup_stats.pids.limit),
         },
-        block: block(group),
+        block: block(cgroup_stats),
         networks: networks(&read(&format!("/proc/{pid}/net/dev"))),
     }
 }
 
-fn memory(group: &Group, host_bytes: u64) -> Memory {
-    let raw = &group.memory.raw;
+fn memory(cgroup_stats: &Group, host_bytes: u64) -> Memory {
+    let raw = &cgroup_stats.memory.raw;
     let inactive = raw
         .get("total_inactive_file")
         .or_else(|| raw.get("inactive_file"));
-    let limit = group.memory.usage.limit;
+    let limit = cgroup_stats.memory.usage.limit;
     Memory {
-        usage_bytes: group.memory.usage.usage,
+        usage_bytes: cgroup_stats.memory.usage.usage,
         inactive_file_bytes: inactive.copied().unwrap_or(0),
         limit_bytes: if limit == 0 || (host_bytes > 0 && limit > host_bytes) {
             host_bytes
@@ -58,7 +58,7 @@ fn memory(group: &Group, host_bytes: u64) -> Memory {
     }
 }
 
-fn block(group: &Group) -> Block {
+fn block(cgroup_stats: &Group) -> Block {
     let sum = |entries: &[BlkIoEntry], op: &str| -> u64 {
         let matches_op = |entry: &&BlkIoEntry| entry.op.eq_ignore_ascii_case(op);
         entries
@@ -68,8 +68,8 @@ fn block(group: &Group) -> Block {
             .sum()
     };
     let (bytes, operations) = (
-        &group.blkio.io_service_bytes_recursive,
-        &group.blkio.io_serviced_recursive,
+        &cgroup_stats.blkio.io_service_bytes_recursive,
+        &cgroup_stats.blkio.io_serviced_recursive,
     );
     Block {
         read_bytes: sum(bytes, "read"),

@@ -127,12 +127,14 @@ impl Store {
     pub fn retire(&self, id: &str, directory: &Path) -> Result<Vec<PathBuf>, Failure> {
         let number = loop {
             let number = self.deletions.fetch_add(1, Ordering::Relaxed);
-            if !self.retired(number, id).exists() && !trash(directory, number).exists() {
+            if !self.deletion_journal_path(number, id).exists()
+                && !trash(directory, number).exists()
+            {
                 break number;
             }
         };
         let operation = format!("retiring container {id}");
-        let journal = self.retired(number, id);
+        let journal = self.deletion_journal_path(number, id);
         fs::rename(self.container(id), &journal).context(&operation)?;
         let trash = trash(directory, number);
         match fs::rename(directory, &trash) {
@@ -153,7 +155,7 @@ impl Store {
         Ok(vec![trash, journal])
     }
 
-    fn retired(&self, number: u64, id: &str) -> PathBuf {
+    fn deletion_journal_path(&self, number: u64, id: &str) -> PathBuf {
         self.root
             .join(format!("{}{number}-{id}", records::DELETING))
     }
@@ -171,7 +173,7 @@ impl Store {
 
 /// Returns the paths to remove for a `.deleting-N-ID` journal: the renamed root directory, the
 /// journal, and the original root directory if the core died before renaming it.
-pub fn remains(journal: &Path) -> Vec<PathBuf> {
+pub fn leftover_paths(journal: &Path) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     let name = journal.file_name().unwrap_or_default().to_string_lossy();
     let number = name
@@ -180,11 +182,11 @@ pub fn remains(journal: &Path) -> Vec<PathBuf> {
         .and_then(|(number, _)| number.parse().ok());
     let create_record = read::<Create>(journal, records::CREATE_FILE);
     let retired_record = read::<Create>(journal, records::RETIRED_FILE);
-    let moved = create_record.is_none();
+    let is_root_renamed = create_record.is_none();
     if let (Some(number), Some(create)) = (number, create_record.or(retired_record)) {
         let directory = root::disposable_dir(&create.rootfs);
         let trash = trash(&directory, number);
-        if !moved && !trash.exists() {
+        if !is_root_renamed && !trash.exists() {
             paths.push(directory);
         }
         paths.push(trash);

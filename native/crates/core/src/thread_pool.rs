@@ -20,14 +20,14 @@ pub struct ThreadPool {
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
-    work: Condvar,
+    job_available: Condvar,
 }
 
 #[derive(Default)]
 struct State {
     jobs: VecDeque<Job>,
     threads: usize,
-    idle: usize,
+    idle_threads: usize,
 }
 
 impl ThreadPool {
@@ -48,7 +48,7 @@ impl ThreadPool {
         if state.jobs.len() >= self.waiting_max {
             return false;
         }
-        if state.idle <= state.jobs.len() && state.threads < self.threads_max {
+        if state.idle_threads <= state.jobs.len() && state.threads < self.threads_max {
             let shared = Arc::clone(&self.shared);
             match std::thread::Builder::new()
                 .name(self.name.into())
@@ -66,7 +66,7 @@ impl ThreadPool {
         }
         state.jobs.push_back(job);
         drop(state);
-        self.shared.work.notify_one();
+        self.shared.job_available.notify_one();
         true
     }
 }
@@ -84,12 +84,12 @@ impl Shared {
                 job();
                 state = self.lock();
             } else {
-                state.idle += 1;
+                state.idle_threads += 1;
                 state = self
-                    .work
+                    .job_available
                     .wait(state)
                     .unwrap_or_else(PoisonError::into_inner);
-                state.idle -= 1;
+                state.idle_threads -= 1;
             }
         }
     }

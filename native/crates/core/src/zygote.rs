@@ -54,7 +54,7 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
     // Ignore errors: without the empty mount namespace, each init copies the host's mounts and then
     // detaches them.
     drop(empty_mount_ns::open());
-    crate::seccomp::warm();
+    crate::seccomp::precompile_default_filter();
     // Cache the boot ID for all monitors. If this fails, each monitor retries and reports the
     // error.
     drop(proc::boot_id());
@@ -83,8 +83,8 @@ fn serve(open_files: Option<u64>) -> io::Result<()> {
     }
 }
 
-/// The zygote's descriptors, which each monitor closes. Their owners are never dropped, because
-/// `run` does not return.
+/// The zygote's descriptors, which each monitor closes after the fork. They are not closed twice,
+/// because `run` does not return and so never drops the original `OwnedFd`s.
 struct ZygoteFds<'a> {
     requests: &'a OwnedFd,
     /// The zygote's own network namespace.
@@ -152,7 +152,7 @@ fn take_requests() -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// The core's handle to the zygote. It restarts the zygote if that has died.
+/// The core's handle to the zygote. The handle restarts the zygote if the zygote has died.
 pub struct Zygote {
     binary: OwnedFd,
     open_files: u64,

@@ -32,7 +32,7 @@ pub fn passwd(bytes: &[u8]) {
         .any(|uid: u32| uid == found.uid);
     assert!(
         is_in_passwd || name.parse() == Ok(found.uid),
-        "{name:?} became {}",
+        "{name:?} resolved to the unexpected UID {}",
         found.uid
     );
     for gid in &found.additional_gids {

@@ -43,7 +43,11 @@ fn assert_one_line(failure: &Failure) {
         !failure.operation.is_empty() && !failure.message.is_empty(),
         "{text:?}"
     );
-    assert!(text.len() <= ERROR_BYTES_MAX, "{} bytes", text.len());
+    assert!(
+        text.len() <= ERROR_BYTES_MAX,
+        "the error is too long: {} bytes",
+        text.len()
+    );
 }
 
 /// Splits an input at 0xff, a byte that never occurs in UTF-8.

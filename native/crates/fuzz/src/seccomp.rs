@@ -23,7 +23,7 @@ pub fn seccomp_json(bytes: &[u8]) {
 
 /// Generates a profile from the input, so that every input yields a valid one.
 pub fn seccomp_rules(bytes: &[u8]) {
-    let mut input = Bytes(bytes);
+    let mut input = FuzzInput(bytes);
     let arguments = std::array::from_fn(|_| input.boundary_value());
     let (default_action, default_errno_ret) = input.action();
     let architectures = Arch::ALL
@@ -31,7 +31,7 @@ pub fn seccomp_rules(bytes: &[u8]) {
         .filter(|_| input.byte() % 2 == 0)
         .map(|arch| arch.name().to_owned())
         .collect();
-    let known: Vec<&str> = names().collect();
+    let known_syscalls: Vec<&str> = names().collect();
     let mut profile = Seccomp {
         default_action,
         default_errno_ret,
@@ -43,7 +43,9 @@ pub fn seccomp_rules(bytes: &[u8]) {
     while !input.0.is_empty() && profile.syscalls.len() < RULES_MAX {
         let (action, errno_ret) = input.action();
         let syscall_names: Vec<String> = (0..=input.byte() % 4)
-            .map(|_| known[usize::from(input.byte()) * 2 % known.len()].to_owned())
+            .map(|_| {
+                known_syscalls[usize::from(input.byte()) * 2 % known_syscalls.len()].to_owned()
+            })
             .collect();
         for name in &syscall_names {
             let number_on = |arch| number(name, arch);
@@ -116,9 +118,9 @@ fn compare(profile: &Seccomp, numbers: &[u32], arguments: [u64; 6]) {
 }
 
 /// A source of random choices. It yields zeros once the input is exhausted.
-struct Bytes<'a>(&'a [u8]);
+struct FuzzInput<'a>(&'a [u8]);
 
-impl Bytes<'_> {
+impl FuzzInput<'_> {
     fn byte(&mut self) -> u8 {
         let Some((first, rest)) = self.0.split_first() else {
             return 0;

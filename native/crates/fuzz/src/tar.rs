@@ -5,7 +5,7 @@ use std::io::Read;
 /// Checks that the work to scan an archive is bounded by its actual length, whatever sizes its
 /// headers claim.
 pub fn tar_headers(bytes: &[u8]) {
-    let (open_end, bytes) = match bytes.split_first() {
+    let (allow_missing_trailer, bytes) = match bytes.split_first() {
         Some((first, rest)) => (first % 2 == 1, rest),
         None => (false, bytes),
     };
@@ -21,7 +21,7 @@ pub fn tar_headers(bytes: &[u8]) {
     }
     for archive in [bytes, &archive] {
         let mut source = archive.take(u64::MAX);
-        match shoal_layers::scan(&mut source, open_end) {
+        match shoal_layers::scan(&mut source, allow_missing_trailer) {
             Ok(entries) => assert!(entries <= archive.len() as u64 / 512),
             Err(failure) => crate::assert_one_line(&failure),
         }

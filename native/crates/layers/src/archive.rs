@@ -106,7 +106,7 @@ pub fn export(body: &Value, ready: &dyn Fn(), out: &mut dyn Write) -> Result<Val
         let (path, name) = (part.path.as_bytes(), part.name.as_bytes());
         let out = NotifyingWriter { ready, out };
         return open(root)
-            .and_then(|root| diff::write_part(root.as_fd(), path, name, &part.unread, out))
+            .and_then(|root| diff::write_subtree(root.as_fd(), path, name, &part.unread, out))
             .map(|written| json!(written))
             .map_err(|error| {
                 error.into_failure(&format!("copying {:?} from a container", part.path))

@@ -11,7 +11,7 @@ const CAPABILITY: &[u8] = b"security.capability";
 
 /// Returns whether to preserve an attribute. Only portable ones are kept. In particular,
 /// overlayfs's own attributes are dropped, because a layer could use them to manipulate the mount.
-pub fn is_kept(key: &[u8], kind: Kind) -> bool {
+pub fn should_preserve_xattr(key: &[u8], kind: Kind) -> bool {
     let allows_user_xattrs = matches!(kind, Kind::File | Kind::Directory);
     match key {
         CAPABILITY => kind == Kind::File,
@@ -20,13 +20,13 @@ pub fn is_kept(key: &[u8], kind: Kind) -> bool {
     }
 }
 
-/// Sets the entry's attributes that `is_kept` allows.
+/// Sets the entry's attributes that `should_preserve_xattr` allows.
 pub fn set_xattrs(
     entry: &Entry,
     set: impl Fn(&[u8], &[u8]) -> io::Result<()>,
 ) -> Result<(), LayerError> {
     for (key, value) in &entry.xattrs {
-        if !is_kept(key, entry.kind) {
+        if !should_preserve_xattr(key, entry.kind) {
             continue;
         }
         if value.len() > XATTR_BYTES_MAX {

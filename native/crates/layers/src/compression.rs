@@ -24,14 +24,14 @@ const SKIPPABLE: u32 = 0x184d_2a50;
 
 /// Opens an archive file for reading.
 pub fn open(path: &Path) -> Result<File, LayerError> {
-    let failed = |error: io::Error| LayerError::from_archive_error(path, &error);
+    let map_error = |error: io::Error| LayerError::from_archive_error(path, &error);
     // Check the type first, because opening a FIFO would block until it has a writer.
-    if !fs::metadata(path).map_err(failed)?.is_file() {
+    if !fs::metadata(path).map_err(map_error)?.is_file() {
         return Err(LayerError::Invalid(
             "the archive is not a regular file".into(),
         ));
     }
-    File::open(path).map_err(failed)
+    File::open(path).map_err(map_error)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl<R: Read> Archive<R> {
     pub fn new(source: R) -> Result<Self, LayerError> {
         let mut source = BufReader::with_capacity(COPY_BYTES, source);
         let mut head = vec![0; HEAD_BYTES];
-        let filled = read_some(&mut source, &mut head).map_err(LayerError::Read)?;
+        let filled = read_full(&mut source, &mut head).map_err(LayerError::Read)?;
         head.truncate(filled);
         if head.is_empty() {
             return Err(LayerError::Invalid("the archive is empty".into()));
@@ -111,14 +111,14 @@ fn is_skippable(magic: &[u8]) -> bool {
 }
 
 /// A reader that yields the four peeked bytes, followed by the rest of the source.
-type Replayed<R> = io::Chain<io::Cursor<[u8; 4]>, R>;
+type PeekedReader<R> = io::Chain<io::Cursor<[u8; 4]>, R>;
 
 /// Decodes concatenated zstd frames, as parallel compressors write them, and ignores skippable
 /// frames.
 struct ZstdFrames<R: Read> {
     /// The source between frames. It is `None` during a frame, and after the end or an error.
     source: Option<R>,
-    frame: Option<StreamingDecoder<Replayed<R>, FrameDecoder>>,
+    frame: Option<StreamingDecoder<PeekedReader<R>, FrameDecoder>>,
 }
 
 impl<R: Read> ZstdFrames<R> {
@@ -133,7 +133,7 @@ impl<R: Read> ZstdFrames<R> {
     fn next_frame(&mut self) -> io::Result<bool> {
         while let Some(mut source) = self.source.take() {
             let mut head = [0; 4];
-            let filled = read_some(&mut source, &mut head)?;
+            let filled = read_full(&mut source, &mut head)?;
             if filled == 0 {
                 return Ok(false);
             }
@@ -150,9 +150,9 @@ impl<R: Read> ZstdFrames<R> {
                 self.source = Some(source);
                 continue;
             }
-            let replayed = io::Cursor::new(head).chain(source);
+            let peeked_reader = io::Cursor::new(head).chain(source);
             self.frame =
-                Some(StreamingDecoder::new(replayed).map_err(|error| corrupt_zstd(&error))?);
+                Some(StreamingDecoder::new(peeked_reader).map_err(|error| corrupt_zstd(&error))?);
             return Ok(true);
         }
         Ok(false)
@@ -170,8 +170,8 @@ impl<R: Read> Read for ZstdFrames<R> {
                 if count > 0 {
                     return Ok(count);
                 }
-                let replayed = self.frame.take().map(StreamingDecoder::into_inner);
-                self.source = replayed.map(|replayed| replayed.into_inner().1);
+                let peeked_reader = self.frame.take().map(StreamingDecoder::into_inner);
+                self.source = peeked_reader.map(|peeked_reader| peeked_reader.into_inner().1);
             }
             if !self.next_frame()? {
                 return Ok(0);
@@ -185,7 +185,7 @@ fn corrupt_zstd(error: &dyn std::fmt::Display) -> io::Error {
 }
 
 /// Reads until the buffer is full or the input ends, and returns the number of bytes read.
-pub fn read_some(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
+pub fn read_full(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {
         match source.read(&mut buffer[filled..]) {

@@ -1,13 +1,13 @@
 //! Writes directories as tar archives: the changes in an upper directory, the merged view of
 //! several layers, or one path of a root.
 
-use crate::attributes::is_kept;
-use crate::digest::HashingReader;
+use crate::attributes::should_preserve_xattr;
+use crate::digest::HashingStream;
 use crate::limits::{COPY_BYTES, ENTRIES_MAX, TAR_BYTES_MAX};
 use crate::paths;
 use crate::tar::{Entry, Kind, Time};
-use crate::tar_writer::{TarWriter, writing};
-use crate::walk::{self, Found, reading};
+use crate::tar_writer::{TarWriter, write_error};
+use crate::walk::{self, Found, read_error};
 use crate::{Escaped, LayerError, sys};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -69,11 +69,11 @@ pub fn write(
     if compression == CompressionFormat::None {
         return write_tar(&mut out);
     }
-    let out = HashingReader::new(BufWriter::with_capacity(COPY_BYTES, out));
+    let out = HashingStream::new(BufWriter::with_capacity(COPY_BYTES, out));
     let mut encoder = GzEncoder::new(out, Compression::new(GZIP_LEVEL));
     let mut written = write_tar(&mut encoder)?;
-    let mut out = encoder.finish().map_err(writing)?;
-    out.flush().map_err(writing)?;
+    let mut out = encoder.finish().map_err(write_error)?;
+    out.flush().map_err(write_error)?;
     (_, written.digest, written.size) = out.into_parts();
     Ok(written)
 }
@@ -81,25 +81,25 @@ pub fn write(
 /// Writes `path` of a running container's root as an archive, in which it is named `name`. A
 /// symlink in the last component is not followed. The archive is not hashed, so the digests in the
 /// result are empty.
-pub fn write_part(
+pub fn write_subtree(
     root: BorrowedFd<'_>,
     path: &[u8],
     name: &[u8],
-    unread: &[String],
+    skipped_dirs: &[String],
     out: impl Write,
 ) -> Result<Written, LayerError> {
-    let failed = |error: io::Error| reading(path, error);
+    let map_error = |error: io::Error| read_error(path, error);
     // If `a` is a symlink, `a/` and `a/.` refer to its target directory.
     let (parent_path, last) = paths::split_last(path);
-    let parent =
-        sys::open_in_root(root, parent_path, libc::O_PATH | libc::O_DIRECTORY).map_err(failed)?;
+    let parent = sys::open_in_root(root, parent_path, libc::O_PATH | libc::O_DIRECTORY)
+        .map_err(map_error)?;
     let status = sys::status(parent.as_fd(), last)
-        .map_err(failed)?
-        .ok_or_else(|| failed(io::Error::from_raw_os_error(libc::ENOENT)))?;
+        .map_err(map_error)?
+        .ok_or_else(|| map_error(io::Error::from_raw_os_error(libc::ENOENT)))?;
     let mut archive = Archive::for_copy(out);
     if status.st_mode & libc::S_IFMT == libc::S_IFDIR {
-        let top = sys::open_child(parent.as_fd(), last, libc::O_DIRECTORY).map_err(failed)?;
-        walk::walk(vec![top], false, unread, &mut |path, found| {
+        let top = sys::open_child(parent.as_fd(), last, libc::O_DIRECTORY).map_err(map_error)?;
+        walk::walk(vec![top], false, skipped_dirs, &mut |path, found| {
             let archive_path = match (name, path) {
                 (b"", path) => path.to_vec(),
                 (name, b"") => name.to_vec(),
@@ -251,16 +251,16 @@ impl<W: Write> Archive<W> {
             }
             self.hard_links.insert(inode, path.to_vec());
         }
-        let failed = |error: io::Error| reading(path, error);
-        entry.xattrs = xattrs(parent, name, kind).map_err(failed)?;
+        let map_error = |error: io::Error| read_error(path, error);
+        entry.xattrs = xattrs(parent, name, kind).map_err(map_error)?;
         match kind {
             Kind::SymbolicLink => {
-                entry.link = sys::link_target(parent, name).map_err(failed)?;
+                entry.link = sys::link_target(parent, name).map_err(map_error)?;
                 self.tar.entry(&entry)
             }
             Kind::File => {
-                let file = open_file(parent, name, status).map_err(failed)?;
-                entry.size = file.metadata().map_err(failed)?.len();
+                let file = open_file(parent, name, status).map_err(map_error)?;
+                entry.size = file.metadata().map_err(map_error)?.len();
                 self.file(path, &entry, file)
             }
             _ => self.tar.entry(&entry),
@@ -277,7 +277,7 @@ impl<W: Write> Archive<W> {
         while remaining > 0 {
             let chunk = &mut self.buffer[..remaining.min(COPY_BYTES as u64) as usize];
             let read = content.read_exact(chunk);
-            read.map_err(|error| reading(path, error))?;
+            read.map_err(|error| read_error(path, error))?;
             self.tar.content(chunk)?;
             remaining -= chunk.len() as u64;
         }
@@ -297,7 +297,7 @@ fn whiteout_entry(path: Vec<u8>) -> Entry {
 fn xattrs(parent: BorrowedFd<'_>, name: &[u8], kind: Kind) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let mut attributes = Vec::new();
     for key in sys::xattr_names(parent, name)? {
-        if is_kept(&key, kind)
+        if should_preserve_xattr(&key, kind)
             && let Some(value) = sys::xattr(parent, name, &key)?
         {
             attributes.push((key, value));

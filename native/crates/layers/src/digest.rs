@@ -27,18 +27,18 @@ impl Sha256Digest {
 }
 
 /// Hashes and counts the bytes that are read or written through it.
-pub struct HashingReader<S> {
+pub struct HashingStream<S> {
     inner: S,
-    sum: Sha256Digest,
+    hasher: Sha256Digest,
     bytes: u64,
     hashing_disabled: bool,
 }
 
-impl<S> HashingReader<S> {
+impl<S> HashingStream<S> {
     pub fn new(inner: S) -> Self {
         Self {
             inner,
-            sum: Sha256Digest::default(),
+            hasher: Sha256Digest::default(),
             bytes: 0,
             hashing_disabled: false,
         }
@@ -50,7 +50,7 @@ impl<S> HashingReader<S> {
     }
 
     pub fn digest(self) -> String {
-        self.sum.finish()
+        self.hasher.finish()
     }
 
     /// Returns the number of bytes processed so far.
@@ -60,26 +60,26 @@ impl<S> HashingReader<S> {
 
     /// Returns the inner stream, the digest and the number of bytes processed.
     pub fn into_parts(self) -> (S, String, u64) {
-        (self.inner, self.sum.finish(), self.bytes)
+        (self.inner, self.hasher.finish(), self.bytes)
     }
 }
 
-impl<R: Read> Read for HashingReader<R> {
+impl<R: Read> Read for HashingStream<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         if !self.hashing_disabled {
-            self.sum.update(&buffer[..count]);
+            self.hasher.update(&buffer[..count]);
         }
         self.bytes += count as u64;
         Ok(count)
     }
 }
 
-impl<W: Write> Write for HashingReader<W> {
+impl<W: Write> Write for HashingStream<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.inner.write(bytes)?;
         if !self.hashing_disabled {
-            self.sum.update(&bytes[..count]);
+            self.hasher.update(&bytes[..count]);
         }
         self.bytes += count as u64;
         Ok(count)

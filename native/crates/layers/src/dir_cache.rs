@@ -69,7 +69,7 @@ impl DirCache {
                             Escaped(&entry.path)
                         ))
                     }
-                    _ => writing(entry, error),
+                    _ => write_error(entry, error),
                 })?;
         self.check_depth(entry, opened.as_fd())?;
         let opened = Rc::new(opened);
@@ -121,7 +121,7 @@ impl DirCache {
             Some(bytes) => bytes,
             None => {
                 let bytes = real_path(self.root.as_fd())
-                    .map_err(|error| writing(entry, error))?
+                    .map_err(|error| write_error(entry, error))?
                     .as_os_str()
                     .len();
                 *self.root_path_bytes.insert(bytes)
@@ -129,19 +129,19 @@ impl DirCache {
         };
         match real_path(directory) {
             Ok(path) => {
-                let beneath = path.as_os_str().as_bytes().get(root_bytes..).unwrap_or(&[]);
-                if beneath.iter().filter(|byte| **byte == b'/').count() > DEPTH_MAX {
+                let relative_path = path.as_os_str().as_bytes().get(root_bytes..).unwrap_or(&[]);
+                if relative_path.iter().filter(|byte| **byte == b'/').count() > DEPTH_MAX {
                     Err(too_deep())
                 } else {
                     Ok(())
                 }
             }
             Err(error) if error.raw_os_error() == Some(libc::ENAMETOOLONG) => Err(too_deep()),
-            Err(error) => Err(writing(entry, error)),
+            Err(error) => Err(write_error(entry, error)),
         }
     }
 }
 
-pub fn writing(entry: &Entry, error: io::Error) -> LayerError {
+pub fn write_error(entry: &Entry, error: io::Error) -> LayerError {
     LayerError::Write(format!("writing entry {}", Escaped(&entry.path)), error)
 }

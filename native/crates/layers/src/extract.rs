@@ -5,10 +5,10 @@
 //! replace earlier ones cannot affect anything outside the tree.
 
 use crate::attributes::{OPAQUE, has_acl, set_xattrs};
-use crate::dir_cache::{DirCache, IMPLIED_MODE, writing};
+use crate::dir_cache::{DirCache, IMPLIED_MODE, write_error};
 use crate::limits::ENTRIES_MAX;
 use crate::paths::{self, Marker};
-use crate::sparse::Part;
+use crate::sparse::Segment;
 use crate::tar::{Entry, Kind, Tar, Time};
 use crate::writeback::{self, Progress};
 use crate::{Escaped, LayerError, sys};
@@ -64,7 +64,7 @@ struct Owner {
 pub fn extract(
     tree: Tree,
     source: &mut impl BufRead,
-    open_end: bool,
+    allow_missing_trailer: bool,
     devices: Devices,
 ) -> Result<Extracted, LayerError> {
     let root = tree
@@ -73,18 +73,18 @@ pub fn extract(
         .try_clone_to_owned()
         .map_err(|error| LayerError::Write("opening the root".into(), error))?;
     writeback::with_background_sync(root, |progress| {
-        extract_all(tree, source, open_end, devices, progress)
+        extract_all(tree, source, allow_missing_trailer, devices, progress)
     })
 }
 
 fn extract_all(
     mut tree: Tree,
     source: &mut impl BufRead,
-    open_end: bool,
+    allow_missing_trailer: bool,
     devices: Devices,
     progress: &mut Progress,
 ) -> Result<Extracted, LayerError> {
-    let mut tar = Tar::new(source, open_end);
+    let mut tar = Tar::new(source, allow_missing_trailer);
     let mut entries = 0;
     let mut file_bytes = 0u64;
     while let Some(mut entry) = tar.next()? {
@@ -147,29 +147,31 @@ fn write_content(
     file: &mut File,
     progress: &mut Progress,
 ) -> Result<(), LayerError> {
-    let failed = |error: io::Error| writing(entry, error);
-    let whole = [Part {
+    let map_error = |error: io::Error| write_error(entry, error);
+    let whole_file = [Segment {
         offset: 0,
         length: entry.size,
     }];
     let sparse = entry.sparse.as_ref();
-    for part in sparse.map_or(&whole[..], |sparse| &sparse.parts) {
+    for segment in sparse.map_or(&whole_file[..], |sparse| &sparse.parts) {
         let mut written = 0;
-        while written < part.length {
-            let chunk = tar.content(part.length - written)?;
-            file.write_all_at(chunk, part.offset + written)
-                .map_err(failed)?;
+        while written < segment.length {
+            let chunk = tar.content(segment.length - written)?;
+            file.write_all_at(chunk, segment.offset + written)
+                .map_err(map_error)?;
             let count = chunk.len();
             tar.consume(count);
             progress.record_write(count as u64);
             written += count as u64;
         }
     }
-    sparse.map_or(Ok(()), |sparse| file.set_len(sparse.size).map_err(failed))
+    sparse.map_or(Ok(()), |sparse| {
+        file.set_len(sparse.size).map_err(map_error)
+    })
 }
 
 /// A callback that writes the content of the current entry.
-type Content<'a> = &'a mut dyn FnMut(&mut File) -> Result<(), LayerError>;
+type ContentWriter<'a> = &'a mut dyn FnMut(&mut File) -> Result<(), LayerError>;
 
 /// The directory tree that is being extracted.
 pub struct Tree {
@@ -196,14 +198,14 @@ impl Tree {
     /// Uses an empty directory as the root of a new tree, and gives it the mode of an implied
     /// directory.
     pub fn new(root: OwnedFd) -> Result<Self, LayerError> {
-        let failed =
+        let map_error =
             |operation: &'static str| move |error| LayerError::Write(operation.into(), error);
         sys::set_mode(root.as_fd(), b".", IMPLIED_MODE)
-            .map_err(failed("setting the mode of the root"))?;
+            .map_err(map_error("setting the mode of the root"))?;
         sys::remove_default_acl(root.as_fd())
-            .map_err(failed("removing the default ACL of the root"))?;
+            .map_err(map_error("removing the default ACL of the root"))?;
         let (uid, gid) = sys::effective_ids();
-        let existing = sys::status(root.as_fd(), b".").map_err(failed("reading the root"))?;
+        let existing = sys::status(root.as_fd(), b".").map_err(map_error("reading the root"))?;
         let are_known = sys::clear_thread_umask()
             && existing.is_some_and(|existing| existing.st_uid == uid && existing.st_gid == gid);
         Ok(Self {
@@ -244,7 +246,7 @@ impl Tree {
         parent: BorrowedFd<'_>,
         name: &[u8],
     ) -> Result<(), LayerError> {
-        let existing = sys::status(parent, name).map_err(|error| writing(entry, error))?;
+        let existing = sys::status(parent, name).map_err(|error| write_error(entry, error))?;
         let Some(existing) = existing else {
             return Ok(());
         };
@@ -269,7 +271,7 @@ impl Tree {
         &mut self,
         entry: &Entry,
         parts: &[&[u8]],
-        content: Content<'_>,
+        content: ContentWriter<'_>,
     ) -> Result<(), LayerError> {
         let Some((&name, parent_parts)) = parts.split_last() else {
             if entry.kind != Kind::Directory {
@@ -285,11 +287,11 @@ impl Tree {
                 .parents
                 .root()
                 .try_clone_to_owned()
-                .map_err(|error| writing(entry, error))?;
+                .map_err(|error| write_error(entry, error))?;
             self.times.push((Vec::new(), entry.modified));
             return self.set_metadata(root.as_fd(), b".", entry, None);
         };
-        let failed = |error: io::Error| writing(entry, error);
+        let map_error = |error: io::Error| write_error(entry, error);
         let parent = self.parents.open_parent(entry, parent_parts)?;
         let parent = parent.as_fd();
         if self.is_merging && !self.merge.replaces_other_types {
@@ -331,7 +333,7 @@ impl Tree {
         }
         self.set_metadata(parent, name, entry, created_mode)?;
         if entry.kind != Kind::Directory {
-            sys::set_time(parent, name, entry.modified).map_err(failed)?;
+            sys::set_time(parent, name, entry.modified).map_err(map_error)?;
         }
         Ok(())
     }
@@ -344,13 +346,13 @@ impl Tree {
         name: &[u8],
         attempt: impl Fn() -> io::Result<T>,
     ) -> Result<T, LayerError> {
-        let failed = |error: io::Error| writing(entry, error);
+        let map_error = |error: io::Error| write_error(entry, error);
         match attempt() {
             Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {
-                self.clear(parent, name).map_err(failed)?;
-                attempt().map_err(failed)
+                self.clear(parent, name).map_err(map_error)?;
+                attempt().map_err(map_error)
             }
-            other => other.map_err(failed),
+            other => other.map_err(map_error),
         }
     }
 
@@ -376,13 +378,13 @@ impl Tree {
         parent: BorrowedFd<'_>,
         name: &[u8],
     ) -> Result<bool, LayerError> {
-        let failed = |error: io::Error| writing(entry, error);
+        let map_error = |error: io::Error| write_error(entry, error);
         match sys::make_directory(parent, name, IMPLIED_MODE) {
             Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {}
-            other => return other.map(|()| true).map_err(failed),
+            other => return other.map(|()| true).map_err(map_error),
         }
-        let Some(existing) = sys::status(parent, name).map_err(failed)? else {
-            return Err(failed(io::Error::from_raw_os_error(libc::ENOENT)));
+        let Some(existing) = sys::status(parent, name).map_err(map_error)? else {
+            return Err(map_error(io::Error::from_raw_os_error(libc::ENOENT)));
         };
         if has_type(&existing, libc::S_IFDIR) {
             return Ok(false);
@@ -392,7 +394,7 @@ impl Tree {
         })?;
         // The directory replaces a whiteout, so make it opaque to keep the lower layers hidden.
         if has_type(&existing, libc::S_IFCHR) && existing.st_rdev == 0 {
-            sys::set_xattr(parent, name, OPAQUE.0, OPAQUE.1).map_err(failed)?;
+            sys::set_xattr(parent, name, OPAQUE.0, OPAQUE.1).map_err(map_error)?;
         }
         Ok(true)
     }
@@ -400,22 +402,22 @@ impl Tree {
     /// Sets the owner, extended attributes, mode and times of a file that was created with its
     /// entry's permissions.
     fn finish_file(&self, file: &File, entry: &Entry) -> Result<(), LayerError> {
-        let failed = |error: io::Error| writing(entry, error);
+        let map_error = |error: io::Error| write_error(entry, error);
         let fd = file.as_fd();
-        let chowned = !self.has_owner(entry);
+        let chowned = !self.has_default_owner(entry);
         if chowned {
-            sys::set_fd_owner(fd, entry.uid, entry.gid).map_err(failed)?;
+            sys::set_fd_owner(fd, entry.uid, entry.gid).map_err(map_error)?;
         }
         set_xattrs(entry, |key, value| sys::set_fd_xattr(fd, key, value))?;
         if !self.defaults.are_known || entry.mode > 0o777 || has_acl(entry) {
             let mode = fs::Permissions::from_mode(entry.mode);
-            file.set_permissions(mode).map_err(failed)?;
+            file.set_permissions(mode).map_err(map_error)?;
         }
-        sys::set_fd_time(fd, entry.modified).map_err(failed)
+        sys::set_fd_time(fd, entry.modified).map_err(map_error)
     }
 
     /// Whether a new file already belongs to the entry's owner.
-    fn has_owner(&self, entry: &Entry) -> bool {
+    fn has_default_owner(&self, entry: &Entry) -> bool {
         self.defaults.are_known && entry.uid == self.defaults.uid && entry.gid == self.defaults.gid
     }
 
@@ -429,15 +431,15 @@ impl Tree {
         entry: &Entry,
         created_mode: Option<u32>,
     ) -> Result<(), LayerError> {
-        let failed = |error: io::Error| writing(entry, error);
-        if !(created_mode.is_some() && self.has_owner(entry)) {
-            sys::set_owner(parent, name, entry.uid, entry.gid).map_err(failed)?;
+        let map_error = |error: io::Error| write_error(entry, error);
+        if !(created_mode.is_some() && self.has_default_owner(entry)) {
+            sys::set_owner(parent, name, entry.uid, entry.gid).map_err(map_error)?;
         }
         set_xattrs(entry, |key, value| sys::set_xattr(parent, name, key, value))?;
         let has_mode =
             self.defaults.are_known && created_mode == Some(entry.mode) && !has_acl(entry);
         if entry.kind != Kind::SymbolicLink && !has_mode {
-            sys::set_mode(parent, name, entry.mode).map_err(failed)?;
+            sys::set_mode(parent, name, entry.mode).map_err(map_error)?;
         }
         // With the `grpid` mount option, new files inherit the directory's group even without the
         // setgid bit.
@@ -476,13 +478,13 @@ impl Tree {
                 Err(error) if is_unresolvable(&error) => {
                     return Err(missing());
                 }
-                other => other.map_err(|error| writing(entry, error))?,
+                other => other.map_err(|error| write_error(entry, error))?,
             };
         let link = || sys::hard_link(target_parent.as_fd(), target_name, parent, name);
         let linked = match link() {
             Err(error) if error.raw_os_error() == Some(libc::EEXIST) => {
                 self.clear(parent, name)
-                    .map_err(|error| writing(entry, error))?;
+                    .map_err(|error| write_error(entry, error))?;
                 link()
             }
             other => other,
@@ -496,7 +498,7 @@ impl Tree {
                     Escaped(&entry.link)
                 )))
             }
-            other => other.map_err(|error| writing(entry, error)),
+            other => other.map_err(|error| write_error(entry, error)),
         }
     }
 
@@ -514,13 +516,13 @@ impl Tree {
             )));
         }
         let parent = self.parents.open_parent(entry, parent_parts)?;
-        let failed = |error: io::Error| writing(entry, error);
-        match sys::status(parent.as_fd(), name).map_err(failed)? {
-            None => sys::make_node(parent.as_fd(), name, libc::S_IFCHR, 0, 0).map_err(failed),
+        let map_error = |error: io::Error| write_error(entry, error);
+        match sys::status(parent.as_fd(), name).map_err(map_error)? {
+            None => sys::make_node(parent.as_fd(), name, libc::S_IFCHR, 0, 0).map_err(map_error),
             // This layer already has a directory with that name. Make it opaque, so that it is not
             // merged with the lower one.
             Some(existing) if existing.st_mode & libc::S_IFMT == libc::S_IFDIR => {
-                sys::set_xattr(parent.as_fd(), name, OPAQUE.0, OPAQUE.1).map_err(failed)
+                sys::set_xattr(parent.as_fd(), name, OPAQUE.0, OPAQUE.1).map_err(map_error)
             }
             Some(_) => Ok(()),
         }
@@ -530,16 +532,18 @@ impl Tree {
     fn opaque(&mut self, entry: &Entry, directory: &[&[u8]]) -> Result<(), LayerError> {
         let parent = self.parents.open_parent(entry, directory)?;
         sys::set_xattr(parent.as_fd(), b".", OPAQUE.0, OPAQUE.1)
-            .map_err(|error| writing(entry, error))
+            .map_err(|error| write_error(entry, error))
     }
 
     /// Sets the timestamps of the directories.
     fn finish(self) -> Result<(), LayerError> {
-        let mut last: Option<(&[u8], OwnedFd)> = None;
+        let mut cached_parent: Option<(&[u8], OwnedFd)> = None;
         for (path, time) in &self.times {
             let (parent_path, name) = paths::split_last(path);
             let mut set = || {
-                let cached = last.take().filter(|(cached, _)| *cached == parent_path);
+                let cached = cached_parent
+                    .take()
+                    .filter(|(cached, _)| *cached == parent_path);
                 let parent = match cached {
                     Some((_, parent)) => parent,
                     None => sys::open_in_root(
@@ -549,7 +553,7 @@ impl Tree {
                     )?,
                 };
                 let set = sys::set_time(parent.as_fd(), name, *time);
-                last = Some((parent_path, parent));
+                cached_parent = Some((parent_path, parent));
                 set
             };
             match set() {

@@ -91,9 +91,9 @@ pub fn unpack_stream(
     abort: &(dyn Fn() + Sync),
 ) -> Result<Value, Failure> {
     let (request, operation) = read_request(body)?;
-    let failed = |error: LayerError| error.into_failure(&operation);
+    let map_error = |error: LayerError| error.into_failure(&operation);
     if let Some(into) = &request.into {
-        let directory = open_within(&request.destination, into).map_err(failed)?;
+        let directory = open_within(&request.destination, into).map_err(map_error)?;
         let tree = || Tree::merging_into(directory, request.merge);
         ready();
         return pipeline::run(
@@ -103,13 +103,13 @@ pub fn unpack_stream(
             abort,
         )
         .map(|(files, digests)| digests.to_response(files))
-        .map_err(failed);
+        .map_err(map_error);
     }
     if fs::symlink_metadata(&request.destination).is_ok() {
-        return Err(failed(staging::already_exists(&request.destination)));
+        return Err(map_error(staging::already_exists(&request.destination)));
     }
     ready();
-    unpack_into(&request, source, abort).map_err(failed)
+    unpack_into(&request, source, abort).map_err(map_error)
 }
 
 /// Returns whether the archive of an `unpack` call is streamed over the connection.
@@ -151,11 +151,18 @@ fn unpack_into(
 ) -> Result<Value, LayerError> {
     let staging = Staging::new(&request.destination)?;
     let root = staging.open()?;
-    let open_end = request.diff_id.is_some();
+    let allow_missing_trailer = request.diff_id.is_some();
     let (files, digests) = pipeline::run(
         source,
         true,
-        |stream| extract::extract(Tree::new(root)?, stream, open_end, request.devices),
+        |stream| {
+            extract::extract(
+                Tree::new(root)?,
+                stream,
+                allow_missing_trailer,
+                request.devices,
+            )
+        },
         abort,
     )?;
     let LayerDigests {
@@ -186,9 +193,10 @@ fn open_within(root: &Path, path: &str) -> Result<OwnedFd, LayerError> {
 }
 
 /// Validates every header and path of a tar archive without writing anything, and returns the
-/// number of entries. With `open_end`, the archive may end without its two zero blocks.
-pub fn scan(source: &mut impl io::Read, open_end: bool) -> Result<u64, Failure> {
-    let mut tar = tar::Tar::new(io::BufReader::new(source), open_end);
+/// number of entries. With `allow_missing_trailer`, the archive may end without its two zero
+/// blocks.
+pub fn scan(source: &mut impl io::Read, allow_missing_trailer: bool) -> Result<u64, Failure> {
+    let mut tar = tar::Tar::new(io::BufReader::new(source), allow_missing_trailer);
     let mut entries = 0;
     let mut next = || -> Result<bool, LayerError> {
         let Some(entry) = tar.next()? else {

@@ -5,8 +5,8 @@
 //! avoids copies, and a slow stage blocks the others instead of increasing memory usage.
 
 use crate::LayerError;
-use crate::compression::{Archive, read_some};
-use crate::digest::{HashingReader, Sha256Digest};
+use crate::compression::{Archive, read_full};
+use crate::digest::{HashingStream, Sha256Digest};
 use crate::limits::{COPY_BYTES, TAR_BYTES_MAX};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, Read};
@@ -30,13 +30,13 @@ pub struct LayerDigests {
 
 impl LayerDigests {
     /// Builds the response to an `unpack` call.
-    pub(crate) fn to_response(&self, files: crate::extract::Extracted) -> Value {
+    pub(crate) fn to_response(&self, extracted: crate::extract::Extracted) -> Value {
         json!({
             "digest": self.digest,
             "diffId": self.diff_id,
             "bytes": self.bytes,
-            "files": files.entries,
-            "fileBytes": files.file_bytes,
+            "files": extracted.entries,
+            "fileBytes": extracted.file_bytes,
         })
     }
 }
@@ -58,16 +58,16 @@ pub fn run<R: Read + Send, T: Send>(
     write: impl FnOnce(&mut Stream) -> Result<T, LayerError> + Send,
     abort: &(dyn Fn() + Sync),
 ) -> Result<(T, LayerDigests), LayerError> {
-    let mut archive = Archive::new(HashingReader::new(source))?;
+    let mut archive = Archive::new(HashingStream::new(source))?;
     let compressed = archive.is_compressed();
     if !with_digests || !compressed {
-        // The archive needs no hash of its own: either no digests are wanted, or it is the tar that
-        // the next stage hashes.
+        // Skip hashing the input. Either no digests were requested, or the input is an uncompressed
+        // tar, which the next stage hashes anyway.
         archive.source().disable_hashing();
     }
     let (filled, to_hash) = sync_channel(BLOCKS);
     let (hashed, to_write) = sync_channel(BLOCKS);
-    let (recycled, empty) = sync_channel(BLOCKS);
+    let (recycled, free_blocks) = sync_channel(BLOCKS);
     for _ in 0..BLOCKS {
         let buffer = vec![0; COPY_BYTES];
         // This cannot block, because the channel has room for all blocks.
@@ -75,13 +75,13 @@ pub fn run<R: Read + Send, T: Send>(
     }
     thread::scope(|scope| {
         let start = |name: &str| Builder::new().name(name.into());
-        let failed = |error| LayerError::Write("starting a thread".into(), error);
+        let map_error = |error| LayerError::Write("starting a thread".into(), error);
         let reading = start("layer-read")
-            .spawn_scoped(scope, move || fill(archive, &empty, &filled))
-            .map_err(failed)?;
+            .spawn_scoped(scope, move || read_blocks(archive, &free_blocks, &filled))
+            .map_err(map_error)?;
         let hashing = start("layer-hash")
             .spawn_scoped(scope, move || hash(&to_hash, &hashed, with_digests))
-            .map_err(failed)?;
+            .map_err(map_error)?;
         let writing = start("layer-write")
             .spawn_scoped(scope, move || {
                 let mut stream = Stream {
@@ -100,7 +100,7 @@ pub fn run<R: Read + Send, T: Send>(
                 }
                 written
             })
-            .map_err(failed)?;
+            .map_err(map_error)?;
         let written = join_stage(writing);
         let digest = join_stage(reading);
         let (diff_id, bytes) = join_stage(hashing);
@@ -126,15 +126,15 @@ fn join_stage<T>(handle: ScopedJoinHandle<'_, T>) -> T {
 }
 
 /// The first stage: reads and decompresses. Returns the digest of the input.
-fn fill<R: Read>(
-    mut archive: Archive<HashingReader<R>>,
-    empty: &Receiver<Block>,
+fn read_blocks<R: Read>(
+    mut archive: Archive<HashingStream<R>>,
+    free_blocks: &Receiver<Block>,
     filled: &SyncSender<io::Result<Block>>,
 ) -> String {
     let mut decoder = archive.decoder();
     // A channel error means that a later stage has stopped, and that stage reports the cause.
-    while let Ok(mut block) = empty.recv() {
-        match read_some(&mut decoder, &mut block.buffer) {
+    while let Ok(mut block) = free_blocks.recv() {
+        match read_full(&mut decoder, &mut block.buffer) {
             Ok(0) => break,
             Ok(length) => {
                 block.length = length;
@@ -158,12 +158,12 @@ fn hash(
     hashed: &SyncSender<io::Result<Block>>,
     with_digest: bool,
 ) -> (String, u64) {
-    let mut sum = with_digest.then(Sha256Digest::default);
+    let mut hasher = with_digest.then(Sha256Digest::default);
     let mut bytes = 0;
     for block in to_hash {
         let block = block.and_then(|block| {
-            if let Some(sum) = &mut sum {
-                sum.update(&block.buffer[..block.length]);
+            if let Some(hasher) = &mut hasher {
+                hasher.update(&block.buffer[..block.length]);
             }
             bytes += block.length as u64;
             if bytes > TAR_BYTES_MAX {
@@ -181,7 +181,7 @@ fn hash(
             break;
         }
     }
-    (sum.map(Sha256Digest::finish).unwrap_or_default(), bytes)
+    (hasher.map(Sha256Digest::finish).unwrap_or_default(), bytes)
 }
 
 /// The uncompressed stream that the third stage reads.

@@ -6,7 +6,7 @@ use crate::{Escaped, LayerError};
 
 /// A data segment of a sparse file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Part {
+pub struct Segment {
     pub offset: u64,
     pub length: u64,
 }
@@ -15,13 +15,18 @@ pub struct Part {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sparse {
     pub size: u64,
-    pub parts: Vec<Part>,
+    pub parts: Vec<Segment>,
 }
 
 impl Sparse {
     /// Validates a map. The segments must be ascending, lie within the file, and add up to the
     /// `stored` size.
-    pub fn new(path: &[u8], size: u64, parts: Vec<Part>, stored: u64) -> Result<Self, LayerError> {
+    pub fn new(
+        path: &[u8],
+        size: u64,
+        parts: Vec<Segment>,
+        stored: u64,
+    ) -> Result<Self, LayerError> {
         let invalid = |reason: String| {
             LayerError::Invalid(format!("sparse entry {}: {reason}", Escaped(path)))
         };
@@ -31,18 +36,18 @@ impl Sparse {
             )));
         }
         let (mut end, mut total) = (0, 0);
-        for part in &parts {
-            let next = part.offset.checked_add(part.length);
+        for segment in &parts {
+            let next = segment.offset.checked_add(segment.length);
             match next {
-                Some(next) if part.offset >= end && next <= size => end = next,
+                Some(next) if segment.offset >= end && next <= size => end = next,
                 _ => {
                     return Err(invalid(format!(
                         "its part of {} bytes at {} overlaps another part or lies outside the file",
-                        part.length, part.offset
+                        segment.length, segment.offset
                     )));
                 }
             }
-            total += part.length;
+            total += segment.length;
         }
         if total != stored {
             return Err(invalid(format!(
@@ -56,7 +61,7 @@ impl Sparse {
 /// Builds a sparse map of limited size from a sequence of numbers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Map {
-    parts: Vec<Part>,
+    parts: Vec<Segment>,
     offset: Option<u64>,
 }
 
@@ -71,7 +76,7 @@ impl Map {
                         "a sparse file has more than {SPARSE_PARTS_MAX} parts"
                     )));
                 }
-                self.parts.push(Part {
+                self.parts.push(Segment {
                     offset,
                     length: number,
                 });
@@ -81,7 +86,7 @@ impl Map {
     }
 
     /// Returns the segments, or `None` if the last offset has no length.
-    pub fn finish(self) -> Option<Vec<Part>> {
+    pub fn finish(self) -> Option<Vec<Segment>> {
         self.offset.is_none().then_some(self.parts)
     }
 }
@@ -133,19 +138,19 @@ impl Records {
 mod tests {
     use super::*;
 
-    fn part(offset: u64, length: u64) -> Part {
-        Part { offset, length }
+    fn segment(offset: u64, length: u64) -> Segment {
+        Segment { offset, length }
     }
 
     #[test]
     fn invalid_maps_are_rejected() {
-        assert!(Sparse::new(b"a", 10, vec![part(0, 3), part(5, 5)], 8).is_ok());
-        assert!(Sparse::new(b"a", 10, vec![part(10, 0)], 0).is_ok());
+        assert!(Sparse::new(b"a", 10, vec![segment(0, 3), segment(5, 5)], 8).is_ok());
+        assert!(Sparse::new(b"a", 10, vec![segment(10, 0)], 0).is_ok());
         for (size, parts, stored) in [
-            (10, vec![part(0, 3), part(2, 1)], 4),
-            (10, vec![part(8, 3)], 3),
-            (10, vec![part(u64::MAX, 2)], 2),
-            (10, vec![part(0, 3)], 4),
+            (10, vec![segment(0, 3), segment(2, 1)], 4),
+            (10, vec![segment(8, 3)], 3),
+            (10, vec![segment(u64::MAX, 2)], 2),
+            (10, vec![segment(0, 3)], 4),
             (TAR_BYTES_MAX + 1, vec![], 0),
         ] {
             assert!(Sparse::new(b"a", size, parts, stored).is_err());

@@ -16,7 +16,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The separator between the destination's name and a unique suffix in a staging directory's name.
 const STAGING_INFIX: &str = ".unpacking-";
 
-static NEXT: AtomicU64 = AtomicU64::new(0);
+static NEXT_SUFFIX: AtomicU64 = AtomicU64::new(0);
 /// The staging directories that this process is using. Any other one was left by a killed process.
 static ACTIVE: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
@@ -24,7 +24,7 @@ static ACTIVE: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 pub struct Staging {
     parent: PathBuf,
     name: OsString,
-    working: PathBuf,
+    staging_path: PathBuf,
     published: bool,
 }
 
@@ -40,50 +40,51 @@ impl Staging {
         if fs::symlink_metadata(destination).is_ok() {
             return Err(already_exists(destination));
         }
-        let failed =
+        let map_error =
             |operation: String| move |error: io::Error| LayerError::Write(operation, error);
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(parent)
-            .map_err(failed(format!("creating {}", parent.display())))?;
+            .map_err(map_error(format!("creating {}", parent.display())))?;
         spread_layers(parent);
         let mut active = active();
-        remove_stale(parent, name, &active)
-            .map_err(failed("removing the leftovers of an earlier unpack".into()))?;
-        let mut working_name = name.to_owned();
-        working_name.push(format!(
+        remove_stale(parent, name, &active).map_err(map_error(
+            "removing the leftovers of an earlier unpack".into(),
+        ))?;
+        let mut staging_name = name.to_owned();
+        staging_name.push(format!(
             "{STAGING_INFIX}{}-{}",
             std::process::id(),
-            NEXT.fetch_add(1, Ordering::Relaxed)
+            NEXT_SUFFIX.fetch_add(1, Ordering::Relaxed)
         ));
-        let working = parent.join(working_name);
+        let staging_path = parent.join(staging_name);
         fs::DirBuilder::new()
             .mode(0o755)
-            .create(&working)
-            .map_err(failed(format!("creating {}", working.display())))?;
-        active.insert(working.clone());
+            .create(&staging_path)
+            .map_err(map_error(format!("creating {}", staging_path.display())))?;
+        active.insert(staging_path.clone());
         Ok(Self {
             parent: parent.to_owned(),
             name: name.to_owned(),
-            working,
+            staging_path,
             published: false,
         })
     }
 
     pub fn open(&self) -> Result<OwnedFd, LayerError> {
-        sys::open_directory(&self.working).map_err(|error| {
-            LayerError::Write(format!("opening {}", self.working.display()), error)
+        sys::open_directory(&self.staging_path).map_err(|error| {
+            LayerError::Write(format!("opening {}", self.staging_path.display()), error)
         })
     }
 
     /// Syncs the contents to disk and renames the directory to its destination.
     pub fn publish(mut self) -> Result<(), Failure> {
         let parent = sys::open_directory(&self.parent).context("")?;
-        let working = sys::open_directory(&self.working).context("")?;
-        rustix::fs::syncfs(working).context("")?;
+        let staging_path = sys::open_directory(&self.staging_path).context("")?;
+        rustix::fs::syncfs(staging_path).context("")?;
         let from = self
-            .working
+            .staging_path
             .file_name()
             .expect("the staging path has a file name")
             .as_bytes();
@@ -97,12 +98,12 @@ impl Staging {
                 _ => Failure::io("", &error),
             });
         }
-        active().remove(&self.working);
+        active().remove(&self.staging_path);
         self.published = true;
         fs::File::from(parent).sync_all().map_err(|error| {
             // The rename may not be durable, so remove the layer on drop rather than let callers
             // rely on it.
-            self.working = self.parent.join(&self.name);
+            self.staging_path = self.parent.join(&self.name);
             self.published = false;
             Failure::io("", &error)
         })
@@ -114,13 +115,13 @@ impl Drop for Staging {
         if self.published {
             return;
         }
-        if let Err(error) = fs::remove_dir_all(&self.working) {
+        if let Err(error) = fs::remove_dir_all(&self.staging_path) {
             eprintln!(
                 "shoal-core: layers: cannot remove {}: {error}; the next unpack of this layer will retry",
-                self.working.display()
+                self.staging_path.display()
             );
         }
-        active().remove(&self.working);
+        active().remove(&self.staging_path);
     }
 }
 

@@ -1,6 +1,6 @@
 //! A streaming tar reader that supports ustar, PAX, GNU long names and sparse files.
 
-use crate::compression::read_some;
+use crate::compression::read_full;
 use crate::limits::{EXTENDED_HEADER_BYTES_MAX, PATH_BYTES_MAX};
 pub use crate::pax::Time;
 use crate::pax::{self, Records};
@@ -53,16 +53,16 @@ pub struct Tar<R> {
     padding: u64,
     /// Whether the archive may end without its two zero blocks. Truncation is then detected by the
     /// digest.
-    open_end: bool,
+    allow_missing_trailer: bool,
 }
 
 impl<R: BufRead> Tar<R> {
-    pub fn new(source: R, open_end: bool) -> Self {
+    pub fn new(source: R, allow_missing_trailer: bool) -> Self {
         Self {
             source,
             content: 0,
             padding: 0,
-            open_end,
+            allow_missing_trailer,
         }
     }
 
@@ -265,9 +265,9 @@ impl<R: BufRead> Tar<R> {
     /// `open_end` is set.
     fn block(&mut self) -> Result<Option<[u8; BLOCK_BYTES]>, LayerError> {
         let mut block = [0; BLOCK_BYTES];
-        match read_some(&mut self.source, &mut block).map_err(LayerError::Read)? {
+        match read_full(&mut self.source, &mut block).map_err(LayerError::Read)? {
             BLOCK_BYTES => Ok(block.iter().any(|byte| *byte != 0).then_some(block)),
-            0 if self.open_end => Ok(None),
+            0 if self.allow_missing_trailer => Ok(None),
             _ => Err(LayerError::Read(io::ErrorKind::UnexpectedEof.into())),
         }
     }

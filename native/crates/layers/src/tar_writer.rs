@@ -1,6 +1,6 @@
 //! A tar writer. It uses ustar headers, and PAX records for values that do not fit in them.
 
-use crate::digest::HashingReader;
+use crate::digest::HashingStream;
 use crate::tar::{BLOCK_BYTES, Entry, Kind, Time};
 use crate::{Escaped, LayerError};
 use std::io::{self, Write};
@@ -13,14 +13,14 @@ const PREFIX_BYTES: usize = 155;
 
 /// Writes tar entries, and hashes and counts the output.
 pub struct TarWriter<W: Write> {
-    out: HashingReader<W>,
+    out: HashingStream<W>,
     entries: u64,
 }
 
 impl<W: Write> TarWriter<W> {
     pub fn new(out: W) -> Self {
         Self {
-            out: HashingReader::new(out),
+            out: HashingStream::new(out),
             entries: 0,
         }
     }
@@ -114,7 +114,7 @@ impl<W: Write> TarWriter<W> {
 
     /// Writes part of the current entry's content.
     pub fn content(&mut self, bytes: &[u8]) -> Result<(), LayerError> {
-        self.out.write_all(bytes).map_err(writing)
+        self.out.write_all(bytes).map_err(write_error)
     }
 
     /// Pads `size` bytes of content to a whole block.
@@ -127,7 +127,7 @@ impl<W: Write> TarWriter<W> {
     /// Terminates the archive, and returns the inner writer, the digest and the length.
     pub fn finish(mut self) -> Result<(W, String, u64), LayerError> {
         self.content(&[0; 2 * BLOCK_BYTES])?;
-        self.out.flush().map_err(writing)?;
+        self.out.flush().map_err(write_error)?;
         Ok(self.out.into_parts())
     }
 
@@ -154,7 +154,7 @@ impl<W: Write> TarWriter<W> {
     }
 }
 
-pub fn writing(error: io::Error) -> LayerError {
+pub fn write_error(error: io::Error) -> LayerError {
     LayerError::Write("writing the archive".into(), error)
 }
 

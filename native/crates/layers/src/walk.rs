@@ -84,7 +84,7 @@ impl Walker<'_, '_> {
         // Map each name to the topmost layer that contains it.
         let mut names: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
         for (index, layer) in layers.iter().enumerate() {
-            for name in read_names(layer).map_err(|error| self.reading(error))? {
+            for name in read_names(layer).map_err(|error| self.read_error(error))? {
                 names.entry(name).or_insert(index);
             }
         }
@@ -115,7 +115,7 @@ impl Walker<'_, '_> {
     ) -> Result<(), LayerError> {
         let top = layers[0].as_fd();
         // Skip an entry that was removed after the directory was listed.
-        let Some(status) = sys::status(top, name).map_err(|error| self.reading(error))? else {
+        let Some(status) = sys::status(top, name).map_err(|error| self.read_error(error))? else {
             return Ok(());
         };
         if is_whiteout(&status) {
@@ -139,7 +139,7 @@ impl Walker<'_, '_> {
         let mut merged = Vec::new();
         for layer in layers {
             let Some(status) =
-                sys::status(layer.as_fd(), name).map_err(|error| self.reading(error))?
+                sys::status(layer.as_fd(), name).map_err(|error| self.read_error(error))?
             else {
                 continue;
             };
@@ -147,9 +147,9 @@ impl Walker<'_, '_> {
                 break;
             }
             let opened = sys::open_child(layer.as_fd(), name, libc::O_DIRECTORY)
-                .map_err(|error| self.reading(error))?;
+                .map_err(|error| self.read_error(error))?;
             let opaque = sys::xattr(opened.as_fd(), b".", OPAQUE)
-                .map_err(|error| self.reading(error))?
+                .map_err(|error| self.read_error(error))?
                 .is_some_and(|value| value == b"y");
             if merged.is_empty() && opaque && self.as_diff {
                 (self.visit)(&self.path, Found::Opaque)?;
@@ -173,7 +173,7 @@ impl Walker<'_, '_> {
         }
         for key in INDIRECTION_XATTRS {
             if sys::xattr(parent, name, key)
-                .map_err(|error| self.reading(error))?
+                .map_err(|error| self.read_error(error))?
                 .is_some()
             {
                 return Err(LayerError::Invalid(format!(
@@ -186,12 +186,12 @@ impl Walker<'_, '_> {
         Ok(())
     }
 
-    fn reading(&self, error: io::Error) -> LayerError {
-        reading(&self.path, error)
+    fn read_error(&self, error: io::Error) -> LayerError {
+        read_error(&self.path, error)
     }
 }
 
-pub fn reading(path: &[u8], error: io::Error) -> LayerError {
+pub fn read_error(path: &[u8], error: io::Error) -> LayerError {
     LayerError::Write(format!("reading {}", Escaped(path)), error)
 }
 

@@ -1,7 +1,7 @@
 //! Implements `create` and `run` in the core: reserves the ID, writes the journal, and retries if
 //! the zygote or the monitor is killed.
 
-use super::{ANSWER_TIMEOUT_MS, Containers, Entry, Phase, receive};
+use super::{Containers, Entry, Phase, RESPONSE_TIMEOUT_MS, receive};
 use crate::monitor::CreateHandoff;
 use crate::records::{Handoff, Message, State};
 use crate::validate::{self, ValidatedCreate, health_command};
@@ -65,8 +65,8 @@ impl Containers {
             self.await_start(id, token, &created.control)
         };
         self.net().container_started(id);
-        let listening = self.watch_monitor(id, token, created.control);
-        match started.and_then(|time_ms| listening.map(|()| time_ms)) {
+        let watch_result = self.watch_monitor(id, token, created.control);
+        match started.and_then(|time_ms| watch_result.map(|()| time_ms)) {
             Ok(started_at_ms) => Ok((created.state.pid, started_at_ms)),
             Err(failure) => {
                 // Return the start error rather than a delete error. A container that cannot be
@@ -268,13 +268,13 @@ impl Containers {
         if handoff.send(control.as_fd()).is_err() {
             return Err(CreateError::MonitorKilled);
         }
-        let wanted = no_user_namespace && namespaces.creates(libc::CLONE_NEWNS);
+        let should_create_root = no_user_namespace && namespaces.creates(libc::CLONE_NEWNS);
         // Ignore send errors: a monitor that has already failed has sent the reason, which is read
         // next.
         drop(send_root(
             control.as_fd(),
             &create.rootfs,
-            wanted,
+            should_create_root,
             !self.driver.limits_devices(),
         ));
         await_created(control, exec)
@@ -291,8 +291,8 @@ impl Containers {
     }
 }
 
-/// Removes a root file system left by an earlier container. An unused one can only date from before
-/// the core's state directory was lost, as in a reboot. A root with `keep` set belongs to the
+/// Removes a root file system that an earlier container left behind. This happens only if the
+/// core's state directory was lost, for example in a reboot. A root with `keep` set belongs to the
 /// caller and is not removed.
 fn clear_stale_root(rootfs: &Rootfs) -> std::io::Result<()> {
     let directory = Path::new(&rootfs.directory);
@@ -310,27 +310,27 @@ fn await_exec(exec: &OwnedFd, monitor: &OwnedFd) -> bool {
     // Wake up only if the monitor hangs up, not when it sends a message.
     let mut fds = [watch(exec, libc::POLLIN), watch(monitor, 0)];
     affinity::pin();
-    let woken = process::poll(&mut fds, ANSWER_TIMEOUT_MS.cast_signed());
+    let poll_result = process::poll(&mut fds, RESPONSE_TIMEOUT_MS.cast_signed());
     affinity::restore();
-    woken.is_ok() && fds[0].revents == libc::POLLHUP && !has_disconnected(monitor)
+    poll_result.is_ok() && fds[0].revents == libc::POLLHUP && !has_disconnected(monitor)
 }
 
 /// Returns whether the monitor has closed its end of the connection.
 fn has_disconnected(monitor: &OwnedFd) -> bool {
     let mut fds = [process::watch(&monitor, 0)];
-    !process::poll(&mut fds, 0).is_ok_and(|ended| ended == 0)
+    !process::poll(&mut fds, 0).is_ok_and(|ready_count| ready_count == 0)
 }
 
-/// Creates the container's root file system, if `wanted`, and sends it to the monitor. A monitor
-/// that receives none creates the root itself, or reports why that fails.
+/// Creates the container's root file system if `should_create_root` is set, and sends it to the
+/// monitor. If the monitor receives no root, it creates the root itself and reports any error.
 fn send_root(
     control: BorrowedFd<'_>,
     rootfs: &Rootfs,
-    wanted: bool,
+    should_create_root: bool,
     nodev: bool,
 ) -> std::io::Result<()> {
     let nodev = if nodev { libc::MOUNT_ATTR_NODEV } else { 0 };
-    let prepared = wanted && root::prepare(rootfs).is_ok();
+    let prepared = should_create_root && root::prepare(rootfs).is_ok();
     let root = prepared.then(|| root::detached(&Kernel, rootfs, nodev));
     let fds: Vec<_> = root.iter().flatten().map(AsFd::as_fd).collect();
     Handoff::Root.send(control, &fds)

@@ -53,7 +53,7 @@ impl Containers {
                 result,
             }) => self.record_health(id, status, failing_streak, result),
             Some(_) => {}
-            None => self.lost_monitor(&id, token),
+            None => self.handle_monitor_disconnect(&id, token),
         }
     }
 
@@ -69,9 +69,9 @@ impl Containers {
         let Some(entry) = table.get_mut(&id) else {
             return;
         };
-        let before = entry.health.take();
-        let previous_status = before.as_ref().map(|health| health.status);
-        let mut results = before.map_or_else(Vec::new, |health| health.results);
+        let previous_health = entry.health.take();
+        let previous_status = previous_health.as_ref().map(|health| health.status);
+        let mut results = previous_health.map_or_else(Vec::new, |health| health.results);
         results.extend(result);
         results.drain(..results.len().saturating_sub(HEALTH_RESULTS_MAX));
         entry.health = Some(Health {
@@ -113,7 +113,7 @@ impl Containers {
 
     /// Handles a closed monitor connection. If the monitor was killed before it recorded an exit,
     /// the core kills the container.
-    fn lost_monitor(self: &Arc<Self>, id: &str, token: Token) {
+    fn handle_monitor_disconnect(self: &Arc<Self>, id: &str, token: Token) {
         let already_handled = self.lock().get(id).is_none_or(|entry| entry.exit.is_some());
         if already_handled {
             return;
@@ -125,15 +125,15 @@ impl Containers {
         let (this, name) = (Arc::clone(self), id.to_owned());
         let spawned = std::thread::Builder::new()
             .name("takeover".into())
-            .spawn(move || this.take_over(&name, token));
+            .spawn(move || this.kill_unmonitored(&name, token));
         if spawned.is_err() {
-            self.take_over(id, token);
+            self.kill_unmonitored(id, token);
         }
     }
 
     /// Kills a container whose monitor has died. Only the monitor could read the exit code, so it
     /// is reported as unknown.
-    pub(super) fn take_over(&self, id: &str, token: Token) {
+    pub(super) fn kill_unmonitored(&self, id: &str, token: Token) {
         let Ok((pid, pid_start_time, cgroup)) = self.with_entry(id, |entry| {
             (entry.pid, entry.pid_start_time, entry.cgroup.clone())
         }) else {

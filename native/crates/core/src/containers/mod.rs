@@ -27,7 +27,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// How long to wait for a monitor to respond. Its slowest operation is building a root file system.
-const ANSWER_TIMEOUT_MS: u32 = 40_000;
+const RESPONSE_TIMEOUT_MS: u32 = 40_000;
 /// The maximum number of logs queued for compression.
 const COMPRESSION_QUEUE_MAX: usize = 1024;
 /// How long the core waits at shutdown for the files of deleted containers to be removed.
@@ -273,8 +273,8 @@ impl Containers {
         if status == Status::Stopped {
             return Ok(());
         }
-        // Ignore errors: a monitor that is gone has either written an exit record or is handled by
-        // `take_over`, so the exit is recorded either way.
+        // Ignore errors. If the monitor is gone, either it has written an exit record or
+        // `kill_unmonitored` writes one.
         drop(self.kill(id, "KILL", true));
         if self.wait_exit(id, KILL_TIMEOUT_MS) {
             return Ok(());
@@ -400,7 +400,7 @@ fn to_container(id: &str, entry: &Entry) -> Container {
 
 /// Receives one message from a monitor. Fails with `UnexpectedEof` if the monitor has exited.
 fn receive(monitor: &OwnedFd) -> io::Result<Message> {
-    socket::set_timeouts(monitor.as_fd(), ANSWER_TIMEOUT_MS)?;
+    socket::set_timeouts(monitor.as_fd(), RESPONSE_TIMEOUT_MS)?;
     let bytes = socket::receive_whole(monitor.as_fd())?;
     Ok(serde_json::from_slice(&bytes)?)
 }

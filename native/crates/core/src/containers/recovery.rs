@@ -29,7 +29,7 @@ impl Containers {
             }
         }
         for name in names(records::DELETING)? {
-            for path in store::remains(&self.store.root.join(name)) {
+            for path in store::leftover_paths(&self.store.root.join(name)) {
                 // Ignore errors: the removal is retried at the next startup.
                 drop(crate::cleanup::remove(&path));
             }
@@ -82,7 +82,7 @@ impl Containers {
             None => {
                 match store::read_exit(&dir) {
                     Some(record) => self.exited(id, token, record),
-                    None => self.take_over(id, token),
+                    None => self.kill_unmonitored(id, token),
                 }
                 Ok(())
             }

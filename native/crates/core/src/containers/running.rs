@@ -140,7 +140,7 @@ impl Containers {
                 id,
             ));
         }
-        Ok(crate::stats::gather(&self.driver.stats(&path), pid))
+        Ok(crate::stats::collect_stats(&self.driver.stats(&path), pid))
     }
 
     /// Compresses a container's rotated log files in the background, if compression is enabled.

@@ -1,7 +1,7 @@
 //! Compresses rotated log files. This runs in the core, because a monitor must stay responsive and
 //! use little memory.
 
-use super::file::{compressed, numbered};
+use super::file::{compressed, rotated_path};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use shoal_runtime::sys::file;
@@ -23,7 +23,7 @@ pub fn lock(log: &Path) -> Option<OwnedFd> {
 pub fn compress_rotated(log: &Path, files_max: u32) -> io::Result<()> {
     for _ in 0..files_max {
         let mut numbers = 1..files_max;
-        let Some(number) = numbers.find(|number| numbered(log, *number).exists()) else {
+        let Some(number) = numbers.find(|number| rotated_path(log, *number).exists()) else {
             return Ok(());
         };
         compress_file(log, number, files_max)?;
@@ -32,7 +32,7 @@ pub fn compress_rotated(log: &Path, files_max: u32) -> io::Result<()> {
 }
 
 fn compress_file(log: &Path, number: u32, files_max: u32) -> io::Result<()> {
-    let mut source = match File::open(numbered(log, number)) {
+    let mut source = match File::open(rotated_path(log, number)) {
         // A concurrent rotation has just renamed or removed the file.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
@@ -55,12 +55,13 @@ fn compress_file(log: &Path, number: u32, files_max: u32) -> io::Result<()> {
     let _lock = lock(log);
     // A rotation may have renumbered the file during compression, so find it by inode.
     let current_number = (number..files_max).find(|current_number| {
-        fs::metadata(numbered(log, *current_number)).is_ok_and(|metadata| metadata.ino() == inode)
+        fs::metadata(rotated_path(log, *current_number))
+            .is_ok_and(|metadata| metadata.ino() == inode)
     });
     match current_number {
         Some(current_number) => {
             fs::rename(&temp_path, compressed(log, current_number))?;
-            fs::remove_file(numbered(log, current_number))
+            fs::remove_file(rotated_path(log, current_number))
         }
         None => fs::remove_file(&temp_path),
     }

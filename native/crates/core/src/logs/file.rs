@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// Returns `PATH.N`, the path of a rotated file.
-pub fn numbered(path: &Path, number: u32) -> PathBuf {
+pub fn rotated_path(path: &Path, number: u32) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{number}"));
     name.into()
@@ -24,7 +24,7 @@ pub fn numbered(path: &Path, number: u32) -> PathBuf {
 
 /// Returns `PATH.N.gz`, the path of a compressed rotated file.
 pub fn compressed(path: &Path, number: u32) -> PathBuf {
-    let mut name = numbered(path, number).into_os_string();
+    let mut name = rotated_path(path, number).into_os_string();
     name.push(".gz");
     name.into()
 }
@@ -69,8 +69,9 @@ impl LogFile {
         })
     }
 
-    /// Writes one record per piece, in as few writes as rotation allows. A failed write is counted
-    /// but not retried, because a full log disk must not block the container.
+    /// Writes one record for each piece (a line, or part of a long line), in as few writes as
+    /// rotation allows. A failed write is counted but not retried, because a full log disk must not
+    /// block the container.
     pub fn write(&mut self, stream: Stream, pieces: &[&[u8]], now: Timestamp) {
         let mut record = std::mem::take(&mut self.record);
         record.clear();
@@ -172,14 +173,14 @@ impl LogFile {
         let oldest = self.files_max - 1;
         drop(fs::remove_file(compressed(&self.path, oldest)));
         for number in (1..oldest).rev() {
-            for name in [numbered, compressed] {
+            for name in [rotated_path, compressed] {
                 drop(fs::rename(
                     name(&self.path, number),
                     name(&self.path, number + 1),
                 ));
             }
         }
-        fs::rename(&self.path, numbered(&self.path, 1))?;
+        fs::rename(&self.path, rotated_path(&self.path, 1))?;
         self.file = append(&self.path)?;
         Ok(())
     }

@@ -42,10 +42,10 @@ impl Journal {
         let mut entry = self.fields.clone();
         let priority = if stream == Stream::Stderr { b"3" } else { b"6" };
         append_field(&mut entry, "PRIORITY", priority);
-        let common = entry.len();
+        let common_length = entry.len();
         let mut lost = 0;
         for piece in pieces {
-            entry.truncate(common);
+            entry.truncate(common_length);
             let line = piece.strip_suffix(b"\n");
             if line.is_none() {
                 append_field(&mut entry, "CONTAINER_PARTIAL_MESSAGE", b"true");

@@ -86,8 +86,8 @@ pub struct NonblockingWriter {
     writer: Option<OwnedFd>,
     queue: VecDeque<Message>,
     /// The number of output bytes in the queue.
-    queued: usize,
-    queued_max: usize,
+    queued_bytes: usize,
+    queued_bytes_max: usize,
     /// The number of records sent to the writer process but not yet acknowledged.
     unacknowledged: u64,
     lost: u64,
@@ -101,8 +101,8 @@ impl NonblockingWriter {
             log: log.clone(),
             writer: Some(spawn_writer(log)?),
             queue: VecDeque::new(),
-            queued: 0,
-            queued_max: usize::try_from(log.max_buffer_bytes).unwrap_or(usize::MAX),
+            queued_bytes: 0,
+            queued_bytes_max: usize::try_from(log.max_buffer_bytes).unwrap_or(usize::MAX),
             unacknowledged: 0,
             lost: 0,
             rotated: false,
@@ -111,13 +111,13 @@ impl NonblockingWriter {
 
     /// Returns the descriptor and the events to poll for.
     pub(super) fn poll_interest(&self) -> Option<(RawFd, i16)> {
-        let out = if self.queue.is_empty() {
+        let write_event = if self.queue.is_empty() {
             0
         } else {
             libc::POLLOUT
         };
         let writer = self.writer.as_ref()?;
-        Some((writer.as_raw_fd(), libc::POLLIN | out))
+        Some((writer.as_raw_fd(), libc::POLLIN | write_event))
     }
 
     /// Reads the writer's reports and sends queued messages. Call it after a poll.
@@ -135,8 +135,8 @@ impl NonblockingWriter {
     pub(super) fn write(&mut self, stream: Stream, pieces: &[&[u8]], now: Timestamp) {
         let mut message = Message::new(stream, now);
         for piece in pieces {
-            let buffered = self.queued + message.output_bytes;
-            if buffered > 0 && buffered + piece.len() > self.queued_max {
+            let buffered = self.queued_bytes + message.output_bytes;
+            if buffered > 0 && buffered + piece.len() > self.queued_bytes_max {
                 self.lost += 1;
                 continue;
             }
@@ -157,7 +157,7 @@ impl NonblockingWriter {
     }
 
     fn enqueue(&mut self, message: Message) {
-        self.queued += message.output_bytes;
+        self.queued_bytes += message.output_bytes;
         self.queue.push_back(message);
     }
 
@@ -166,7 +166,7 @@ impl NonblockingWriter {
             match socket::send_some(writer.as_fd(), &message.bytes) {
                 Ok(_) => {
                     self.unacknowledged += message.records;
-                    self.queued -= message.output_bytes;
+                    self.queued_bytes -= message.output_bytes;
                     self.queue.pop_front();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,

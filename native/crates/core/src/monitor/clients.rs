@@ -18,8 +18,8 @@ const HEADER_BYTES: usize = 8;
 pub(super) struct Client {
     socket: OwnedFd,
     wanted: RequestedStreams,
-    /// Output that has not been sent yet. While there is any, no more output is read from the
-    /// process.
+    /// Output that has not been sent yet. While this buffer is not empty, the monitor reads no more
+    /// output from the process.
     pending: Vec<u8>,
     sent: usize,
     /// The time since which the client has accepted none of `pending`.
@@ -33,12 +33,16 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Creates a client and starts sending `greeting` to it.
-    pub(super) fn new(socket: OwnedFd, wanted: RequestedStreams, greeting: Vec<u8>) -> Self {
+    /// Creates a client and starts sending `initial_response` to it.
+    pub(super) fn new(
+        socket: OwnedFd,
+        wanted: RequestedStreams,
+        initial_response: Vec<u8>,
+    ) -> Self {
         let mut client = Self {
             socket,
             wanted,
-            pending: greeting,
+            pending: initial_response,
             sent: 0,
             stalled_since: None,
             input_open: true,
@@ -57,13 +61,13 @@ impl Client {
         !self.pending.is_empty()
     }
 
-    pub(super) fn feeds_stdin(&self) -> bool {
+    pub(super) fn writes_to_stdin(&self) -> bool {
         self.wanted.stdin && self.input_open
     }
 
     /// Returns whether the client is finished and can be removed.
     pub(super) fn is_finished(&self) -> bool {
-        (self.output_closed && !self.feeds_stdin()) || (self.closing && self.pending.is_empty())
+        (self.output_closed && !self.writes_to_stdin()) || (self.closing && self.pending.is_empty())
     }
 
     /// Disconnects the client once its pending output has been sent.
@@ -79,7 +83,7 @@ impl Client {
         if self.has_pending_output() {
             events |= libc::POLLOUT;
         }
-        if self.feeds_stdin() && stdin_is_full {
+        if self.writes_to_stdin() && stdin_is_full {
             return (events != 0 && !self.output_closed).then_some(events);
         }
         if self.input_open {

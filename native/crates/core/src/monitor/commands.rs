@@ -1,7 +1,7 @@
 //! Handles the commands that the core sends to a monitor. Each command is one message.
 
 use super::execs::Waiter;
-use super::{Monitor, Starter};
+use super::{Monitor, StartWaiter};
 use crate::records::{self, Attached, Command, Message};
 use shoal_protocol::calls::{self, ConsoleSize, Exec, Status};
 use shoal_protocol::{Failure, FailureCode, WithContext};
@@ -95,12 +95,12 @@ impl Monitor {
         for message in self.health.iter().flat_map(|health| health.messages()) {
             respond(&connection.socket, &message);
         }
-        // A new core subscribes when it adopts the container. The core that was waiting for the
-        // start has died, so report the result to the new one.
-        if self.starter.is_some()
+        // A new core subscribes when it adopts the container. If a start is pending, the core that
+        // requested it has died, so report the result to the new core.
+        if self.start_waiter.is_some()
             && let Ok(socket) = connection.socket.try_clone()
         {
-            self.starter = Some(Starter {
+            self.start_waiter = Some(StartWaiter {
                 socket,
                 has_exec_pipe: false,
             });
@@ -110,7 +110,7 @@ impl Monitor {
     fn begin_start(&mut self, index: usize) -> Result<(), Failure> {
         let id = &self.container.id;
         let operation = format!("starting container {id}");
-        if self.status != Status::Created || self.starter.is_some() {
+        if self.status != Status::Created || self.start_waiter.is_some() {
             return Err(Failure::conflict(
                 operation,
                 "the container has already been started",
@@ -126,7 +126,7 @@ impl Monitor {
             .socket
             .try_clone()
             .context(&operation)?;
-        self.starter = Some(Starter {
+        self.start_waiter = Some(StartWaiter {
             socket,
             has_exec_pipe: false,
         });
@@ -194,8 +194,10 @@ impl Monitor {
         let client = client
             .ok_or_else(|| Failure::invalid(&operation, "the command has no client connection"))?;
         let value = serde_json::json!({"terminal": self.streams.has_terminal()});
-        let greeting = greeting(attached.request, value);
-        let result = self.streams.attach(client, attached.wanted, greeting);
+        let initial_response = initial_response(attached.request, value);
+        let result = self
+            .streams
+            .attach(client, attached.wanted, initial_response);
         result.map_err(|_| {
             Failure::new(
                 FailureCode::Full,
@@ -225,7 +227,7 @@ impl Monitor {
 }
 
 /// Encodes the response frame for a call whose connection then becomes a stream.
-pub(super) fn greeting(request: u64, value: serde_json::Value) -> Vec<u8> {
+pub(super) fn initial_response(request: u64, value: serde_json::Value) -> Vec<u8> {
     let body = calls::reply(request, &Ok(value));
     let mut frame = Vec::with_capacity(4 + body.len());
     shoal_protocol::write_frame(&mut frame, &body)

@@ -5,7 +5,7 @@ use super::commands::respond;
 use super::execs::Execs;
 use super::health::Health;
 use super::streams::{HostStdio, Sink, Streams};
-use super::{Connection, Container, Monitor, Starter};
+use super::{Connection, Container, Monitor, StartWaiter};
 use crate::logs::sink::LogSink;
 use crate::records::{self, Handoff, Message, State};
 use crate::seccomp;
@@ -73,14 +73,14 @@ pub(super) fn create(
     control: &OwnedFd,
     network: Option<OwnedFd>,
 ) -> Result<Box<Monitor>, Failure> {
-    let children = become_monitor().context("starting a monitor")?;
-    let subscriber = || control.try_clone().context("starting a monitor");
+    let sigchld_fd = become_monitor().context("starting a monitor")?;
+    let clone_control = || control.try_clone().context("starting a monitor");
     let driver = cgroup::driver(layout);
     let Some(CreateHandoff { dir, exec }) = CreateHandoff::receive(control) else {
         process::exit_now(0);
     };
-    let core = Connection::new(subscriber()?, true);
-    let starter = exec.as_ref().map(|_| subscriber()).transpose()?;
+    let core = Connection::new(clone_control()?, true);
+    let start_waiter = exec.as_ref().map(|_| clone_control()).transpose()?;
     let mut create = read_record(&dir)?;
     let plan = validate::plan(&mut create)?;
     let health = match &create.health {
@@ -91,7 +91,7 @@ pub(super) fn create(
     let stdio_result = HostStdio::new(plan.spec.process.terminal, create.stdin != Stdin::Closed);
     let (stdio, host_stdio) = stdio_result.context("creating the standard streams")?;
 
-    let committing = format!("committing container {}", plan.container_id);
+    let commit_operation = format!("committing container {}", plan.container_id);
     let prepared = Cell::new(None);
     // Init holds the lock on `dir` until it calls exec.
     let held_fds: Vec<_> = exec.iter().chain([&dir]).map(AsFd::as_fd).collect();
@@ -113,7 +113,7 @@ pub(super) fn create(
         while_mounting: &|pid| {
             let sink = open_sink(&create)?;
             let written = write_records(dir.as_fd(), &plan.container_id, pid);
-            prepared.set(Some((sink, written.context(&committing)?)));
+            prepared.set(Some((sink, written.context(&commit_operation)?)));
             Ok(())
         },
         root: receive_root(control, &create)?,
@@ -130,17 +130,17 @@ pub(super) fn create(
     streams
         .open(host_stdio)
         .context("opening the standard streams")
-        .and_then(|()| commit(dir.as_fd(), &plan.container_id).context(&committing))
+        .and_then(|()| commit(dir.as_fd(), &plan.container_id).context(&commit_operation))
         .inspect_err(|_| process::kill_and_reap(init.pid))?;
-    if let (Some(_), Some(channel)) = (&starter, &init.channel) {
+    if let (Some(_), Some(channel)) = (&start_waiter, &init.channel) {
         // Ignore errors: if init has exited, its closed channel is detected later and reported as a
         // failed start.
         drop(ParentMessage::Start.send(channel.as_fd()));
     }
     respond(control, &ready);
-    if starter.is_some() {
+    if start_waiter.is_some() {
         // Yield the CPUs to the core and the container. The main loop polls both descriptors again.
-        let mut fds = [&children, &listener].map(|fd| process::watch(fd, libc::POLLIN));
+        let mut fds = [&sigchld_fd, &listener].map(|fd| process::watch(fd, libc::POLLIN));
         drop(process::poll_for(&mut fds, YIELD_DURATION));
     }
     Ok(Box::new(Monitor {
@@ -155,7 +155,7 @@ pub(super) fn create(
         dir,
         pid: init.pid,
         pidfd: init.pidfd,
-        children,
+        sigchld_fd,
         channel: init.channel,
         listener,
         connections: vec![core],
@@ -165,7 +165,7 @@ pub(super) fn create(
         seccomp,
         status: Status::Created,
         started_at_ms: None,
-        starter: starter.map(|socket| Starter {
+        start_waiter: start_waiter.map(|socket| StartWaiter {
             socket,
             has_exec_pipe: true,
         }),
@@ -194,8 +194,8 @@ fn read_record(dir: &OwnedFd) -> Result<Create, Failure> {
         .map_err(|error| Failure::invalid("parsing create.json", error.to_string()))
 }
 
-/// Receives the root file system that the core has mounted, if any. Always waits for the message,
-/// so that the core is done with the root afterwards.
+/// Receives the root file system that the core has mounted, if any. It always waits for the core's
+/// message, which guarantees that the core has stopped modifying the root.
 fn receive_root(control: &OwnedFd, create: &Create) -> Result<Option<OwnedFd>, Failure> {
     let root = socket::receive_fd(control.as_fd());
     if root.is_none() {

@@ -2,7 +2,7 @@
 //! their wait status.
 
 use super::Monitor;
-use super::commands::{greeting, respond};
+use super::commands::{initial_response, respond};
 use super::exit::DRAIN_TIMEOUT;
 use super::streams::{HostStdio, PollResults, Sink, Streams};
 use crate::records::{Attached, Message};
@@ -241,7 +241,7 @@ impl Monitor {
     ) -> Result<(), Failure> {
         let operation = "starting a process in a container";
         let (stdio, host_stdio) = HostStdio::new(process.terminal, stdin).context(operation)?;
-        let joined = exec::begin(&ExecOptions {
+        let spawned = exec::begin(&ExecOptions {
             pid: self.pid,
             pidfd: self.pidfd.as_fd(),
             spec: &self.container.spec,
@@ -260,10 +260,10 @@ impl Monitor {
         })?;
         self.execs.running.push(Running {
             purpose,
-            pid: joined.pid,
-            pidfd: joined.pidfd,
+            pid: spawned.pid,
+            pidfd: spawned.pidfd,
             startup: Some(Startup {
-                channel: joined.channel,
+                channel: spawned.channel,
                 host_stdio,
             }),
             streams: Streams::new(true, sink),
@@ -311,8 +311,11 @@ impl Monitor {
         }
         let pid = exec.pid;
         if let Some((attached, socket)) = client {
-            let greeting = greeting(attached.request, serde_json::json!({"pid": pid}));
-            let result = exec.streams.attach(socket, attached.wanted, greeting);
+            let initial_response =
+                initial_response(attached.request, serde_json::json!({"pid": pid}));
+            let result = exec
+                .streams
+                .attach(socket, attached.wanted, initial_response);
             debug_assert!(
                 result.is_ok(),
                 "the first client of an exec cannot exceed the client limit"
@@ -372,7 +375,8 @@ impl Monitor {
         }
     }
 
-    /// Drains the output of all execs after the container has exited, which also ends them.
+    /// Drains the output of all execs after the container has exited. The container's exit also
+    /// terminates the execs.
     pub(super) fn finish_execs(&mut self) {
         for exec in &mut self.execs.running {
             exec.streams.drain(Duration::ZERO, &mut self.buffer);

@@ -67,14 +67,14 @@ impl Monitor {
             self.broadcast(&Message::Oom);
         }
         self.broadcast(&Message::Exit { record, unwritten });
-        if let Some(starter) = self.starter.take() {
+        if let Some(start_waiter) = self.start_waiter.take() {
             let failure = self.start_failure.take().unwrap_or_else(|| {
                 Failure::system(
                     "starting the container process",
                     "init exited before it executed the container process",
                 )
             });
-            respond(&starter.socket, &Message::Failed { failure });
+            respond(&start_waiter.socket, &Message::Failed { failure });
         }
         self.linger();
         // Teardown is not urgent. Lower the priority, so that the next container start takes

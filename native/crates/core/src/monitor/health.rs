@@ -55,8 +55,8 @@ enum CheckState {
 }
 
 impl Health {
-    /// Creates the health check for a container that runs `program`, or returns `None` if the check
-    /// is disabled. Checks start when `begin` is called.
+    /// Creates the health check for a container whose main process is `program`. Returns `None` if
+    /// the check is disabled. Checks start when `begin` is called.
     pub(super) fn new(check: &Healthcheck, program: &Process) -> Result<Option<Self>, Failure> {
         let Some(args) = health_command(check)? else {
             return Ok(None);

@@ -86,7 +86,7 @@ struct Container {
 }
 
 /// The connection that waits for the container process to start.
-struct Starter {
+struct StartWaiter {
     socket: OwnedFd,
     /// The peer detects a successful start through the `exec` pipe, so it is notified only of a
     /// failure.
@@ -99,7 +99,7 @@ struct Monitor {
     dir: OwnedFd,
     pid: i32,
     pidfd: OwnedFd,
-    children: OwnedFd,
+    sigchld_fd: OwnedFd,
     /// The channel to init. It closes when init calls exec, and is `None` afterwards.
     channel: Option<OwnedFd>,
     listener: OwnedFd,
@@ -112,7 +112,7 @@ struct Monitor {
     oom: Option<OomWatch>,
     status: Status,
     started_at_ms: Option<u64>,
-    starter: Option<Starter>,
+    start_waiter: Option<StartWaiter>,
     start_failure: Option<Failure>,
     /// The buffer for reading output. It is freed while the monitor is idle.
     buffer: Vec<u8>,
@@ -131,7 +131,7 @@ impl Monitor {
     }
 
     fn poll_once(&mut self) -> io::Result<()> {
-        let mut fds: Vec<_> = std::iter::once(&self.children)
+        let mut fds: Vec<_> = std::iter::once(&self.sigchld_fd)
             .chain(&self.channel)
             .chain((self.connections.len() < CONNECTIONS_MAX).then_some(&self.listener))
             .chain(self.connections.iter().map(|peer| &peer.socket))
@@ -191,7 +191,7 @@ impl Monitor {
             drop(socket::set_timeouts(socket.as_fd(), SEND_TIMEOUT_MS));
             self.connections.push(Connection::new(socket, false));
         }
-        if ready.events_for(self.children.as_raw_fd()) != 0 {
+        if ready.events_for(self.sigchld_fd.as_raw_fd()) != 0 {
             self.reap();
         }
         self.check_health();
@@ -233,11 +233,11 @@ impl Monitor {
         if self.start_failure.is_some() {
             return;
         }
-        if let Some(starter) = self.starter.take() {
+        if let Some(start_waiter) = self.start_waiter.take() {
             let started_at_ms = process::now_ms();
             (self.status, self.started_at_ms) = (Status::Running, Some(started_at_ms));
-            if !starter.has_exec_pipe {
-                commands::respond(&starter.socket, &Message::Started { started_at_ms });
+            if !start_waiter.has_exec_pipe {
+                commands::respond(&start_waiter.socket, &Message::Started { started_at_ms });
             }
             if let Some(health) = &mut self.health {
                 health.begin(Instant::now());
@@ -263,7 +263,7 @@ impl Monitor {
     /// terminates.
     fn reap(&mut self) {
         // Only drain the signalfd; waitpid reports which children have exited.
-        process::next_signal(self.children.as_fd());
+        process::next_signal(self.sigchld_fd.as_fd());
         let mut init_status = None;
         while let Ok((pid @ 1.., status)) = process::wait(-1, libc::WNOHANG) {
             if pid == self.pid {

@@ -174,19 +174,20 @@ impl Streams {
         Ok(true)
     }
 
-    /// Attaches a client and sends it `greeting`. Returns the socket as the error if there are too
-    /// many clients.
+    /// Attaches a client and sends it `initial_response`. Returns the socket as the error if there
+    /// are too many clients.
     pub(super) fn attach(
         &mut self,
         socket: OwnedFd,
         mut wanted: RequestedStreams,
-        greeting: Vec<u8>,
+        initial_response: Vec<u8>,
     ) -> Result<(), OwnedFd> {
         if self.clients.len() >= CLIENTS_MAX {
             return Err(socket);
         }
         wanted.stdin &= self.input.is_some();
-        self.clients.push(Client::new(socket, wanted, greeting));
+        self.clients
+            .push(Client::new(socket, wanted, initial_response));
         Ok(())
     }
 
@@ -233,11 +234,11 @@ impl Streams {
         {
             fds.push(poll_entry(input.writer.as_raw_fd(), libc::POLLOUT));
         }
-        let full = self.stdin_is_full();
+        let is_stdin_full = self.stdin_is_full();
         fds.extend(
             self.clients
                 .iter()
-                .filter_map(|client| Some(poll_entry(client.fd(), client.events(full)?))),
+                .filter_map(|client| Some(poll_entry(client.fd(), client.events(is_stdin_full)?))),
         );
     }
 
@@ -289,11 +290,11 @@ impl Streams {
         if events & (libc::POLLHUP | libc::POLLERR) != 0 {
             client.hang_up();
         }
-        let feeds_stdin = client.feeds_stdin();
+        let writes_to_stdin = client.writes_to_stdin();
         match client.receive(buffer) {
             None => {}
-            Some([]) if feeds_stdin => self.end_of_client_input(index),
-            Some(bytes) if feeds_stdin => {
+            Some([]) if writes_to_stdin => self.end_of_client_input(index),
+            Some(bytes) if writes_to_stdin => {
                 if let Some(input) = &mut self.input {
                     input.pending.extend_from_slice(bytes);
                     self.flush_stdin();
@@ -398,9 +399,9 @@ impl Streams {
                 log.write(output.stream, pieces, Timestamp::now());
             }),
             Sink::Capture(output_bytes, truncated) => {
-                let room = CAPTURE_BYTES_MAX - output_bytes.len();
-                output_bytes.extend_from_slice(&bytes[..bytes.len().min(room)]);
-                *truncated |= bytes.len() > room;
+                let remaining_capacity = CAPTURE_BYTES_MAX - output_bytes.len();
+                output_bytes.extend_from_slice(&bytes[..bytes.len().min(remaining_capacity)]);
+                *truncated |= bytes.len() > remaining_capacity;
             }
         }
         let now = Instant::now();

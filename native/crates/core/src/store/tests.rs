@@ -13,13 +13,13 @@ fn remains_never_lists_a_released_directory() {
     let trash = dir.join("root.deleted-7");
     // The core died before the root was renamed.
     assert_eq!(
-        remains(&journal),
+        leftover_paths(&journal),
         [root.clone(), trash.clone(), journal.clone()]
     );
     // The core died after the rename, and a new container may have reused the path.
     fs::rename(&root, &trash).expect("moved");
     fs::create_dir(&root).expect("a new one");
-    assert_eq!(remains(&journal), [trash.clone(), journal.clone()]);
+    assert_eq!(leftover_paths(&journal), [trash.clone(), journal.clone()]);
     // The core died after the renamed root was removed.
     fs::rename(
         journal.join(records::CREATE_FILE),
@@ -27,7 +27,7 @@ fn remains_never_lists_a_released_directory() {
     )
     .expect("marked");
     fs::remove_dir_all(&trash).expect("removed");
-    assert_eq!(remains(&journal), [trash, journal.clone()]);
+    assert_eq!(leftover_paths(&journal), [trash, journal.clone()]);
     fs::remove_dir_all(&dir).expect("clean");
 }
 

@@ -279,9 +279,13 @@ fn invalid_calls_return_descriptive_errors() {
         FailureCode::Invalid
     );
     // An archive without end blocks is accepted if its digest matches.
-    let open_end = Builder::default().file("a", b"1").bytes;
+    let allow_missing_trailer = Builder::default().file("a", b"1").bytes;
     fixture
-        .unpack_as("open", &open_end, Some(&digest(&open_end)))
+        .unpack_as(
+            "open",
+            &allow_missing_trailer,
+            Some(&digest(&allow_missing_trailer)),
+        )
         .unwrap();
 
     fixture.unpack_as("one", &tar, None).unwrap();
