@@ -4,7 +4,7 @@
  */
 import type { Readable, Writable } from "node:stream";
 import type { EngineClient } from "./client.ts";
-import { escapeLine, escapeText, templateColours } from "./output/escape.ts";
+import { escapeLine, escapeText, templateColors } from "./output/escape.ts";
 
 export interface Terminal {
   readonly out: Writable & {
@@ -54,10 +54,10 @@ export function createOutputs(
   { out, err }: Terminal,
   args: readonly string[],
 ): Pick<Cli, "out" | "err" | "raw"> {
-  const colours = templateColours(args);
+  const colors = templateColors(args);
   return {
     out: {
-      write: (text) => void out.write(escapeText(text, colours)),
+      write: (text) => void out.write(escapeText(text, colors)),
       isTTY: out.isTTY === true,
       get columns() {
         return out.columns;
@@ -66,7 +66,7 @@ export function createOutputs(
         return out.rows;
       },
     },
-    err: { write: (text) => void err.write(escapeText(text, colours)) },
+    err: { write: (text) => void err.write(escapeText(text, colors)) },
     raw: { out, err },
   };
 }

@@ -74,13 +74,13 @@ export class EngineClient {
   }
 
   /** Like `json`, but for paths without an API version prefix: /_ping and Shoal's own routes. */
-  async plainJson<T>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
+  async unversionedJson<T>(method: string, path: string, options: RequestOptions = {}): Promise<T> {
     const response = await this.#checkStatus(await this.#send(method, path, options));
     return await readJson<T>(`${method} ${path}`, response);
   }
 
-  /** Like `plainJson`, but returns the raw response body. */
-  async plainBytes(method: string, path: string): Promise<Uint8Array> {
+  /** Like `unversionedJson`, but returns the raw response body. */
+  async unversionedBytes(method: string, path: string): Promise<Uint8Array> {
     const response = await this.#checkStatus(await this.#send(method, path, {}));
     const chunks: Buffer[] = [];
     for await (const chunk of response as AsyncIterable<Buffer>) chunks.push(chunk);

@@ -31,11 +31,11 @@ export interface CommandSpec {
    * The full command names to list under `Aliases:` in the help. The default is derived from
    * `aliases`.
    */
-  readonly alsoCalled?: readonly string[];
+  readonly helpAliases?: readonly string[];
   /** Subcommands. A first argument that matches none of them is passed to this command. */
   readonly below?: readonly CommandSpec[];
   /** Runs the command and returns its exit code. Undefined means 0. */
-  run(call: CommandContext): Promise<number | undefined>;
+  run(context: CommandContext): Promise<number | undefined>;
 }
 export interface GroupSpec {
   readonly name: string;
@@ -68,7 +68,7 @@ export function buildCommand(
   spec: CommandSpec | GroupSpec,
   path: string,
   cli: () => Promise<Cli>,
-  finish: (exitCode: number) => void,
+  setExitCode: (exitCode: number) => void,
 ): Command {
   const fullName = `${path} ${spec.name}`;
   if ("commands" in spec) {
@@ -76,14 +76,14 @@ export function buildCommand(
     group.helpInformation = () => groupHelp(spec, fullName);
     for (const flag of spec.flags ?? []) addFlag(group, flag);
     for (const command of spec.commands)
-      group.addCommand(buildCommand(command, fullName, cli, finish));
+      group.addCommand(buildCommand(command, fullName, cli, setExitCode));
     group.argument("[words...]");
     group.action(async () => {
       const [word] = group.args;
       if (word !== undefined) {
-        const known = spec.commands.map(({ name }) => name);
+        const commandNames = spec.commands.map(({ name }) => name);
         throw new CommandError(
-          `${path.split(" ")[0]}: unknown command: ${fullName} ${word}${commandHint(fullName, word, known)}\n\nUsage:  ${fullName}\n\nRun '${fullName} --help' for more information`,
+          `${path.split(" ")[0]}: unknown command: ${fullName} ${word}${commandHint(fullName, word, commandNames)}\n\nUsage:  ${fullName}\n\nRun '${fullName} --help' for more information`,
           1,
         );
       }
@@ -91,7 +91,7 @@ export function buildCommand(
     });
     return group;
   }
-  return buildLeaf(spec, fullName, cli, finish);
+  return buildLeaf(spec, fullName, cli, setExitCode);
 }
 
 /**
@@ -136,10 +136,10 @@ export function addFlag(command: Command, flag: FlagSpec): void {
   option.negate = false;
   option.attributeName = () => flag.name;
   if (flag.kind === "bool") {
-    const off = new Option(`--${flag.name}:false`).preset(false).hideHelp();
-    off.negate = false;
-    off.attributeName = () => flag.name;
-    command.addOption(option).addOption(off);
+    const falseOption = new Option(`--${flag.name}:false`).preset(false).hideHelp();
+    falseOption.negate = false;
+    falseOption.attributeName = () => flag.name;
+    command.addOption(option).addOption(falseOption);
     return;
   }
   option.argParser((text: string, previous: unknown) => {
@@ -153,14 +153,14 @@ function buildLeaf(
   spec: CommandSpec,
   fullName: string,
   cli: () => Promise<Cli>,
-  finish: (exitCode: number) => void,
+  setExitCode: (exitCode: number) => void,
 ): Command {
   const command = quietCommand(new LeafCommand(spec));
   for (const alias of spec.aliases ?? []) command.alias(alias);
   if (spec.flagsFirst === true) command.passThroughOptions();
   for (const flag of spec.flags ?? []) addFlag(command, flag);
   for (const subcommand of spec.below ?? [])
-    command.addCommand(buildCommand(subcommand, fullName, cli, finish));
+    command.addCommand(buildCommand(subcommand, fullName, cli, setExitCode));
   command.argument("[args...]");
   command.helpInformation = () => commandHelp(spec, fullName);
   command.action(async () => {
@@ -172,7 +172,7 @@ function buildLeaf(
       if (owner !== null) flagValues[flag.name] = owner.getOptionValue(flag.name);
     }
     try {
-      finish((await spec.run({ cli: await cli(), args, flags: new Flags(flagValues) })) ?? 0);
+      setExitCode((await spec.run({ cli: await cli(), args, flags: new Flags(flagValues) })) ?? 0);
     } catch (error) {
       throw toCommandError(error, { path: fullName, usage: spec.usage });
     }
@@ -216,8 +216,10 @@ function rewriteBools(argv: readonly string[], spec: CommandSpec): string[] {
     if (word === "--" || (!word.startsWith("-") && spec.flagsFirst === true)) {
       return [...result, ...argv.slice(index)];
     }
-    const [dashed = "", value] = word.split(/=(.*)/s);
-    const flag = flags.find(({ name, short }) => dashed === `--${name}` || dashed === `-${short}`);
+    const [flagSpelling = "", value] = word.split(/=(.*)/s);
+    const flag = flags.find(
+      ({ name, short }) => flagSpelling === `--${name}` || flagSpelling === `-${short}`,
+    );
     if (flag?.kind === "bool" && value !== undefined) {
       if (!/^(1|t|true|0|f|false)$/i.test(value)) {
         const message = `invalid argument ${JSON.stringify(value)} for "--${flag.name}" flag: strconv.ParseBool: parsing ${JSON.stringify(value)}: invalid syntax`;
@@ -279,7 +281,7 @@ function flagErrorMessage(error: CommanderError): string {
 function commandHelp(spec: CommandSpec, fullName: string): string {
   const parts = [`Usage:  ${fullName} ${spec.usage}`.trimEnd(), spec.summary];
   const parent = fullName.split(" ").slice(0, -1).join(" ");
-  const aliases = spec.alsoCalled ?? (spec.aliases ?? []).map((alias) => `${parent} ${alias}`);
+  const aliases = spec.helpAliases ?? (spec.aliases ?? []).map((alias) => `${parent} ${alias}`);
   if (aliases.length > 0)
     parts.push(`Aliases:\n  ${[fullName, ...aliases.filter((a) => a !== fullName)].join(", ")}`);
   if (spec.below !== undefined) parts.push(`Commands:\n${commandLines(spec.below)}`);

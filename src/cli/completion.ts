@@ -11,7 +11,7 @@ interface CompletionEntry {
   readonly flags: readonly FlagSpec[];
 }
 
-const help: FlagSpec = { name: "help", kind: "bool", help: "Print usage" };
+const helpFlag: FlagSpec = { name: "help", kind: "bool", help: "Print usage" };
 
 export function completionScript(
   shell: Shell,
@@ -19,7 +19,10 @@ export function completionScript(
   commands: readonly (CommandSpec | GroupSpec)[],
   flags: readonly FlagSpec[],
 ): string {
-  const entries = collectEntries({ path: program, commands, flags: [...flags, help] }, commands);
+  const entries = collectEntries(
+    { path: program, commands, flags: [...flags, helpFlag] },
+    commands,
+  );
   switch (shell) {
     case "bash":
       return bashScript(program, entries);
@@ -40,7 +43,7 @@ function collectEntries(
     entry,
     ...commands.flatMap((spec) => {
       const subcommands = "commands" in spec ? spec.commands : [];
-      const flags = [...("flags" in spec ? (spec.flags ?? []) : []), help];
+      const flags = [...("flags" in spec ? (spec.flags ?? []) : []), helpFlag];
       const names = [spec.name, ...("aliases" in spec ? (spec.aliases ?? []) : [])];
       return names.flatMap((name) =>
         collectEntries(

@@ -27,12 +27,12 @@ export async function readExternalCa(text: string, rootPem: string): Promise<Ext
       field.slice(separatorIndex + 1),
     );
   }
-  const take = (name: string): string => {
+  const takeOption = (name: string): string => {
     const value = options.get(name) ?? "";
     options.delete(name);
     return value;
   };
-  const [protocol, url, path] = [take("protocol"), take("url"), take("cacert")];
+  const [protocol, url, path] = [takeOption("protocol"), takeOption("url"), takeOption("cacert")];
   if (protocol === "") {
     throw failure("invalid", "the external-ca option needs a protocol= parameter");
   }

@@ -49,7 +49,7 @@ export class Flags {
   has(name: string): boolean {
     return this.#values[name] !== undefined;
   }
-  on(name: string): boolean {
+  isEnabled(name: string): boolean {
     return this.#values[name] === true;
   }
   /** Returns the flag's last value, or null if the flag is not set. */
@@ -69,7 +69,7 @@ export class Flags {
     return text === null ? null : Number(text);
   }
   /** Returns a duration in nanoseconds, or null if the flag is not set. */
-  ns(name: string): number | null {
+  durationNs(name: string): number | null {
     const text = this.text(name);
     return text === null ? null : goDurationNs(text);
   }

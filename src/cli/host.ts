@@ -46,18 +46,18 @@ export function resolveEndpoint(
   const host = options.host || env["DOCKER_HOST"] || env["SHOAL_HOST"] || defaultHost;
   if (host.startsWith("unix://")) {
     const path = host.slice("unix://".length);
-    if (path === "") throw badHost(host);
+    if (path === "") throw invalidHostError(host);
     return { kind: "unix", host, path };
   }
   const match = /^(?:tcp:\/\/|https?:\/\/)?(\[[0-9a-fA-F:]+\]|[^:/]*)(?::(\d+))?\/?$/.exec(host);
   if (match === null || (host.includes("://") && !/^(tcp|https?):\/\//.test(host))) {
-    throw badHost(host);
+    throw invalidHostError(host);
   }
   const verify = options.tlsVerify || Boolean(env["DOCKER_TLS_VERIFY"]);
   const withTls = verify || options.tls || Boolean(env["DOCKER_TLS"]);
   const address = (match[1] || "127.0.0.1").replace(/^\[|\]$/g, "");
   const port = match[2] === undefined ? (withTls ? defaultTlsPort : defaultPort) : Number(match[2]);
-  if (port < 1 || port > 65535) throw badHost(host);
+  if (port < 1 || port > 65535) throw invalidHostError(host);
   const tls = withTls ? readTls(options, verify, env) : null;
   return { kind: "tcp", host: host.includes("://") ? host : `tcp://${host}`, address, port, tls };
 }
@@ -68,13 +68,13 @@ function readTls(
   env: Readonly<Record<string, string | undefined>>,
 ): TlsMaterial {
   const directory = env["DOCKER_CERT_PATH"] || join(homedir(), ".docker");
-  const read = (file: string | null, name: string, needed: boolean): string | null => {
+  const read = (file: string | null, name: string, isRequired: boolean): string | null => {
     const path = file ?? join(directory, name);
     try {
       return readFileSync(path, "utf8");
     } catch (error) {
       const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-      if (isMissing && file === null && !needed) return null;
+      if (isMissing && file === null && !isRequired) return null;
       throw failure(
         "invalid",
         `Failed to initialize: unable to resolve docker endpoint: open ${path}: ${isMissing ? "no such file or directory" : errorMessage(error)}`,
@@ -90,7 +90,7 @@ function readTls(
   };
 }
 
-function badHost(host: string): Error {
+function invalidHostError(host: string): Error {
   return failure(
     "invalid",
     `Failed to initialize: unable to resolve docker endpoint: invalid bind address format: ${host}`,

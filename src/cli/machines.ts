@@ -16,14 +16,14 @@ import { netnsPrograms } from "./programs.ts";
 /** Opens the machines in the storage path that the flags or the environment select. */
 export function openMachines(cli: Cli, flags: Flags): Machines {
   const store = new MachineStore(storagePath(flags.text("storage-path"), cli.env));
-  const say = (line: string): void => warn(cli, line);
+  const log = (line: string): void => warn(cli, line);
   const driverDependencies = {
-    say,
+    say: log,
     packageFile: async () =>
       packageFile(
         flags.text("package") ?? (cli.env["SHOAL_PACKAGE"] || null),
         join(store.path, "cache"),
-        say,
+        log,
       ),
   };
   const drivers = [
@@ -44,8 +44,8 @@ export async function runningMachine(machines: Machines, name: string): Promise<
 }
 
 /**
- * Returns the names in `args`. If there are none, returns `default`, provided that this machine
- * exists.
+ * Returns the names in `args`. If `args` is empty, returns the machine named "default", or throws
+ * if there is no such machine.
  */
 export async function machineNames(
   machines: Machines,

@@ -152,7 +152,7 @@ export async function runShoal(
     },
   };
   let exitCode = 0;
-  const finish = (code: number): void => {
+  const setExitCode = (code: number): void => {
     exitCode = code;
   };
   // Build only the commands that appear in the arguments. Building all of them takes as long as
@@ -161,16 +161,16 @@ export async function runShoal(
     [...groups, ...commands].filter((spec) => appearsInArgs(spec, args)).map(loadSpec),
   );
   for (const spec of specs) {
-    root.addCommand(buildCommand(spec, "shoal", async () => cli, finish));
+    root.addCommand(buildCommand(spec, "shoal", async () => cli, setExitCode));
   }
   setOutputs(root, terminal);
   root.argument("[words...]");
   root.action(() => {
     const [word] = root.args;
     if (word !== undefined) {
-      const known = [...groups, ...commands].map(({ name }) => name);
+      const commandNames = [...groups, ...commands].map(({ name }) => name);
       throw new CommandError(
-        `shoal: unknown command: shoal ${word}${commandHint("shoal", word, known)}\n\nRun 'shoal --help' for more information`,
+        `shoal: unknown command: shoal ${word}${commandHint("shoal", word, commandNames)}\n\nRun 'shoal --help' for more information`,
         1,
       );
     }
@@ -191,7 +191,10 @@ export async function runShoal(
   }
 }
 
-/** Rewrites `help COMMAND` and `GROUP help COMMAND` to the flag, and docker-machine's `machine -v` to `--version`. */
+/**
+ * Rewrites `help COMMAND` and `GROUP help COMMAND` to use `--help`. Also rewrites docker-machine's
+ * `machine -v` to the global version flag.
+ */
 function withHelpFlag(args: readonly string[]): readonly string[] {
   const [first, second = ""] = args;
   if (first === "machine" && args.length === 2 && /^(-v|--version)$/.test(second)) return [second];
@@ -223,7 +226,7 @@ function findInvokedCommand(
 ): { path: string; usage: string } {
   let path = "shoal";
   let usage = "[OPTIONS] COMMAND [ARG...]";
-  let level = specs;
+  let candidates = specs;
   const flagsWithValue = new Set([
     "-H",
     "--host",
@@ -238,18 +241,18 @@ function findInvokedCommand(
   ]);
   for (let index = 0; index < args.length; index += 1) {
     const word = args[index] ?? "";
-    if (level.length === 0) break;
+    if (candidates.length === 0) break;
     if (word.startsWith("-")) {
       if (flagsWithValue.has(word)) index += 1;
       continue;
     }
-    const found = level.find(
+    const found = candidates.find(
       (spec) => spec.name === word || ("aliases" in spec && spec.aliases?.includes(word)),
     );
     if (found === undefined) break;
     path = `${path} ${found.name}`;
     usage = "usage" in found ? found.usage : "COMMAND";
-    level = "commands" in found ? found.commands : [];
+    candidates = "commands" in found ? found.commands : [];
   }
   return { path: root.name() === "shoal" ? path : root.name(), usage };
 }

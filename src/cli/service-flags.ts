@@ -10,7 +10,7 @@ type FlagRow = readonly [
   short?: string,
 ];
 
-const shared: readonly FlagRow[] = [
+const sharedFlags: readonly FlagRow[] = [
   ["cap-add", "list", "Add Linux capabilities"],
   ["cap-drop", "list", "Drop Linux capabilities"],
   [
@@ -115,7 +115,7 @@ const shared: readonly FlagRow[] = [
   ["with-registry-auth", "bool", "Send registry authentication details to swarm agents"],
   ["workdir", "string", "Working directory inside the container", undefined, "w"],
 ];
-const createOnly: readonly FlagRow[] = [
+const createOnlyFlags: readonly FlagRow[] = [
   ["config", "list", "Specify configurations to expose to the service", "config"],
   ["constraint", "list", "Placement constraints"],
   ["container-label", "list", "Container labels"],
@@ -138,7 +138,7 @@ const createOnly: readonly FlagRow[] = [
   ["sysctl", "list", "Sysctl options"],
   ["ulimit", "list", "Ulimit options", "ulimit"],
 ];
-const updateOnly: readonly FlagRow[] = [
+const updateOnlyFlags: readonly FlagRow[] = [
   ["args", "string", "Service command args", "command"],
   ["config-add", "list", "Add or update a config file on a service", "config"],
   ["config-rm", "list", "Remove a configuration file"],
@@ -181,8 +181,12 @@ const updateOnly: readonly FlagRow[] = [
   ["ulimit-rm", "list", "Remove a ulimit option"],
 ];
 
-export const serviceCreateFlags: readonly FlagSpec[] = [...shared, ...createOnly].map(toFlagSpec);
-export const serviceUpdateFlags: readonly FlagSpec[] = [...shared, ...updateOnly].map(toFlagSpec);
+export const serviceCreateFlags: readonly FlagSpec[] = [...sharedFlags, ...createOnlyFlags].map(
+  toFlagSpec,
+);
+export const serviceUpdateFlags: readonly FlagSpec[] = [...sharedFlags, ...updateOnlyFlags].map(
+  toFlagSpec,
+);
 
 /**
  * Docker options that this version does not support. They are declared so that the error says "not

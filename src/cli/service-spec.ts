@@ -91,11 +91,11 @@ export function restartPolicy(
   const policy = { ...(current ?? { Condition: "any", Delay: 5e9, MaxAttempts: 0 }) };
   const condition = flags.text("restart-condition");
   if (condition !== null) policy.Condition = condition;
-  const delay = flags.ns("restart-delay");
+  const delay = flags.durationNs("restart-delay");
   if (delay !== null) policy.Delay = delay;
   const attempts = flags.number("restart-max-attempts");
   if (attempts !== null) policy.MaxAttempts = attempts;
-  const window = flags.ns("restart-window");
+  const window = flags.durationNs("restart-window");
   if (window !== null) policy.Window = window;
   return policy;
 }
@@ -129,10 +129,10 @@ export function updateConfig(
   };
   const parallelism = flags.number(`${kind}-parallelism`);
   if (parallelism !== null) config.Parallelism = parallelism;
-  const delay = flags.ns(`${kind}-delay`);
+  const delay = flags.durationNs(`${kind}-delay`);
   if (delay !== null && delay !== 0) config.Delay = delay;
   else if (delay === 0) delete config.Delay;
-  const monitor = flags.ns(`${kind}-monitor`);
+  const monitor = flags.durationNs(`${kind}-monitor`);
   if (monitor !== null) config.Monitor = monitor;
   const action = flags.text(`${kind}-failure-action`);
   if (action !== null) config.FailureAction = action;
@@ -155,7 +155,7 @@ export function healthcheck(
     (n) => `health-${n}`,
   );
   const hasHealthFlags = names.some((name) => flags.has(name));
-  if (flags.on("no-healthcheck")) {
+  if (flags.isEnabled("no-healthcheck")) {
     if (hasHealthFlags)
       throw failure("invalid", "--no-healthcheck conflicts with --health-* options");
     return { Test: ["NONE"] };
@@ -172,7 +172,7 @@ export function healthcheck(
     "health-start-interval": "StartInterval",
   } as const;
   for (const [name, field] of Object.entries(durationFields)) {
-    const ns = flags.ns(name);
+    const ns = flags.durationNs(name);
     if (ns !== null) check[field] = ns;
   }
   const retries = flags.number("health-retries");
@@ -219,7 +219,7 @@ function containerSpec(
   flags: Flags,
   context: SpecContext,
 ): ContainerSpecJson {
-  const grace = flags.ns("stop-grace-period");
+  const grace = flags.durationNs("stop-grace-period");
   const entrypoint = flags.text("entrypoint");
   const health = healthcheck(flags, undefined);
   return {
@@ -234,8 +234,8 @@ function containerSpec(
       User: flags.text("user") ?? "",
       Groups: [...flags.list("group")],
       StopSignal: flags.text("stop-signal") ?? "",
-      TTY: flags.on("tty"),
-      ReadOnly: flags.on("read-only"),
+      TTY: flags.isEnabled("tty"),
+      ReadOnly: flags.isEnabled("read-only"),
       Mounts: flags.list("mount").map(parseMount),
       Hosts: flags.list("host").map(hostLine),
       Isolation: flags.text("isolation") ?? "",
@@ -247,7 +247,7 @@ function containerSpec(
     }),
     ...(grace === null ? {} : { StopGracePeriod: grace }),
     ...(health === undefined ? {} : { Healthcheck: health }),
-    Init: flags.on("init"),
+    Init: flags.isEnabled("init"),
     DNSConfig: compact({
       Nameservers: [...flags.list("dns")],
       Search: [...flags.list("dns-search")],

@@ -77,7 +77,7 @@ export function updateSpec(
   const endpointMode = flags.text("endpoint-mode");
   if (endpointMode !== null) spec.EndpointSpec = { ...spec.EndpointSpec, Mode: endpointMode };
   updatePorts(spec, flags);
-  if (flags.on("force")) task.ForceUpdate += 1;
+  if (flags.isEnabled("force")) task.ForceUpdate += 1;
   return spec;
 }
 
@@ -98,10 +98,10 @@ function updateContainer(container: ContainerSpecJson, flags: Flags, context: Up
   if (args !== null) setOrDelete(container, "Args", shellWords(args));
   const entrypoint = flags.text("entrypoint");
   if (entrypoint !== null) setOrDelete(container, "Command", shellWords(entrypoint));
-  if (flags.has("init")) container.Init = flags.on("init");
-  if (flags.has("tty")) container.TTY = flags.on("tty");
-  if (flags.has("read-only")) container.ReadOnly = flags.on("read-only");
-  const grace = flags.ns("stop-grace-period");
+  if (flags.has("init")) container.Init = flags.isEnabled("init");
+  if (flags.has("tty")) container.TTY = flags.isEnabled("tty");
+  if (flags.has("read-only")) container.ReadOnly = flags.isEnabled("read-only");
+  const grace = flags.durationNs("stop-grace-period");
   if (grace !== null) container.StopGracePeriod = grace;
   const oom = flags.number("oom-score-adj");
   if (oom !== null) container.OomScoreAdj = oom;

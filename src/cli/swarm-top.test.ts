@@ -5,7 +5,7 @@
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
-import { type SwarmState, swarmTop } from "./output/swarm-top.ts";
+import { renderSwarmTop, type SwarmState } from "./output/swarm-top.ts";
 import { FixtureEngine, runCli } from "./testing/fixture-engine.ts";
 import { swarmRoutes } from "./testing/swarm-fixture.ts";
 
@@ -57,7 +57,7 @@ const state: SwarmState = {
 };
 
 test("lists the busiest node, the service with missing tasks and the pending task first", () => {
-  expect(swarmTop(state, { rows: null, columns: null }, now)).toBe(`\
+  expect(renderSwarmTop(state, { rows: null, columns: null }, now)).toBe(`\
 2 of 3 nodes ready, 3 of 4 tasks running, leader m1
 
 NODE      STATE     ROLE      TASKS     CPU               MEMORY
@@ -77,7 +77,7 @@ api.2          w1        running   2 hours`);
 });
 
 test("shows the first rows of each table on a small terminal, without wrapping lines", () => {
-  const lines = swarmTop(state, { rows: 14, columns: 40 }, now).split("\n");
+  const lines = renderSwarmTop(state, { rows: 14, columns: 40 }, now).split("\n");
   expect(lines.length).toBeLessThanOrEqual(14);
   expect(lines.filter((line) => /^… and \d more$/.test(line))).toHaveLength(3);
   expect(lines.every((line) => [...line].length <= 40)).toBe(true);
@@ -90,7 +90,7 @@ test("truncates a long name to leave room for the pending reason", () => {
     services: [service(long, 0, 1)],
     tasks: [task(long, 12, "", "pending", 9, "no suitable node (it is full)")],
   };
-  expect(swarmTop(named, { rows: 24, columns: 80 }, now).split("\n").slice(-2)).toEqual([
+  expect(renderSwarmTop(named, { rows: 24, columns: 80 }, now).split("\n").slice(-2)).toEqual([
     "NEWEST TASKS       NODE      STATE     FOR         NOTE",
     "monitoring_…n.12   -         pending   9 seconds   no suitable node (it is full)",
   ]);

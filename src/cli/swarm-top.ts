@@ -6,7 +6,7 @@
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
 import { type Cli, printLines } from "./cli.ts";
 import { escapeLine, escapeText } from "./output/escape.ts";
-import { type SwarmState, swarmTop } from "./output/swarm-top.ts";
+import { renderSwarmTop, type SwarmState } from "./output/swarm-top.ts";
 
 const refreshMs = 1_000;
 /**
@@ -28,7 +28,10 @@ const quitKeys = ["q", "Q", "\x03"];
 export async function showSwarm(cli: Cli): Promise<number> {
   const { out } = cli.raw;
   if (out.isTTY !== true) {
-    printLines(cli, swarmTop(await fetchState(cli), { rows: null, columns: null }, cli.now()));
+    printLines(
+      cli,
+      renderSwarmTop(await fetchState(cli), { rows: null, columns: null }, cli.now()),
+    );
     return 0;
   }
   // Fetch once before switching screens, so that an initial error appears on the normal screen.
@@ -43,7 +46,7 @@ export async function showSwarm(cli: Cli): Promise<number> {
         rows: (out.rows ?? 24) - (errorBanner === "" ? 0 : 2),
         columns: out.columns ?? 80,
       };
-      const text = `${errorBanner}${swarmTop(state, screen, cli.now())}`;
+      const text = `${errorBanner}${renderSwarmTop(state, screen, cli.now())}`;
       out.write(
         `${cursorHome}${escapeText(text, new Set()).replaceAll("\n", `${clearLine}\n`)}${clearBelow}`,
       );
@@ -71,7 +74,7 @@ async function fetchState(cli: Cli): Promise<SwarmState> {
     engine.json<readonly ServiceJson[]>("GET", "/services", { query: { status: "true" } }),
     engine.json<readonly TaskJson[]>("GET", "/tasks", { query: { filters } }),
     // Older Shoal releases and dockerd do not have this endpoint.
-    engine.plainJson<SwarmState["loads"]>("GET", "/shoal/v1/nodes/load").catch(() => ({})),
+    engine.unversionedJson<SwarmState["loads"]>("GET", "/shoal/v1/nodes/load").catch(() => ({})),
   ]);
   return { nodes, services, tasks, loads };
 }

@@ -58,7 +58,7 @@ const create: CommandSpec = {
     }
     try {
       await createCluster(openMachines(cli, flags), request, {
-        keepOnFailure: flags.on("keep-on-failure"),
+        keepOnFailure: flags.isEnabled("keep-on-failure"),
         say: (line) => warn(cli, line),
       });
     } catch (error) {
@@ -174,7 +174,7 @@ const ls: CommandSpec = {
   ],
   run: async ({ cli, flags }) => {
     const clusters = await listClusters(openMachines(cli, flags));
-    if (flags.on("quiet")) for (const { name } of clusters) printLine(cli, name);
+    if (flags.isEnabled("quiet")) for (const { name } of clusters) printLine(cli, name);
     else {
       cli.out.write(
         renderTable(
@@ -204,7 +204,7 @@ const rm: CommandSpec = {
     if (!(await confirmAction(cli, flags))) return 1;
     const machines = openMachines(cli, flags);
     for (const name of args) {
-      await removeCluster(machines, name, flags.on("force"));
+      await removeCluster(machines, name, flags.isEnabled("force"));
       printLine(cli, `Successfully removed ${name}`);
     }
     return 0;

@@ -9,7 +9,7 @@ import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { readFrames } from "../output/stdcopy.ts";
 import { renderColumns } from "../output/table.ts";
-import { ago, ellipsis, humanSize, shortId } from "../output/units.ts";
+import { ellipsis, humanSize, shortId, timeAgo } from "../output/units.ts";
 import {
   filterFlag,
   inspectFormatFlag,
@@ -52,19 +52,19 @@ const ps: CommandSpec = {
     { name: "size", short: "s", kind: "bool", help: "Display total file sizes" },
   ],
   run: async ({ cli, flags }) => {
-    const last = flags.on("latest") ? 1 : (flags.number("last") ?? -1);
+    const last = flags.isEnabled("latest") ? 1 : (flags.number("last") ?? -1);
     const containers = await cli.engine().json<ContainerSummaryJson[]>("GET", "/containers/json", {
       query: {
-        all: flags.on("all") ? "1" : null,
-        size: flags.on("size") ? "1" : null,
+        all: flags.isEnabled("all") ? "1" : null,
+        size: flags.isEnabled("size") ? "1" : null,
         limit: last > 0 ? String(last) : null,
         filters: filterQuery(filterMap(flags.list("filter"))),
       },
     });
     cli.out.write(
-      renderList(layout(cli, flags.on("no-trunc"), flags.on("size")), containers, {
+      renderList(layout(cli, flags.isEnabled("no-trunc"), flags.isEnabled("size")), containers, {
         format: flags.text("format"),
-        quiet: flags.on("quiet"),
+        quiet: flags.isEnabled("quiet"),
       }),
     );
     return 0;
@@ -97,9 +97,9 @@ const logs: CommandSpec = {
         stdout: "1",
         stderr: "1",
         tail: flags.text("tail") ?? "all",
-        follow: flags.on("follow") ? "1" : null,
-        timestamps: flags.on("timestamps") ? "1" : null,
-        details: flags.on("details") ? "1" : null,
+        follow: flags.isEnabled("follow") ? "1" : null,
+        timestamps: flags.isEnabled("timestamps") ? "1" : null,
+        details: flags.isEnabled("details") ? "1" : null,
         since: since === null ? null : timestamp(since, cli.now()),
         until: until === null ? null : timestamp(until, cli.now()),
       },
@@ -171,11 +171,14 @@ const inspect: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const type = flags.text("type") ?? "";
     if (type !== "" && !(type in inspectPaths)) {
-      const known = Object.keys(inspectPaths)
+      const supportedTypes = Object.keys(inspectPaths)
         .sort()
         .map((kind) => JSON.stringify(kind))
         .join(", ");
-      throw failure("invalid", `unknown type: ${JSON.stringify(type)}: must be one of ${known}`);
+      throw failure(
+        "invalid",
+        `unknown type: ${JSON.stringify(type)}: must be one of ${supportedTypes}`,
+      );
     }
     return await inspectAll(cli, args, flags.text("format"), (reference) =>
       inspectAny(cli, reference, type === "" ? defaultKinds : [type], type === ""),
@@ -231,7 +234,7 @@ function layout(cli: Cli, noTrunc: boolean, withSize: boolean): ListLayout<Conta
       Image: { header: "IMAGE", value: image },
       Command: { header: "COMMAND", value: ({ Command }) => command(Command) },
       CreatedAt: { header: "CREATED AT", value: ({ Created }) => formatUtcTime(Created) },
-      RunningFor: { header: "CREATED", value: ({ Created }) => ago(Created, cli.now()) },
+      RunningFor: { header: "CREATED", value: ({ Created }) => timeAgo(Created, cli.now()) },
       Ports: { header: "PORTS", value: formatPorts },
       State: { header: "STATE", value: ({ State }) => State },
       Status: { header: "STATUS", value: ({ Status }) => Status },

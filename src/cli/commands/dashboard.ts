@@ -15,14 +15,14 @@ export const dashboard: CommandSpec = {
     },
   ],
   run: async ({ cli, flags }) => {
-    if (flags.on("sign-out-all")) {
-      await cli.engine().plainJson("DELETE", "/shoal/v1/dashboard/sign-ins");
+    if (flags.isEnabled("sign-out-all")) {
+      await cli.engine().unversionedJson("DELETE", "/shoal/v1/dashboard/sign-ins");
       printLine(cli, "All dashboard sign-ins have been revoked.");
       return 0;
     }
     const { URL } = await cli
       .engine()
-      .plainJson<{ URL: string }>("POST", "/shoal/v1/dashboard/link");
+      .unversionedJson<{ URL: string }>("POST", "/shoal/v1/dashboard/link");
     printLine(cli, URL);
     return 0;
   },

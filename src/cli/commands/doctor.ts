@@ -45,7 +45,7 @@ export const doctor: CommandSpec = {
       }),
     );
     if (format === "json") printLine(cli, hostDoctorJson(findings));
-    else cli.out.write(hostDoctorText(findings, hostname(), flags.on("verbose")));
+    else cli.out.write(hostDoctorText(findings, hostname(), flags.isEnabled("verbose")));
     return findings.some(({ status }) => status === "failed") ? 1 : 0;
   },
 };

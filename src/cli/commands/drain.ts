@@ -49,7 +49,7 @@ export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: numb
   }
 }
 
-/** Formats a count as "1 task is" or "2 tasks are". */
+/** Formats a task count with its verb, such as "1 task is" or "2 tasks are". */
 export function formatTaskCount(count: number): string {
   return count === 1 ? "1 task is" : `${count} tasks are`;
 }

@@ -10,7 +10,7 @@ import type { CommandSpec, GroupSpec } from "../command.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { readJsonLines } from "../output/json-lines.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
-import { ago, humanSize, shortId } from "../output/units.ts";
+import { humanSize, shortId, timeAgo } from "../output/units.ts";
 import { filterFlag, inspectFormatFlag, listFormatFlag, quietFlag } from "./common-flags.ts";
 import { forEach } from "./each.ts";
 
@@ -49,16 +49,16 @@ const list: Omit<CommandSpec, "name"> = {
     if (args[0] !== undefined) filters["reference"] = { ...filters["reference"], [args[0]]: true };
     const images = await cli.engine().json<ImageSummaryJson[]>("GET", "/images/json", {
       query: {
-        all: flags.on("all") ? "1" : null,
+        all: flags.isEnabled("all") ? "1" : null,
         filters: Object.keys(filters).length > 0 ? filterQuery(filters) : null,
       },
     });
-    const showDigests = flags.on("digests");
+    const showDigests = flags.isEnabled("digests");
     const rows = images.flatMap((image) => imageRows(image, showDigests));
     cli.out.write(
-      renderList(layout(cli, flags.on("no-trunc"), showDigests), rows, {
+      renderList(layout(cli, flags.isEnabled("no-trunc"), showDigests), rows, {
         format: flags.text("format"),
-        quiet: flags.on("quiet"),
+        quiet: flags.isEnabled("quiet"),
       }),
     );
     return 0;
@@ -90,7 +90,7 @@ const load: CommandSpec = {
       throw failure("invalid", "requested load from stdin, but stdin is empty");
     }
     await loadArchive(cli, file === null ? cli.input() : openFile(file), {
-      quiet: flags.on("quiet"),
+      quiet: flags.isEnabled("quiet"),
       platform: flags.text("platform"),
     });
     return 0;
@@ -149,8 +149,8 @@ const remove: Omit<CommandSpec, "name"> = {
         .engine()
         .json<{ Untagged?: string; Deleted?: string }[]>("DELETE", `/images/${imagePath(image)}`, {
           query: {
-            force: flags.on("force") ? "1" : null,
-            noprune: flags.on("no-prune") ? "1" : null,
+            force: flags.isEnabled("force") ? "1" : null,
+            noprune: flags.isEnabled("no-prune") ? "1" : null,
           },
         });
       for (const { Untagged, Deleted } of removed ?? []) {
@@ -197,20 +197,25 @@ export const imageGroup: GroupSpec = {
   name: "image",
   summary: "Manage images",
   commands: [
-    { ...importImage, alsoCalled: ["shoal import"] },
+    { ...importImage, helpAliases: ["shoal import"] },
     inspect,
-    { ...load, alsoCalled: ["shoal load"] },
-    { ...list, name: "ls", aliases: ["list"], alsoCalled: ["shoal image list", "shoal images"] },
-    { ...remove, name: "rm", aliases: ["remove"], alsoCalled: ["shoal image remove", "shoal rmi"] },
-    { ...tag, alsoCalled: ["shoal tag"] },
+    { ...load, helpAliases: ["shoal load"] },
+    { ...list, name: "ls", aliases: ["list"], helpAliases: ["shoal image list", "shoal images"] },
+    {
+      ...remove,
+      name: "rm",
+      aliases: ["remove"],
+      helpAliases: ["shoal image remove", "shoal rmi"],
+    },
+    { ...tag, helpAliases: ["shoal tag"] },
   ],
 };
 export const imageCommands: readonly CommandSpec[] = [
-  { ...list, name: "images", alsoCalled: ["shoal image ls", "shoal image list"] },
-  { ...load, alsoCalled: ["shoal image load"] },
-  { ...importImage, alsoCalled: ["shoal image import"] },
-  { ...remove, name: "rmi", alsoCalled: ["shoal image rm", "shoal image remove"] },
-  { ...tag, alsoCalled: ["shoal image tag"] },
+  { ...list, name: "images", helpAliases: ["shoal image ls", "shoal image list"] },
+  { ...load, helpAliases: ["shoal image load"] },
+  { ...importImage, helpAliases: ["shoal image import"] },
+  { ...remove, name: "rmi", helpAliases: ["shoal image rm", "shoal image remove"] },
+  { ...tag, helpAliases: ["shoal image tag"] },
 ];
 
 /**
@@ -300,7 +305,7 @@ function layout(cli: Cli, noTrunc: boolean, digests: boolean): ListLayout<ImageR
         value: ({ image }) => ((image.Containers ?? -1) < 0 ? "N/A" : String(image.Containers)),
       },
       CreatedAt: { header: "CREATED AT", value: ({ image }) => formatUtcTime(image.Created) },
-      CreatedSince: { header: "CREATED", value: ({ image }) => ago(image.Created, cli.now()) },
+      CreatedSince: { header: "CREATED", value: ({ image }) => timeAgo(image.Created, cli.now()) },
       Digest: { header: "DIGEST", value: ({ digest }) => digest },
       ID: { header: "IMAGE ID", value: ({ image }) => (noTrunc ? image.Id : shortId(image.Id)) },
       Repository: { header: "REPOSITORY", value: ({ repository }) => repository },

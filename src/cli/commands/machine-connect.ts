@@ -44,7 +44,7 @@ const env: CommandSpec = {
     const shell = shellName(flags.text("shell"), cli.env["SHELL"]);
     const storage = flags.text("storage-path");
     const storageOption = storage === null ? "" : ` --storage-path ${shellQuote(storage)}`;
-    if (flags.on("unset")) {
+    if (flags.isEnabled("unset")) {
       cli.out.write(unsetText(shell, envNames, `shoal machine env${storageOption} -u`));
       return 0;
     }
@@ -59,12 +59,12 @@ const env: CommandSpec = {
       );
     }
     requireProvisioned(record);
-    if (flags.on("swarm")) await requireManager(machines, record);
+    if (flags.isEnabled("swarm")) await requireManager(machines, record);
     const variables = {
       ...tlsVariables(machines, driver.url(record)),
       DOCKER_HOST: driver.url(record),
       DOCKER_MACHINE_NAME: name,
-      ...(flags.on("no-proxy") ? noProxy(cli.env, driver.address(record)) : {}),
+      ...(flags.isEnabled("no-proxy") ? noProxy(cli.env, driver.address(record)) : {}),
     };
     cli.out.write(envText(shell, variables, `shoal machine env${storageOption} ${name}`));
     return 0;
@@ -82,7 +82,7 @@ const config: CommandSpec = {
     const [name = ""] = await machineNames(machines, args);
     const record = await runningMachine(machines, name);
     requireProvisioned(record);
-    if (flags.on("swarm")) await requireManager(machines, record);
+    if (flags.isEnabled("swarm")) await requireManager(machines, record);
     const url = machines.driver(record.driver).url(record);
     const certDirectory = machines.store.certificates;
     if (url.startsWith("tcp://")) {

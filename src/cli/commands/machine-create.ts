@@ -27,7 +27,7 @@ const driverFlag: FlagSpec = {
   help: "Driver to create machine with",
   default: "netns",
 };
-const keepFlag: FlagSpec = {
+const keepOnFailureFlag: FlagSpec = {
   name: "keep-on-failure",
   kind: "bool",
   help: "Keep the machine running for debugging if creation fails",
@@ -104,7 +104,7 @@ export const create: CommandSpec = {
   flags: [
     storageFlag,
     driverFlag,
-    keepFlag,
+    keepOnFailureFlag,
     subnetFlag,
     ...engineFlags,
     ...sizeFlags,
@@ -133,14 +133,14 @@ export const create: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const machines = open(cli, flags);
     const options = {
-      keepOnFailure: flags.on("keep-on-failure"),
+      keepOnFailure: flags.isEnabled("keep-on-failure"),
       progress: (name: string, step: CreateStep) => warn(cli, `(${name}) ${stepMessages[step]}...`),
     };
-    const resumed = flags.text("resume");
-    const name = resumed ?? args[0];
+    const resumeName = flags.text("resume");
+    const name = resumeName ?? args[0];
     if (name === undefined) throw failure("invalid", "Error: No machine name specified");
     try {
-      if (resumed !== null) await machines.resume(resumed, options);
+      if (resumeName !== null) await machines.resume(resumeName, options);
       else {
         await machines.create(
           {
@@ -183,7 +183,7 @@ export const machineFlags: Readonly<
 > = {
   storage: storageFlag,
   driver: driverFlag,
-  keep: keepFlag,
+  keep: keepOnFailureFlag,
   subnet: subnetFlag,
   package: packageFlag,
 };
@@ -231,10 +231,10 @@ function parseSizeFlags(cli: Cli, flags: Flags): MachineSize | null {
 
 function swarmPlan(flags: Flags): SwarmPlan | null {
   const join = flags.text("join");
-  if (join !== null && flags.on("swarm-init")) {
+  if (join !== null && flags.isEnabled("swarm-init")) {
     throw failure("invalid", "--join and --swarm-init cannot be used together");
   }
-  if (flags.on("swarm-init")) return { kind: "init" };
+  if (flags.isEnabled("swarm-init")) return { kind: "init" };
   if (join === null) return null;
   const separatorIndex = join.indexOf("@");
   if (separatorIndex <= 0 || separatorIndex === join.length - 1)

@@ -32,10 +32,10 @@ export const ls: CommandSpec = {
   run: async ({ cli, flags }) => {
     const filters = parseFilters(flags.list("filter"));
     const machines = open(cli, flags);
-    const isQuiet = flags.on("quiet");
-    const broken: MachineView[] = [];
+    const isQuiet = flags.isEnabled("quiet");
+    const unreadableMachines: MachineView[] = [];
     const records = await machines.store.list((name, error) =>
-      broken.push({
+      unreadableMachines.push({
         name,
         driver: "",
         state: "Error",
@@ -50,7 +50,7 @@ export const ls: CommandSpec = {
     const seconds = flags.number("timeout");
     const timeoutMs = seconds === null ? listTimeoutMs : seconds * 1000;
     const views = await Promise.all(records.map((record) => machines.view(record, timeoutMs)));
-    const matching = [...views, ...broken].filter((view) =>
+    const matching = [...views, ...unreadableMachines].filter((view) =>
       Object.values(filters).every((alternatives) =>
         alternatives?.some((isMatch) => isMatch(view)),
       ),

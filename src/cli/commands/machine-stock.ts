@@ -21,7 +21,11 @@ export const stockFlags: readonly FlagSpec[] = [
   { name: "no-provision", kind: "bool", help: "Do not install Shoal; requires --os" },
 ];
 
-/** Returns null without --os. `provisioningFlags` names the flags that --no-provision excludes. Throws `invalid`. */
+/**
+ * Parses the flags for a stock operating system, or returns null if --os is not set.
+ * `provisioningFlags` lists the flags that conflict with --no-provision. Throws `invalid` for a
+ * conflict.
+ */
 export function stockGuest(
   cli: Cli,
   flags: Flags,
@@ -35,15 +39,22 @@ export function stockGuest(
   }
   const driver = driverName(cli, flags);
   if (driver !== "qemu") throw failure("invalid", `--os requires the qemu driver, not ${driver}`);
-  const provision = !flags.on("no-provision");
-  const excluded = provisioningFlags.find((name) => flags.has(name));
-  if (!provision && excluded !== undefined) {
-    throw failure("invalid", `--${excluded} has no effect with --no-provision: remove one of them`);
+  const provision = !flags.isEnabled("no-provision");
+  const conflictingFlag = provisioningFlags.find((name) => flags.has(name));
+  if (!provision && conflictingFlag !== undefined) {
+    throw failure(
+      "invalid",
+      `--${conflictingFlag} has no effect with --no-provision: remove one of them`,
+    );
   }
-  return { system: parseStockSystem(os), userData: userData(flags.text("user-data")), provision };
+  return {
+    system: parseStockSystem(os),
+    userData: readUserData(flags.text("user-data")),
+    provision,
+  };
 }
 
-function userData(file: string | null): string | null {
+function readUserData(file: string | null): string | null {
   try {
     return file === null ? null : readFileSync(file, "utf8");
   } catch (error) {

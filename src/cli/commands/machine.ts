@@ -119,7 +119,7 @@ const sshCommand: CommandSpec = {
     const [name = "", ...command] =
       argsWithName[1] === "--" ? [argsWithName[0] ?? "", ...argsWithName.slice(2)] : argsWithName;
     const isTerminal = cli.input().isTTY === true && cli.out.isTTY === true;
-    const tty = flags.has("tty") ? flags.on("tty") : command.length === 0 && isTerminal;
+    const tty = flags.has("tty") ? flags.isEnabled("tty") : command.length === 0 && isTerminal;
     return await ssh(machines, name, command, tty);
   },
 };
@@ -148,11 +148,15 @@ const scpCommand: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const machines = open(cli, flags);
     const [from, to] = [parseCopyLocation(args[0] ?? ""), parseCopyLocation(args[1] ?? "")];
-    const recursive = flags.on("recursive");
-    if (flags.on("delta")) {
-      const shoal = [process.execPath, process.argv[1] ?? "shoal"];
-      const sshArgs = [...shoal, "machine", "ssh", "--storage-path", machines.store.path];
-      return await copyDelta(from, to, { recursive, quiet: flags.on("quiet"), enter: sshArgs });
+    const recursive = flags.isEnabled("recursive");
+    if (flags.isEnabled("delta")) {
+      const shoalCommand = [process.execPath, process.argv[1] ?? "shoal"];
+      const sshArgs = [...shoalCommand, "machine", "ssh", "--storage-path", machines.store.path];
+      return await copyDelta(from, to, {
+        recursive,
+        quiet: flags.isEnabled("quiet"),
+        enter: sshArgs,
+      });
     }
     await scp(machines, from, to, recursive);
     return 0;
@@ -173,7 +177,7 @@ const mount: CommandSpec = {
     const { machine, path } = parseCopyLocation(args[0] ?? "");
     const [name = ""] = machine === null ? await namesOrDefault(machines, []) : [machine];
     const directory = resolve(args[1] ?? path);
-    if (flags.on("unmount")) await unmountDirectory(directory);
+    if (flags.isEnabled("unmount")) await unmountDirectory(directory);
     else await mountDirectory(machines, name, path, directory);
     return 0;
   },
@@ -211,8 +215,8 @@ const rm: CommandSpec = {
     printLine(cli, `About to remove ${args.join(", ")}`);
     printLine(cli, "WARNING: This action will delete both local reference and remote instance.");
     if (!(await confirmAction(cli, flags))) return 1;
-    return await eachMachine(cli, args, async (name) => {
-      await machines.remove(name, flags.on("force"));
+    return await forEachMachine(cli, args, async (name) => {
+      await machines.remove(name, flags.isEnabled("force"));
       printLine(cli, `Successfully removed ${name}`);
     });
   },
@@ -262,7 +266,7 @@ function lifecycleCommand(
       : [storageFlag],
     run: async ({ cli, args, flags }) => {
       const machines = open(cli, flags);
-      return await eachMachine(cli, await namesOrDefault(machines, args), async (machine) => {
+      return await forEachMachine(cli, await namesOrDefault(machines, args), async (machine) => {
         warn(cli, `${progressVerb} "${machine}"...`);
         try {
           await machines[name](machine);
@@ -299,18 +303,18 @@ const regenerateCerts: CommandSpec = {
     printLine(cli, "Regenerate TLS machine certs?  Warning: this is irreversible.");
     if (!(await confirmAction(cli, flags))) return 1;
     warn(cli, "Regenerating TLS certificates");
-    if (!flags.on("client-certs")) {
-      return await eachMachine(cli, names, (name) => machines.renewCertificates(name));
+    if (!flags.isEnabled("client-certs")) {
+      return await forEachMachine(cli, names, (name) => machines.renewCertificates(name));
     }
     // A new CA invalidates all existing certificates, so every machine needs a new one.
-    const all = (await machines.store.list()).filter(
+    const machinesToRenew = (await machines.store.list()).filter(
       (record) =>
         isProvisioned(record) && machines.driver(record.driver).renewCertificates !== undefined,
     );
     await removeClientCertificates(machines.store.certificates);
-    return await eachMachine(
+    return await forEachMachine(
       cli,
-      all.map(({ name }) => name),
+      machinesToRenew.map(({ name }) => name),
       (name) => machines.renewCertificates(name),
     );
   },
@@ -391,7 +395,7 @@ export const machineCommands: readonly CommandSpec[] = [
 
 /** Prompts the user for confirmation. -y and -f skip the prompt. */
 export async function confirmAction(cli: Cli, flags: Flags): Promise<boolean> {
-  if (flags.on("y") || flags.on("force")) return true;
+  if (flags.isEnabled("y") || flags.isEnabled("force")) return true;
   const prompt = createInterface({ input: cli.input(), output: cli.raw.out });
   try {
     // Treat end of input, such as from /dev/null, as "no".
@@ -405,7 +409,7 @@ export async function confirmAction(cli: Cli, flags: Flags): Promise<boolean> {
 
 export const removeFlags: readonly FlagSpec[] = forceRmFlags;
 
-async function eachMachine(
+async function forEachMachine(
   cli: Cli,
   names: readonly string[],
   operation: (name: string) => Promise<void>,

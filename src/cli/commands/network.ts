@@ -99,23 +99,23 @@ const create: CommandSpec = {
         ? { AuxiliaryAddresses: auxiliary }
         : {}),
     }));
-    const from = flags.text("config-from");
+    const configFrom = flags.text("config-from");
     const body = {
       Name: args[0] ?? "",
       Driver: flags.text("driver") ?? "bridge",
       Scope: flags.text("scope") ?? "",
-      ...(flags.has("ipv4") ? { EnableIPv4: flags.on("ipv4") } : {}),
-      ...(flags.has("ipv6") ? { EnableIPv6: flags.on("ipv6") } : {}),
+      ...(flags.has("ipv4") ? { EnableIPv4: flags.isEnabled("ipv4") } : {}),
+      ...(flags.has("ipv6") ? { EnableIPv6: flags.isEnabled("ipv6") } : {}),
       IPAM: {
         Driver: flags.text("ipam-driver") ?? "default",
         Options: labelMap(flags.list("ipam-opt")),
         Config: config,
       },
-      Internal: flags.on("internal"),
-      Attachable: flags.on("attachable"),
-      Ingress: flags.on("ingress"),
-      ConfigOnly: flags.on("config-only"),
-      ConfigFrom: from === null ? null : { Network: from },
+      Internal: flags.isEnabled("internal"),
+      Attachable: flags.isEnabled("attachable"),
+      Ingress: flags.isEnabled("ingress"),
+      ConfigOnly: flags.isEnabled("config-only"),
+      ConfigFrom: configFrom === null ? null : { Network: configFrom },
       Options: labelMap(flags.list("opt")),
       Labels: labelMap(flags.list("label")),
     };
@@ -144,9 +144,9 @@ const ls: CommandSpec = {
       .json<NetworkJson[]>("GET", "/networks", { query: { filters } });
     networks.sort((a, b) => naturalOrder(a.Name, b.Name));
     cli.out.write(
-      renderList(layout(flags.on("no-trunc")), networks, {
+      renderList(layout(flags.isEnabled("no-trunc")), networks, {
         format: flags.text("format"),
-        quiet: flags.on("quiet"),
+        quiet: flags.isEnabled("quiet"),
       }),
     );
     return 0;
@@ -165,7 +165,7 @@ const inspect: CommandSpec = {
   run: async ({ cli, args, flags }) =>
     await inspectAll(cli, args, flags.text("format"), (reference) =>
       cli.engine().json("GET", `/networks/${encodeURIComponent(reference)}`, {
-        query: { verbose: flags.on("verbose") ? "true" : null },
+        query: { verbose: flags.isEnabled("verbose") ? "true" : null },
       }),
     ),
 };
@@ -184,7 +184,8 @@ const rm: CommandSpec = {
       try {
         await cli.engine().json("DELETE", `/networks/${encodeURIComponent(network)}`);
       } catch (error) {
-        if (flags.on("force") && error instanceof DaemonError && error.status === 404) return;
+        if (flags.isEnabled("force") && error instanceof DaemonError && error.status === 404)
+          return;
         throw error;
       }
       printLine(cli, network);
@@ -207,12 +208,12 @@ const doctor: CommandSpec = {
     }
     const { Checks: checks } = await cli
       .engine()
-      .plainJson<{ Checks: NetworkCheckJson[] }>("GET", "/shoal/v1/networks/doctor", {
+      .unversionedJson<{ Checks: NetworkCheckJson[] }>("GET", "/shoal/v1/networks/doctor", {
         query: { network: args[0] ?? null },
       });
     const failed = checks.filter(({ Problem }) => Problem !== null);
     if (format === "json") printLine(cli, goJson(checks));
-    else cli.out.write(doctorText(checks, flags.on("verbose")));
+    else cli.out.write(doctorText(checks, flags.isEnabled("verbose")));
     return failed.length > 0 ? 1 : 0;
   },
 };

@@ -35,7 +35,7 @@ const ls: CommandSpec = {
   run: async ({ cli, flags }) => {
     const filters = filterQuery(filterMap(flags.list("filter")));
     const nodes = await cli.engine().json<NodeJson[]>("GET", "/nodes", { query: { filters } });
-    const isQuiet = flags.on("quiet");
+    const isQuiet = flags.isEnabled("quiet");
     const info = isQuiet ? null : await cli.engine().json<InfoJson>("GET", "/info");
     nodes.sort((a, b) => naturalOrder(hostname(a), hostname(b)));
     const format = { format: flags.text("format"), quiet: isQuiet };
@@ -75,9 +75,9 @@ const ps: CommandSpec = {
       cli.out.write(
         await taskTable(cli, tasks, {
           format: flags.text("format"),
-          quiet: flags.on("quiet"),
-          noTrunc: flags.on("no-trunc"),
-          noResolve: flags.on("no-resolve"),
+          quiet: flags.isEnabled("quiet"),
+          noTrunc: flags.isEnabled("no-trunc"),
+          noResolve: flags.isEnabled("no-resolve"),
         }),
       );
     }
@@ -92,13 +92,14 @@ const inspect: CommandSpec = {
   arguments: [1, null],
   flags: [inspectFormatFlag, prettyFlag],
   run: async ({ cli, args, flags }) => {
-    const get = async (reference: string): Promise<NodeJson> =>
+    const getNode = async (reference: string): Promise<NodeJson> =>
       await cli.engine().json<NodeJson>("GET", `/nodes/${await resolveSelf(cli, reference)}`);
-    if (!flags.on("pretty")) return await inspectAll(cli, args, flags.text("format"), get);
+    if (!flags.isEnabled("pretty"))
+      return await inspectAll(cli, args, flags.text("format"), getNode);
     if (flags.has("format"))
       throw failure("invalid", "--format is incompatible with human friendly format");
     return await forEach(cli, args, async (reference) => {
-      cli.out.write(nodePretty(await get(reference)));
+      cli.out.write(nodePretty(await getNode(reference)));
     });
   },
 };
@@ -150,14 +151,14 @@ const drain: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const reference = args[0] ?? "";
     await changeNode(cli, reference, (node) => ({ ...node.Spec, Availability: "drain" }));
-    if (!flags.on("wait")) {
+    if (!flags.isEnabled("wait")) {
       printLine(cli, reference);
       return 0;
     }
     const node = await cli
       .engine()
       .json<NodeJson>("GET", `/nodes/${await resolveSelf(cli, reference)}`);
-    const timeoutNs = flags.ns("timeout");
+    const timeoutNs = flags.durationNs("timeout");
     await waitUntilDrained(cli, node, timeoutNs === null ? defaultDrainTimeoutMs : timeoutNs / 1e6);
     return 0;
   },
@@ -200,7 +201,7 @@ const rm: CommandSpec = {
   run: async ({ cli, args, flags }) =>
     await forEach(cli, args, async (node) => {
       await cli.engine().json("DELETE", `/nodes/${encodeURIComponent(node)}`, {
-        query: { force: flags.on("force") ? "1" : null },
+        query: { force: flags.isEnabled("force") ? "1" : null },
       });
       printLine(cli, node);
     }),
@@ -271,18 +272,16 @@ function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/**
- * Returns the list layout. `self` is the local node's ID, which is marked with an asterisk in table
- * output.
- */
-function layout(self: string, isTable: boolean): ListLayout<NodeJson> {
+/** Returns the list layout. The local node is marked with an asterisk in table output. */
+function layout(localNodeId: string, isTable: boolean): ListLayout<NodeJson> {
   return {
     columns: {
       ID: {
         header: "ID",
-        value: (node) => (!isTable ? node.ID : node.ID === self ? `${node.ID} *` : `${node.ID}  `),
+        value: (node) =>
+          !isTable ? node.ID : node.ID === localNodeId ? `${node.ID} *` : `${node.ID}  `,
       },
-      Self: { header: "SELF", value: (node) => String(node.ID === self), bool: true },
+      Self: { header: "SELF", value: (node) => String(node.ID === localNodeId), bool: true },
       Hostname: { header: "HOSTNAME", value: hostname },
       Status: { header: "STATUS", value: (node) => capitalize(node.Status.State) },
       Availability: { header: "AVAILABILITY", value: (node) => capitalize(node.Spec.Availability) },

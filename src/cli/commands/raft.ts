@@ -86,7 +86,7 @@ const repair: CommandSpec = {
           printLine(cli, `  ${what}`);
           printLine(cli, `    data lost: ${loses}`);
         }
-        return flags.on("yes");
+        return flags.isEnabled("yes");
       }),
     );
     if (stepCount === 0) return 0;
@@ -119,7 +119,7 @@ async function withExitCodes<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
-    const refused = (error as { readonly code?: unknown } | null)?.code === "failed-precondition";
-    throw new CommandError(errorMessage(error), refused ? problemsExitCode : unreadableExitCode);
+    const isRefused = (error as { readonly code?: unknown } | null)?.code === "failed-precondition";
+    throw new CommandError(errorMessage(error), isRefused ? problemsExitCode : unreadableExitCode);
   }
 }

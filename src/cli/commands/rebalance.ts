@@ -20,7 +20,7 @@ export const rebalance: CommandSpec = {
     { name: "detach", short: "d", kind: "bool", help: "Do not wait until all tasks have moved" },
   ],
   run: async ({ cli, args, flags }) => {
-    const isDryRun = flags.on("dry-run");
+    const isDryRun = flags.isEnabled("dry-run");
     const plan = await requestRebalance(cli, isDryRun ? "GET" : "POST", args);
     if (plan.Moves.length === 0) {
       printLine(
@@ -31,7 +31,7 @@ export const rebalance: CommandSpec = {
       const rows = plan.Moves.map((move) => [move.TaskName, move.From, move.To, move.Reason]);
       cli.out.write(renderTable(["TASK", "FROM", "TO", "WHY"], rows));
     }
-    if (!isDryRun && !flags.on("detach")) await waitUntilMoved(cli, args, plan.Moves.length);
+    if (!isDryRun && !flags.isEnabled("detach")) await waitUntilMoved(cli, args, plan.Moves.length);
     return 0;
   },
 };
@@ -44,7 +44,7 @@ async function requestRebalance(
   const query = new URLSearchParams(services.map((service) => ["service", service]));
   return await cli
     .engine()
-    .plainJson<RebalanceJson>(method, `/shoal/v1/placement/rebalance?${query}`);
+    .unversionedJson<RebalanceJson>(method, `/shoal/v1/placement/rebalance?${query}`);
 }
 
 /**

@@ -63,7 +63,7 @@ const create: CommandSpec = {
       env: cli.env,
     };
     const spec = createSpec(image, command, flags, context);
-    if (flags.on("dry-run")) return await showDryRun(cli, spec);
+    if (flags.isEnabled("dry-run")) return await showDryRun(cli, spec);
     const created = await cli
       .engine()
       .json<{ ID: string; Warnings?: string[] | null }>("POST", "/services/create", {
@@ -72,7 +72,7 @@ const create: CommandSpec = {
       });
     printWarnings(cli, created.Warnings);
     printLine(cli, created.ID);
-    if (!flags.on("detach")) await waitForService(cli, created.ID, flags.on("quiet"));
+    if (!flags.isEnabled("detach")) await waitForService(cli, created.ID, flags.isEnabled("quiet"));
     return 0;
   },
 };
@@ -88,11 +88,11 @@ const ls: CommandSpec = {
     const services = await cli.engine().json<ServiceJson[]>("GET", "/services", {
       query: {
         filters: filterQuery(filterMap(flags.list("filter"))),
-        status: flags.on("quiet") ? null : "true",
+        status: flags.isEnabled("quiet") ? null : "true",
       },
     });
     services.sort((a, b) => naturalOrder(a.Spec.Name ?? "", b.Spec.Name ?? ""));
-    const format = { format: flags.text("format"), quiet: flags.on("quiet") };
+    const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
     cli.out.write(renderList(layout, services, format));
     return 0;
   },
@@ -112,10 +112,10 @@ const ps: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) => {
     const ids: Record<string, true> = {};
-    const unknown: string[] = [];
+    const notFoundErrors: string[] = [];
     for (const reference of args) {
       const id = await findService(cli, reference);
-      if (id === null) unknown.push(`no such service: ${reference}`);
+      if (id === null) notFoundErrors.push(`no such service: ${reference}`);
       else ids[id] = true;
     }
     if (Object.keys(ids).length > 0) {
@@ -126,13 +126,13 @@ const ps: CommandSpec = {
       cli.out.write(
         await taskTable(cli, tasks, {
           format: flags.text("format"),
-          quiet: flags.on("quiet"),
-          noTrunc: flags.on("no-trunc"),
-          noResolve: flags.on("no-resolve"),
+          quiet: flags.isEnabled("quiet"),
+          noTrunc: flags.isEnabled("no-trunc"),
+          noResolve: flags.isEnabled("no-resolve"),
         }),
       );
     }
-    if (unknown.length > 0) throw failure("not-found", unknown.join("\n"));
+    if (notFoundErrors.length > 0) throw failure("not-found", notFoundErrors.join("\n"));
     return 0;
   },
 };
@@ -144,7 +144,7 @@ const inspect: CommandSpec = {
   arguments: [1, null],
   flags: [inspectFormatFlag, prettyFlag],
   run: async ({ cli, args, flags }) => {
-    const get = async (reference: string): Promise<ServiceJson> => {
+    const getWithDefaults = async (reference: string): Promise<ServiceJson> => {
       try {
         return await cli
           .engine()
@@ -156,11 +156,12 @@ const inspect: CommandSpec = {
         throw failure("not-found", `Error: no such service: ${reference}`);
       }
     };
-    if (!flags.on("pretty")) return await inspectAll(cli, args, flags.text("format"), get);
+    if (!flags.isEnabled("pretty"))
+      return await inspectAll(cli, args, flags.text("format"), getWithDefaults);
     if (flags.has("format"))
       throw failure("invalid", "--format is incompatible with human friendly format");
     return await forEach(cli, args, async (reference) => {
-      const service = await get(reference);
+      const service = await getWithDefaults(reference);
       const names = new Map<string, string>();
       for (const { Target } of service.Spec.TaskTemplate.Networks ?? []) {
         const network = await cli
@@ -209,19 +210,19 @@ const logs: CommandSpec = {
         stderr: "1",
         details: "1",
         tail: flags.text("tail") ?? "all",
-        follow: flags.on("follow") ? "1" : null,
-        timestamps: flags.on("timestamps") ? "1" : null,
+        follow: flags.isEnabled("follow") ? "1" : null,
+        timestamps: flags.isEnabled("timestamps") ? "1" : null,
         since: since === null ? null : timestamp(since, cli.now()),
       },
       signal: cli.signal,
     });
     await writeServiceLogs(cli, source, {
-      raw: flags.on("raw"),
-      noTrunc: flags.on("no-trunc"),
-      noResolve: flags.on("no-resolve"),
-      noTaskIds: flags.on("no-task-ids"),
-      details: flags.on("details"),
-      timestamps: flags.on("timestamps"),
+      raw: flags.isEnabled("raw"),
+      noTrunc: flags.isEnabled("no-trunc"),
+      noResolve: flags.isEnabled("no-resolve"),
+      noTaskIds: flags.isEnabled("no-task-ids"),
+      details: flags.isEnabled("details"),
+      timestamps: flags.isEnabled("timestamps"),
       slotDigits: String(slots).length,
     });
     return 0;
@@ -258,12 +259,12 @@ const scale: CommandSpec = {
         continue;
       }
       try {
-        scaled.push(await scaleOne(cli, name, Number(replicas)));
+        scaled.push(await scaleService(cli, name, Number(replicas)));
       } catch (error) {
         errors.push(`${name}: ${errorMessage(error)}`);
       }
     }
-    if (!flags.on("detach")) for (const id of scaled) await waitForService(cli, id, false);
+    if (!flags.isEnabled("detach")) for (const id of scaled) await waitForService(cli, id, false);
     if (errors.length > 0) throw failure("invalid", errors.join("\n"));
     return 0;
   },
@@ -279,18 +280,18 @@ const update: CommandSpec = {
     refuseUnsupported("service update", flags);
     const reference = args[0] ?? "";
     const service = await getService(cli, reference);
-    if (flags.on("rollback")) {
-      const others = serviceUpdateFlags.filter(
+    if (flags.isEnabled("rollback")) {
+      const conflictingFlags = serviceUpdateFlags.filter(
         ({ name }) =>
           flags.has(name) &&
           !["rollback", "detach", "quiet", "no-resolve-image", "with-registry-auth"].includes(name),
       );
-      if (others.length > 0)
+      if (conflictingFlags.length > 0)
         throw failure("invalid", "other flags may not be combined with --rollback");
     }
     const added = await resolveNetworks(cli, flags.list("network-add"));
     const removed = await resolveNetworks(cli, flags.list("network-rm"));
-    const spec = flags.on("rollback")
+    const spec = flags.isEnabled("rollback")
       ? service.Spec
       : updateSpec(service.Spec, flags, {
           networksAdded: added,
@@ -302,13 +303,13 @@ const update: CommandSpec = {
       service,
       spec,
       {
-        registryAuthFrom: flags.on("with-registry-auth") ? null : "spec",
-        rollback: flags.on("rollback") ? "previous" : null,
+        registryAuthFrom: flags.isEnabled("with-registry-auth") ? null : "spec",
+        rollback: flags.isEnabled("rollback") ? "previous" : null,
       },
       authHeaders(cli, flags, spec),
     );
     printLine(cli, reference);
-    if (!flags.on("detach")) await waitForService(cli, service.ID, flags.on("quiet"));
+    if (!flags.isEnabled("detach")) await waitForService(cli, service.ID, flags.isEnabled("quiet"));
     return 0;
   },
 };
@@ -337,7 +338,7 @@ const rollback: CommandSpec = {
     const service = await getService(cli, reference);
     await postUpdate(cli, service, service.Spec, { rollback: "previous" });
     printLine(cli, reference);
-    if (!flags.on("detach")) await waitForService(cli, service.ID, flags.on("quiet"));
+    if (!flags.isEnabled("detach")) await waitForService(cli, service.ID, flags.isEnabled("quiet"));
     return 0;
   },
 };
@@ -362,14 +363,14 @@ const explain: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) => {
     const path = `/shoal/v1/services/${encodeURIComponent(args[0] ?? "")}/explain`;
-    const { Tasks } = await cli.engine().plainJson<{ Tasks: ExplanationJson[] }>("GET", path);
+    const { Tasks } = await cli.engine().unversionedJson<{ Tasks: ExplanationJson[] }>("GET", path);
     const format = flags.text("format");
     if (format === "json") printLine(cli, goJson(Tasks));
     else if (format !== null) {
       const template = parseTemplate(format.replaceAll("\\t", "\t").replaceAll("\\n", "\n"));
       for (const task of Tasks) printLines(cli, template(task));
     } else {
-      cli.out.write(explainText(Tasks, flags.on("verbose"), cli.now(), terminalWidth(cli)));
+      cli.out.write(explainText(Tasks, flags.isEnabled("verbose"), cli.now(), terminalWidth(cli)));
     }
     return 0;
   },
@@ -393,10 +394,10 @@ async function getService(cli: Cli, reference: string): Promise<ServiceJson> {
 async function findService(cli: Cli, reference: string): Promise<string | null> {
   const byId = await listServices(cli, { id: { [reference]: true } });
   const byName = await listServices(cli, { name: { [reference]: true } });
-  const all = [...byId, ...byName];
+  const candidates = [...byId, ...byName];
   const exact =
-    all.find((service) => service.ID === reference) ??
-    all.find((service) => service.Spec.Name === reference);
+    candidates.find((service) => service.ID === reference) ??
+    candidates.find((service) => service.Spec.Name === reference);
   if (exact !== undefined) return exact.ID;
   if (byId.length > 1) {
     throw failure("invalid", `multiple services found with provided prefix: ${reference}`);
@@ -416,7 +417,7 @@ async function resolveNetworks(
   cli: Cli,
   flagValues: readonly string[],
 ): Promise<NonNullable<TaskTemplateJson["Networks"]>> {
-  const found: NonNullable<TaskTemplateJson["Networks"]> = [];
+  const attachments: NonNullable<TaskTemplateJson["Networks"]> = [];
   for (const text of flagValues) {
     const { name, aliases, driverOptions } = parseNetwork(text);
     const network = await cli
@@ -424,16 +425,16 @@ async function resolveNetworks(
       .json<NetworkJson>("GET", `/networks/${encodeURIComponent(name)}`, {
         query: { scope: "swarm" },
       });
-    found.push({
+    attachments.push({
       Target: network.Id,
       ...(aliases.length > 0 ? { Aliases: [...aliases] } : {}),
       ...(Object.keys(driverOptions).length > 0 ? { DriverOpts: { ...driverOptions } } : {}),
     });
   }
-  return found.sort((a, b) => ((a.Target ?? "") < (b.Target ?? "") ? -1 : 1));
+  return attachments.sort((a, b) => ((a.Target ?? "") < (b.Target ?? "") ? -1 : 1));
 }
 
-async function scaleOne(cli: Cli, reference: string, replicas: number): Promise<string> {
+async function scaleService(cli: Cli, reference: string, replicas: number): Promise<string> {
   const service = await getService(cli, reference);
   const spec = structuredClone(service.Spec);
   if (spec.Mode.Replicated !== undefined) spec.Mode.Replicated.Replicas = replicas;
@@ -463,7 +464,7 @@ async function postUpdate(
 }
 
 function authHeaders(cli: Cli, flags: Flags, spec: ServiceJson["Spec"]): Record<string, string> {
-  if (!flags.on("with-registry-auth")) return {};
+  if (!flags.isEnabled("with-registry-auth")) return {};
   return registryAuthHeader(cli.env, spec.TaskTemplate.ContainerSpec?.Image ?? "");
 }
 

@@ -3,7 +3,7 @@ import { failure } from "../../lib/errors.ts";
 import type { NodeJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine, terminalWidth } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
-import { renderFitted } from "../output/table.ts";
+import { renderWrappedTable } from "../output/table.ts";
 
 interface ForecastJson {
   readonly KeepsMajority: boolean;
@@ -30,7 +30,7 @@ export const simulate: CommandSpec = {
     const names = [...without, ...args];
     const query = new URLSearchParams(names.map((name) => ["without", name]));
     const [forecast, nodes] = await Promise.all([
-      cli.engine().plainJson<ForecastJson>("GET", `/shoal/v1/nodes/forecast?${query}`),
+      cli.engine().unversionedJson<ForecastJson>("GET", `/shoal/v1/nodes/forecast?${query}`),
       cli.engine().json<readonly NodeJson[]>("GET", "/nodes"),
     ]);
     return printForecast(
@@ -52,16 +52,16 @@ function printForecast(
   nodes: ReadonlyMap<string | null, string>,
   without: readonly string[],
 ): number {
-  const lost = without.join(", ");
+  const lostNodes = without.join(", ");
   if (!KeepsMajority) {
     printLine(
       cli,
-      `Without ${lost}, the swarm would lose quorum. Tasks on other nodes would keep running, but nothing could be rescheduled or changed until quorum is restored.`,
+      `Without ${lostNodes}, the swarm would lose quorum. Tasks on other nodes would keep running, but nothing could be rescheduled or changed until quorum is restored.`,
     );
     return 1;
   }
   if (Tasks.length === 0) {
-    printLine(cli, `No task runs on ${lost}.`);
+    printLine(cli, `No task runs on ${lostNodes}.`);
     return 0;
   }
   const rows = Tasks.map((task) => [
@@ -73,7 +73,9 @@ function printForecast(
       .filter((text) => text !== "")
       .join("; "),
   ]);
-  cli.out.write(renderFitted(["TASK", "FROM", "TO", "AFTER", "NOTE"], rows, terminalWidth(cli)));
+  cli.out.write(
+    renderWrappedTable(["TASK", "FROM", "TO", "AFTER", "NOTE"], rows, terminalWidth(cli)),
+  );
   const moveTimes = Tasks.flatMap(({ AfterMs }) => (AfterMs === null ? [] : [AfterMs]));
   const time = moveTimes.length === 0 ? "" : ` within ${formatSeconds(Math.max(...moveTimes))}`;
   printLine(cli, `\n${moveTimes.length} of ${Tasks.length} tasks would run on other nodes${time}.`);

@@ -65,9 +65,9 @@ export const stackPs: CommandSpec = {
     cli.out.write(
       await taskTable(cli, tasks, {
         format: flags.text("format"),
-        quiet: flags.on("quiet"),
-        noTrunc: flags.on("no-trunc"),
-        noResolve: flags.on("no-resolve"),
+        quiet: flags.isEnabled("quiet"),
+        noTrunc: flags.isEnabled("no-trunc"),
+        noResolve: flags.isEnabled("no-resolve"),
       }),
     );
     return 0;

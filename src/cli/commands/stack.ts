@@ -74,24 +74,24 @@ const deploy: CommandSpec = {
       throw failure("invalid", `invalid stack name: ${JSON.stringify(name)}`);
     }
     const mode = flags.text("resolve-image") ?? "always";
-    const resolveImage = resolveModes.find((known) => known === mode);
+    const resolveImage = resolveModes.find((candidate) => candidate === mode);
     if (resolveImage === undefined) {
       throw failure("invalid", `Invalid option ${mode} for flag --resolve-image`);
     }
-    const timeoutNs = flags.ns("timeout");
-    const shouldWait = flags.on("wait") || timeoutNs !== null;
-    if (shouldWait && flags.on("detach")) {
+    const timeoutNs = flags.durationNs("timeout");
+    const shouldWait = flags.isEnabled("wait") || timeoutNs !== null;
+    if (shouldWait && flags.isEnabled("detach")) {
       throw failure("invalid", "--detach cannot be combined with --wait or --timeout");
     }
     const paths = flags.list("compose-file").flatMap((input) => input.split(","));
     await deployStack(cli, name, await loadStack(cli, name, paths), {
-      prune: flags.on("prune"),
+      prune: flags.isEnabled("prune"),
       resolveImage,
-      withRegistryAuth: flags.on("with-registry-auth"),
+      withRegistryAuth: flags.isEnabled("with-registry-auth"),
     });
-    if (!shouldWait && (!flags.has("detach") || flags.on("detach"))) return 0;
+    if (!shouldWait && (!flags.has("detach") || flags.isEnabled("detach"))) return 0;
     const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
-    await waitForStack(cli, name, timeoutMs, flags.on("quiet"));
+    await waitForStack(cli, name, timeoutMs, flags.isEnabled("quiet"));
     return 0;
   },
 };
@@ -105,7 +105,7 @@ const rm: CommandSpec = {
   run: async ({ cli, args }) =>
     await forEach(cli, args, async (stack) => {
       const filters = filterQuery({ label: { [`${stackLabel}=${stack}`]: true } });
-      let found = 0;
+      let removedCount = 0;
       for (const kind of ["service", "secret", "config", "network"]) {
         const rows = await cli
           .engine()
@@ -113,10 +113,10 @@ const rm: CommandSpec = {
         for (const row of rows) {
           printLine(cli, `Removing ${kind} ${row.Spec?.Name ?? row.Name ?? ""}`);
           await cli.engine().json("DELETE", `/${kind}s/${row.ID ?? row.Id ?? ""}`);
-          found += 1;
+          removedCount += 1;
         }
       }
-      if (found === 0) throw failure("not-found", `Nothing found in stack: ${stack}`);
+      if (removedCount === 0) throw failure("not-found", `Nothing found in stack: ${stack}`);
     }),
 };
 
@@ -133,7 +133,10 @@ interface StackObjectJson {
 
 export const stackCommands: readonly CommandSpec[] = [deploy, stackLs, stackPs, rm];
 
-/** Reads the stack files and prints their warnings. Relative paths start at the first file's directory. */
+/**
+ * Reads the stack files and prints their warnings. Relative paths are resolved against the
+ * directory of the first file.
+ */
 async function loadStack(cli: Cli, name: string, paths: readonly string[]): Promise<Stack> {
   const [first] = paths;
   if (first === undefined) throw failure("invalid", "Specify a Compose file (with --compose-file)");

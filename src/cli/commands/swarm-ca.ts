@@ -60,7 +60,7 @@ export const ca: CommandSpec = {
     },
   ],
   run: async ({ cli, flags }) => {
-    if (flags.on("rotate")) await rotate(cli, flags);
+    if (flags.isEnabled("rotate")) await rotate(cli, flags);
     else {
       const rotationFlag = rotationFlags.find((name) => flags.has(name));
       if (rotationFlag !== undefined) {
@@ -70,7 +70,8 @@ export const ca: CommandSpec = {
         );
       }
     }
-    if (flags.on("rotate") && (flags.on("detach") || flags.on("quiet"))) return 0;
+    if (flags.isEnabled("rotate") && (flags.isEnabled("detach") || flags.isEnabled("quiet")))
+      return 0;
     const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
     const root = swarm.TLSInfo?.TrustRoot ?? "";
     if (root === "") throw failure("not-found", "No CA information available");
@@ -85,27 +86,27 @@ async function rotate(cli: Cli, flags: Flags): Promise<void> {
     await readPemFlag(flags, "ca-cert"),
     await readPemFlag(flags, "ca-key"),
   ];
-  const external = await Promise.all(
+  const externalCas = await Promise.all(
     flags.list("external-ca").map((text) => readExternalCa(text, certificate)),
   );
-  if (external.length > 0 && certificate === "") {
+  if (externalCas.length > 0 && certificate === "") {
     throw failure(
       "invalid",
       "rotating to an external CA requires the `--ca-cert` flag to specify the external CA's cert - to add an external CA with the current root CA certificate, use the `update` command instead",
     );
   }
-  if (certificate !== "" && key === "" && external.length === 0) {
+  if (certificate !== "" && key === "" && externalCas.length === 0) {
     throw failure(
       "invalid",
       "the --ca-cert flag requires that a --ca-key flag and/or --external-ca flag be provided as well",
     );
   }
   const config = swarm.Spec.CAConfig as { readonly ForceRotate?: number };
-  const expiry = flags.ns("cert-expiry");
+  const expiry = flags.durationNs("cert-expiry");
   const CAConfig = {
     ...config,
     ...(expiry !== null && { NodeCertExpiry: expiry }),
-    ...(external.length > 0 && { ExternalCAs: external }),
+    ...(externalCas.length > 0 && { ExternalCAs: externalCas }),
     ...(certificate === "" && key === ""
       ? { ForceRotate: (config.ForceRotate ?? 0) + 1 }
       : { SigningCACert: certificate, SigningCAKey: key }),
@@ -119,7 +120,7 @@ async function rotate(cli: Cli, flags: Flags): Promise<void> {
     },
     body: { ...swarm.Spec, CAConfig },
   });
-  if (!flags.on("detach")) await waitForRotation(cli, flags.on("quiet"));
+  if (!flags.isEnabled("detach")) await waitForRotation(cli, flags.isEnabled("quiet"));
 }
 
 async function readPemFlag(flags: Flags, name: string): Promise<string> {
@@ -139,11 +140,11 @@ async function waitForRotation(cli: Cli, quiet: boolean): Promise<void> {
     const isOutdated = (node: NodeJson) =>
       JSON.stringify(node.Description?.TLSInfo) !== JSON.stringify(swarm.TLSInfo);
     const outdated = nodes.filter(isOutdated);
-    const awaited = outdated.filter(({ Status }) => Status?.State !== "down");
+    const outdatedLiveNodes = outdated.filter(({ Status }) => Status?.State !== "down");
     const line = `${nodes.length - outdated.length} of ${nodes.length} nodes have the new root certificate${formatPendingNodes(outdated)}`;
     if (!quiet && line !== lastLine) warn(cli, escapeLine(line));
     lastLine = line;
-    if (awaited.length === 0 && swarm.RootRotationInProgress !== true) return;
+    if (outdatedLiveNodes.length === 0 && swarm.RootRotationInProgress !== true) return;
     await pause(pollIntervalMs, undefined, { signal: cli.signal });
   }
 }

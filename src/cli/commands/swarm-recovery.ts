@@ -54,10 +54,10 @@ export const recover: CommandSpec = {
   run: async (context) => {
     const { cli, flags } = context;
     const engine = cli.engine();
-    const preview = await engine.plainJson<RecoveryJson>("GET", "/shoal/v1/swarm/recovery");
+    const preview = await engine.unversionedJson<RecoveryJson>("GET", "/shoal/v1/swarm/recovery");
     cli.out.write(recoveryText(escapeValues(preview), cli.now()));
-    if (flags.on("dry-run")) return 0;
-    if (!flags.on("yes")) {
+    if (flags.isEnabled("dry-run")) return 0;
+    if (!flags.isEnabled("yes")) {
       printLine(
         cli,
         "\nNothing was changed. To recover the swarm, run this command again with --yes.",
@@ -120,7 +120,7 @@ async function writeBackup({ cli, flags }: CommandContext, path: string): Promis
   const passphrase = await readPassphrase(flags.text("passphrase-file"));
   const { saveBackup, summarizeBackup } = await import("../../membership/recovery/backup.ts");
   const engine = cli.engine();
-  const content = await engine.plainBytes("POST", "/shoal/v1/swarm/backup");
+  const content = await engine.unversionedBytes("POST", "/shoal/v1/swarm/backup");
   const bytes = await saveBackup(resolve(path), content, passphrase);
   const summary = summarizeBackup(content);
   printLine(
@@ -187,7 +187,7 @@ async function postRestore(
 ): Promise<void> {
   const stream = Readable.from([content], { objectMode: false });
   const headers = { "content-type": "application/octet-stream" };
-  await cli.engine().plainJson("POST", "/shoal/v1/swarm/restore", { query, stream, headers });
+  await cli.engine().unversionedJson("POST", "/shoal/v1/swarm/restore", { query, stream, headers });
 }
 
 async function readBackup(path: string, passphraseFile: string | null): Promise<Uint8Array> {

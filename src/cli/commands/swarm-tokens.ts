@@ -10,7 +10,7 @@ import { cloudConfig, type PackageSource, parsePackageSource } from "../cloud-in
 import type { CommandSpec } from "../command.ts";
 import type { Flags } from "../flag.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
-import { ago, humanDuration } from "../output/units.ts";
+import { humanDuration, timeAgo } from "../output/units.ts";
 import { listFormatFlag, quietFlag } from "./common-flags.ts";
 import { forEach } from "./each.ts";
 
@@ -27,8 +27,11 @@ interface JoinTokenJson {
   /** The token itself, which only `create` returns. */
   readonly Token?: string;
 }
-const path = "/shoal/v1/swarm/join-tokens";
-/** A token in user data stays readable from the cloud's metadata service, so it expires after an hour. */
+const joinTokensPath = "/shoal/v1/swarm/join-tokens";
+/**
+ * The default lifetime of a token in cloud-init user data. It is short because user data stays
+ * readable through the cloud's metadata service.
+ */
 const userDataExpiryNs = 3_600e9;
 
 const create: CommandSpec = {
@@ -68,11 +71,11 @@ const create: CommandSpec = {
     },
   ],
   run: async ({ cli, args, flags }) => {
-    const expires = flags.ns("expires");
+    const expires = flags.durationNs("expires");
     if (expires !== null && expires <= 0) throw failure("invalid", "--expires must be positive");
     if (flags.number("uses") === 0) throw failure("invalid", "--uses must be positive");
     const source = cloudInitSource(flags, args[0] ?? "");
-    const created = await cli.engine().json<JoinTokenJson>("POST", `${path}/create`, {
+    const created = await cli.engine().json<JoinTokenJson>("POST", `${joinTokensPath}/create`, {
       body: {
         Role: args[0] ?? "",
         ExpiresIn: expires ?? (source === null ? 0 : userDataExpiryNs),
@@ -81,7 +84,7 @@ const create: CommandSpec = {
         Availability: flags.text("availability") ?? "",
       },
     });
-    if (flags.on("quiet")) {
+    if (flags.isEnabled("quiet")) {
       printLine(cli, created.Token ?? "");
       return 0;
     }
@@ -112,8 +115,8 @@ function cloudInitSource(flags: Flags, role: string): PackageSource | null {
   if (format !== "cloud-init") {
     throw failure("invalid", `invalid --format "${format}": the only format is cloud-init`);
   }
-  if (flags.on("quiet")) throw failure("invalid", "--quiet and --format cannot be combined");
-  if (role === "manager" && !flags.on("allow-manager")) {
+  if (flags.isEnabled("quiet")) throw failure("invalid", "--quiet and --format cannot be combined");
+  if (role === "manager" && !flags.isEnabled("allow-manager")) {
     throw failure(
       "invalid",
       "user data stays readable on the host, even from containers; join the node as a worker and promote it, or add --allow-manager",
@@ -130,8 +133,8 @@ const ls: CommandSpec = {
   arguments: [0, 0],
   flags: [listFormatFlag, quietFlag("Only display IDs")],
   run: async ({ cli, flags }) => {
-    const tokens = await cli.engine().json<JoinTokenJson[]>("GET", path);
-    const format = { format: flags.text("format"), quiet: flags.on("quiet") };
+    const tokens = await cli.engine().json<JoinTokenJson[]>("GET", joinTokensPath);
+    const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
     cli.out.write(renderList(layout(cli.now()), tokens, format));
     return 0;
   },
@@ -145,7 +148,7 @@ const rm: CommandSpec = {
   arguments: [1, null],
   run: async ({ cli, args }) =>
     await forEach(cli, args, async (reference) => {
-      await cli.engine().json("DELETE", `${path}/${encodeURIComponent(reference)}`);
+      await cli.engine().json("DELETE", `${joinTokensPath}/${encodeURIComponent(reference)}`);
       printLine(cli, reference);
     }),
 };
@@ -160,7 +163,7 @@ function layout(nowMs: number): ListLayout<JoinTokenJson> {
       State: { header: "STATE", value: ({ State }) => State },
       Uses: { header: "USES", value: ({ Uses, UsesMax }) => `${Uses}/${UsesMax ?? "any"}` },
       Expires: { header: "EXPIRES", value: (token) => expiryText(token, nowMs) },
-      CreatedAt: { header: "CREATED", value: ({ CreatedAt }) => ago(CreatedAt, nowMs) },
+      CreatedAt: { header: "CREATED", value: ({ CreatedAt }) => timeAgo(CreatedAt, nowMs) },
       Labels: {
         header: "LABELS",
         value: ({ Labels }) =>
@@ -179,6 +182,6 @@ function expiryText({ ExpiresAt }: JoinTokenJson, nowMs: number): string {
   if (ExpiresAt === null) return "never";
   const remainingMs = Date.parse(ExpiresAt) - nowMs;
   return remainingMs <= 0
-    ? ago(ExpiresAt, nowMs)
+    ? timeAgo(ExpiresAt, nowMs)
     : `in ${humanDuration(remainingMs).toLowerCase()}`;
 }

@@ -113,7 +113,7 @@ const init: CommandSpec = {
       Dispatcher: {},
       CAConfig: {},
       TaskDefaults: {},
-      EncryptionConfig: { AutoLockManagers: flags.on("autolock") },
+      EncryptionConfig: { AutoLockManagers: flags.isEnabled("autolock") },
     };
     await applySpecFlags(spec, flags);
     const request = {
@@ -122,10 +122,10 @@ const init: CommandSpec = {
         AdvertiseAddr: flags.text("advertise-addr") ?? "",
         DataPathAddr: flags.text("data-path-addr") ?? "",
         DataPathPort: flags.number("data-path-port") ?? 0,
-        ForceNewCluster: flags.on("force-new-cluster"),
+        ForceNewCluster: flags.isEnabled("force-new-cluster"),
         Spec: spec,
-        AutoLockManagers: flags.on("autolock"),
-        Availability: availability(flags),
+        AutoLockManagers: flags.isEnabled("autolock"),
+        Availability: parseAvailability(flags),
         DefaultAddrPool: flags.list("default-addr-pool").flatMap((pools) => pools.split(",")),
         SubnetSize: flags.number("default-addr-pool-mask-length") ?? 24,
       },
@@ -139,7 +139,7 @@ const init: CommandSpec = {
       cli,
       "To add a manager to this swarm, run 'docker swarm join-token manager' and follow the instructions.",
     );
-    if (flags.on("autolock")) await printUnlockKey(cli);
+    if (flags.isEnabled("autolock")) await printUnlockKey(cli);
     return 0;
   },
 };
@@ -177,7 +177,7 @@ const join: CommandSpec = {
         DataPathAddr: flags.text("data-path-addr") ?? "",
         RemoteAddrs: [args[0] ?? ""],
         JoinToken: flags.text("token") ?? "",
-        Availability: availability(flags),
+        Availability: parseAvailability(flags),
       },
     });
     const info = await engine.json<InfoJson>("GET", "/info");
@@ -201,15 +201,15 @@ const joinToken: CommandSpec = {
     const role = args[0] ?? "";
     if (role !== "worker" && role !== "manager") throw failure("invalid", `unknown role ${role}`);
     const engine = cli.engine();
-    if (flags.on("rotate")) {
+    if (flags.isEnabled("rotate")) {
       const swarm = await engine.json<SwarmJson>("GET", "/swarm");
       await postSpec(cli, swarm, swarm.Spec, {
         worker: role === "worker",
         manager: role === "manager",
       });
-      if (!flags.on("quiet")) printLine(cli, `Successfully rotated ${role} join token.\n`);
+      if (!flags.isEnabled("quiet")) printLine(cli, `Successfully rotated ${role} join token.\n`);
     }
-    if (flags.on("quiet")) {
+    if (flags.isEnabled("quiet")) {
       printLine(cli, tokenForRole(await engine.json<SwarmJson>("GET", "/swarm"), role));
       return 0;
     }
@@ -235,7 +235,7 @@ const leave: CommandSpec = {
   run: async ({ cli, flags }) => {
     await cli
       .engine()
-      .json("POST", "/swarm/leave", { query: { force: flags.on("force") ? "1" : null } });
+      .json("POST", "/swarm/leave", { query: { force: flags.isEnabled("force") ? "1" : null } });
     printLine(cli, "Node left the swarm.");
     return 0;
   },
@@ -268,13 +268,14 @@ const update: CommandSpec = {
     const spec = structuredClone(swarm.Spec);
     await applySpecFlags(spec, flags, swarm.TLSInfo?.TrustRoot);
     for (const name of ["data-wait", "node-grace"]) {
-      const ns = flags.ns(name);
+      const ns = flags.durationNs(name);
       if (ns !== null) spec.Labels = { ...spec.Labels, [`shoal.${name}`]: formatGoDuration(ns) };
     }
-    if (flags.has("autolock")) spec.EncryptionConfig = { AutoLockManagers: flags.on("autolock") };
+    if (flags.has("autolock"))
+      spec.EncryptionConfig = { AutoLockManagers: flags.isEnabled("autolock") };
     await postSpec(cli, swarm, spec, { worker: false, manager: false });
     printLine(cli, "Swarm updated.");
-    if (flags.on("autolock") && !wasLocked) await printUnlockKey(cli);
+    if (flags.isEnabled("autolock") && !wasLocked) await printUnlockKey(cli);
     return 0;
   },
 };
@@ -289,17 +290,17 @@ const unlockKey: CommandSpec = {
     { name: "rotate", kind: "bool", help: "Rotate unlock key" },
   ],
   run: async ({ cli, flags }) => {
-    if (flags.on("rotate")) {
+    if (flags.isEnabled("rotate")) {
       const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
       if (!swarm.Spec.EncryptionConfig.AutoLockManagers) {
         throw failure("invalid", "cannot rotate because autolock is not turned on");
       }
       await postSpec(cli, swarm, swarm.Spec, { worker: false, manager: false, unlockKey: true });
-      if (!flags.on("quiet")) printLine(cli, "Successfully rotated manager unlock key.\n");
+      if (!flags.isEnabled("quiet")) printLine(cli, "Successfully rotated manager unlock key.\n");
     }
     const { UnlockKey } = await cli.engine().json<{ UnlockKey: string }>("GET", "/swarm/unlockkey");
     if (UnlockKey === "") throw failure("not-found", "no unlock key is set");
-    if (flags.on("quiet")) printLine(cli, UnlockKey);
+    if (flags.isEnabled("quiet")) printLine(cli, UnlockKey);
     else cli.out.write(unlockText(UnlockKey));
     return 0;
   },
@@ -328,7 +329,7 @@ export const swarmGroup: GroupSpec = {
   commands: [backup, ca, init, join, joinToken, leave, recover, restore, unlock, unlockKey, update],
 };
 
-function availability(flags: Flags): string {
+function parseAvailability(flags: Flags): string {
   const text = flags.text("availability") ?? "";
   if (text !== "" && !["active", "pause", "drain"].includes(text)) {
     throw failure(
@@ -350,9 +351,9 @@ async function applySpecFlags(spec: ClusterSpecJson, flags: Flags, rootPem = "")
   const history = flags.number("task-history-limit");
   if (history !== null)
     spec.Orchestration = { ...spec.Orchestration, TaskHistoryRetentionLimit: history };
-  const heartbeat = flags.ns("dispatcher-heartbeat");
+  const heartbeat = flags.durationNs("dispatcher-heartbeat");
   if (heartbeat !== null) spec.Dispatcher = { ...spec.Dispatcher, HeartbeatPeriod: heartbeat };
-  const expiry = flags.ns("cert-expiry");
+  const expiry = flags.durationNs("cert-expiry");
   if (expiry !== null) spec.CAConfig = { ...spec.CAConfig, NodeCertExpiry: expiry };
   const interval = flags.number("snapshot-interval");
   if (interval !== null) spec.Raft = { ...spec.Raft, SnapshotInterval: interval };

@@ -176,6 +176,6 @@ function eventLine(event: EventJson): string {
   const attributes = Object.entries(event.Actor?.Attributes ?? {})
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([key, value]) => `${key}=${value}`);
-  const tail = attributes.length > 0 ? ` (${attributes.join(", ")})` : "";
-  return `${time} ${event.Type} ${event.Action} ${event.Actor?.ID ?? ""}${tail}`;
+  const attributeSuffix = attributes.length > 0 ? ` (${attributes.join(", ")})` : "";
+  return `${time} ${event.Type} ${event.Action} ${event.Actor?.ID ?? ""}${attributeSuffix}`;
 }

@@ -19,7 +19,7 @@ export const dryRunFlag: FlagSpec = {
 export async function showDryRun(cli: Cli, spec: ServiceJson["Spec"]): Promise<number> {
   const { Nodes: nodes, Waiting: waiting } = await cli
     .engine()
-    .plainJson<TrialJson>("POST", "/shoal/v1/placement/trial", { body: spec });
+    .unversionedJson<TrialJson>("POST", "/shoal/v1/placement/trial", { body: spec });
   const name = spec.Name || "dry run";
   for (const warning of [
     ...bodyLabelWarnings("service", name, spec),

@@ -4,9 +4,9 @@
  */
 
 /** Matches control characters, Unicode line separators and bidirectional formatting characters. */
-const controls = /[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
+const controlPattern = /[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 const ansiEscape = "\x1b";
-const colours = new RegExp(`(${ansiEscape}\\[[\\d;]*m)`, "g");
+const colorPattern = new RegExp(`(${ansiEscape}\\[[\\d;]*m)`, "g");
 const shortEscapes: Readonly<Record<string, string>> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
 function escapeCharacter(char: string): string {
@@ -15,7 +15,7 @@ function escapeCharacter(char: string): string {
 
 /** Escapes a value that is printed within one line. */
 export function escapeLine(text: string): string {
-  return text.replace(controls, escapeCharacter);
+  return text.replace(controlPattern, escapeCharacter);
 }
 
 /** Escapes every string and key in JSON data with escapeLine(). */
@@ -28,21 +28,23 @@ export function escapeValues<T>(value: T): T {
 }
 
 /**
- * Escapes text that is already formatted. Line feeds, tabs and the color sequences in `keep` are
- * preserved.
+ * Escapes text that is already formatted. Line feeds, tabs and the color sequences in
+ * `allowedColors` are preserved.
  */
-export function escapeText(text: string, keep: ReadonlySet<string>): string {
+export function escapeText(text: string, allowedColors: ReadonlySet<string>): string {
   const escapePart = (part: string) =>
-    part.replace(controls, (char) =>
+    part.replace(controlPattern, (char) =>
       char === "\n" || char === "\t" ? char : escapeCharacter(char),
     );
   return text
-    .split(colours)
-    .map((part) => (keep.has(part) ? part : escapePart(part)))
+    .split(colorPattern)
+    .map((part) => (allowedColors.has(part) ? part : escapePart(part)))
     .join("");
 }
 
 /** Returns the color sequences that appear in templates on the command line. */
-export function templateColours(args: readonly string[]): ReadonlySet<string> {
-  return new Set(args.flatMap((word) => (word.includes("{{") ? (word.match(colours) ?? []) : [])));
+export function templateColors(args: readonly string[]): ReadonlySet<string> {
+  return new Set(
+    args.flatMap((word) => (word.includes("{{") ? (word.match(colorPattern) ?? []) : [])),
+  );
 }

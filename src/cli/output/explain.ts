@@ -1,7 +1,7 @@
 /** Formats the output of `service explain`: why each task is on its node, or why it is pending. */
 import type { ExplanationJson } from "../../specs/engine-types.ts";
-import { renderFitted } from "./table.ts";
-import { ago, naturalOrder } from "./units.ts";
+import { renderWrappedTable } from "./table.ts";
+import { naturalOrder, timeAgo } from "./units.ts";
 
 /**
  * Formats one line per task. With `verbose`, each task is followed by one line per node, with the
@@ -19,11 +19,11 @@ export function explainText(
     shortName(task),
     capitalize(task.State),
     task.NodeName || task.NodeID || "-",
-    task.Since ? ago(task.Since, nowMs).toLowerCase() : "-",
+    task.Since ? timeAgo(task.Since, nowMs).toLowerCase() : "-",
     task.Reason,
   ];
   const header = ["NAME", "STATE", "NODE", "SINCE", "WHY"];
-  if (!verbose) return renderFitted(header, ordered.map(row), columns);
+  if (!verbose) return renderWrappedTable(header, ordered.map(row), columns);
   return ordered
     .map((task) => {
       const nodes = (task.Nodes ?? []).map((node) => [
@@ -33,8 +33,10 @@ export function explainText(
         node.Reason,
       ]);
       const nodeTable =
-        nodes.length === 0 ? "" : renderFitted(["  NODE", "FITS", "FILTER", "WHY"], nodes, columns);
-      return `${renderFitted(header, [row(task)], columns)}${nodeTable}`;
+        nodes.length === 0
+          ? ""
+          : renderWrappedTable(["  NODE", "FITS", "FILTER", "WHY"], nodes, columns);
+      return `${renderWrappedTable(header, [row(task)], columns)}${nodeTable}`;
     })
     .join("\n");
 }

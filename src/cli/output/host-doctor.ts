@@ -7,16 +7,16 @@ export function hostDoctorText(
   host: string,
   verbose: boolean,
 ): string {
-  const shown = findings.filter(({ status }) => verbose || status !== "ok");
-  const rows = shown.map(({ check, message, status }) => [check, status, message]);
+  const visibleFindings = findings.filter(({ status }) => verbose || status !== "ok");
+  const rows = visibleFindings.map(({ check, message, status }) => [check, status, message]);
   const table = rows.length === 0 ? [] : [renderTable(["CHECK", "STATUS", "RESULT"], rows)];
-  const remedies = shown.flatMap(({ advice, check, commands = [] }) =>
+  const remedies = visibleFindings.flatMap(({ advice, check, commands = [] }) =>
     advice === undefined
       ? []
       : `${check}: ${advice}\n${commands.map((line) => `    ${line}\n`).join("")}`,
   );
-  const count = (wanted: Finding["status"]) =>
-    findings.filter(({ status }) => status === wanted).length;
+  const count = (targetStatus: Finding["status"]) =>
+    findings.filter(({ status }) => status === targetStatus).length;
   const warnings = `${count("warning")} ${count("warning") === 1 ? "warning" : "warnings"}`;
   const summary = `${findings.length} checks on ${host}, ${count("failed")} failed, ${warnings}, ${count("skipped")} skipped\n`;
   return [...table, ...remedies, summary].join("\n");

@@ -10,7 +10,7 @@ import {
 } from "../../specs/values.ts";
 import { readJsonLines } from "./json-lines.ts";
 import { readFrames } from "./stdcopy.ts";
-import { renderColumns, renderFitted, renderTable } from "./table.ts";
+import { renderColumns, renderTable, renderWrappedTable } from "./table.ts";
 import { parseTemplate } from "./template.ts";
 import { bytesSize, ellipsis, humanDuration, humanSize, naturalOrder } from "./units.ts";
 
@@ -22,11 +22,13 @@ describe("tables", () => {
   });
   it("wraps long reasons within their column on a terminal", () => {
     const rows = [["web.1", "no node has room for 4 CPUs"]];
-    expect(renderFitted(["NAME", "WHY"], rows, 30)).toBe(
+    expect(renderWrappedTable(["NAME", "WHY"], rows, 30)).toBe(
       "NAME      WHY\nweb.1     no node has room for\n          4 CPUs\n",
     );
     for (const columns of [null, 25]) {
-      expect(renderFitted(["NAME", "WHY"], rows, columns)).toBe(renderTable(["NAME", "WHY"], rows));
+      expect(renderWrappedTable(["NAME", "WHY"], rows, columns)).toBe(
+        renderTable(["NAME", "WHY"], rows),
+      );
     }
   });
   it("a line with fewer cells ends the column block, as in tabwriter", () => {

@@ -18,7 +18,7 @@ const barsMax = 20;
  * How long a service must stay up to count as converged, unless it sets an update monitor period.
  */
 const defaultMonitorNs = 5e9;
-const states = [
+const activeStates = [
   "new",
   "pending",
   "assigned",
@@ -144,7 +144,7 @@ function showTasks(
     for (const key of keys) {
       const task = current.get(key);
       const id = isGlobal ? ellipsis(key, 13).replace("…", "") : `${key}/${desiredCount}`;
-      lines.bar(id, task?.Status.State ?? "", task?.Status.Err ?? "");
+      lines.setTaskProgress(id, task?.Status.State ?? "", task?.Status.Err ?? "");
     }
   }
   return running === desiredCount;
@@ -158,7 +158,7 @@ function showJob(lines: ProgressLines, service: ServiceJson, tasks: readonly Tas
     if (task.JobIteration?.Index !== service.JobStatus?.JobIteration.Index) continue;
     const key = replicated === undefined ? (task.NodeID ?? "") : String((task.Slot ?? 0) + 1);
     const other = current.get(key);
-    if (other === undefined || rank(task.Status.State) < rank(other.Status.State)) {
+    if (other === undefined || stateRank(task.Status.State) < stateRank(other.Status.State)) {
       current.set(key, task);
     }
   }
@@ -169,7 +169,7 @@ function showJob(lines: ProgressLines, service: ServiceJson, tasks: readonly Tas
   if (total <= barsMax) {
     for (const [key, { Status: status }] of current) {
       const id = replicated === undefined ? ellipsis(key, 13).replace("…", "") : `${key}/${total}`;
-      lines.bar(id, status.State, status.Err ?? "");
+      lines.setTaskProgress(id, status.State, status.Err ?? "");
     }
   }
   // A global job has no tasks until the orchestrator has processed it.
@@ -181,13 +181,13 @@ function showJob(lines: ProgressLines, service: ServiceJson, tasks: readonly Tas
  * state wins, and then the later actual state.
  */
 function isMoreCurrent(task: TaskJson, other: TaskJson): boolean {
-  const desiredOrder = rank(task.DesiredState) - rank(other.DesiredState);
+  const desiredOrder = stateRank(task.DesiredState) - stateRank(other.DesiredState);
   if (desiredOrder !== 0) return desiredOrder < 0;
-  return rank(task.Status.State) > rank(other.Status.State);
+  return stateRank(task.Status.State) > stateRank(other.Status.State);
 }
-function rank(state: string): number {
-  const index = states.indexOf(state);
-  return index >= 0 ? index : states.length + terminalStates.indexOf(state);
+function stateRank(state: string): number {
+  const index = activeStates.indexOf(state);
+  return index >= 0 ? index : activeStates.length + terminalStates.indexOf(state);
 }
 
 /**
@@ -215,12 +215,12 @@ class ProgressLines {
     const isNew = !this.#lines.has(id);
     this.#lines.set(id, line);
     const index = [...this.#lines.keys()].indexOf(id);
-    const up = this.#lines.size - index - (isNew ? 1 : 0);
-    const shown = ellipsis(line, (out.columns ?? 80) - 1);
-    if (isNew) out.write(`\x1b[2K\r${shown}\n`);
-    else out.write(`\x1b[${up}A\x1b[2K\r${shown}\x1b[${up}B\r`);
+    const linesUp = this.#lines.size - index - (isNew ? 1 : 0);
+    const truncatedLine = ellipsis(line, (out.columns ?? 80) - 1);
+    if (isNew) out.write(`\x1b[2K\r${truncatedLine}\n`);
+    else out.write(`\x1b[${linesUp}A\x1b[2K\r${truncatedLine}\x1b[${linesUp}B\r`);
   }
-  bar(id: string, state: string, error: string): void {
+  setTaskProgress(id: string, state: string, error: string): void {
     const isTty = this.#cli.out.isTTY === true;
     if (error !== "") this.set(id, error.replace(/\n.*/s, ""));
     else if (isTty && state !== "") this.set(id, `${state.padEnd(9)} ${renderBar(state)}`);
@@ -231,7 +231,7 @@ class ProgressLines {
 
 function renderBar(state: string): string {
   const width = 50;
-  const fraction = Math.min(1, (rank(state) + 2) / 9);
+  const fraction = Math.min(1, (stateRank(state) + 2) / 9);
   const filled = Math.round(fraction * width);
   return `[${"=".repeat(filled)}${filled < width ? `>${" ".repeat(width - filled - 1)}` : ""}]`;
 }

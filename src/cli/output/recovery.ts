@@ -2,16 +2,16 @@
 import type { BackupSummary } from "../../membership/recovery/backup.ts";
 import type { RecoveryJson } from "../../specs/engine-types.ts";
 import { renderColumns, renderTable } from "./table.ts";
-import { ago } from "./units.ts";
+import { timeAgo } from "./units.ts";
 
 /** Formats the recovery preview: the objects that are kept and the managers that are demoted. */
 export function recoveryText(preview: RecoveryJson, nowMs: number): string {
-  const { OtherManagers: others } = preview;
-  const kept = renderColumns(
+  const { OtherManagers: otherManagers } = preview;
+  const summaryTable = renderColumns(
     [
       [
         "Last change:",
-        `entry ${preview.LastIndex}, ${ago(preview.ChangedAt, nowMs).toLowerCase()}`,
+        `entry ${preview.LastIndex}, ${timeAgo(preview.ChangedAt, nowMs).toLowerCase()}`,
       ],
       ["Kept:", countsText(preview)],
       ["Lost:", "any later changes that only other managers acknowledged"],
@@ -22,28 +22,28 @@ export function recoveryText(preview: RecoveryJson, nowMs: number): string {
   const leaderWarning = preview.HasLeader
     ? "\nThe swarm has a leader, so it needs no recovery. Recovering it anyway demotes the other managers.\n"
     : "";
-  if (others.length === 0) return `${kept}${leaderWarning}`;
+  if (otherManagers.length === 0) return `${summaryTable}${leaderWarning}`;
   const table = renderTable(
     ["MANAGER", "ADDRESS", "REACHABLE"],
-    others.map((manager) => [
+    otherManagers.map((manager) => [
       manager.Hostname || manager.NodeID,
       manager.Addr,
       manager.Answers ? "yes" : "no",
     ]),
   );
-  const reachableWarning = others.some((manager) => manager.Answers)
+  const reachableWarning = otherManagers.some((manager) => manager.Answers)
     ? "\nSome of these managers are reachable. If possible, restore quorum instead. Otherwise, stop them before you recover.\n"
     : "";
-  return `${kept}\nThese managers become workers:\n${table}${reachableWarning}${leaderWarning}`;
+  return `${summaryTable}\nThese managers become workers:\n${table}${reachableWarning}${leaderWarning}`;
 }
 
 /** Formats the summary of a backup. */
 export function backupText(summary: BackupSummary, nowMs: number): string {
-  const { OtherManagers: others } = summary;
+  const { OtherManagers: otherManagers } = summary;
   const lines = [
     [
       "Taken:",
-      `${summary.TakenAt} (${ago(summary.TakenAt, nowMs).toLowerCase()}) by ${summary.Node}, release ${summary.Release}`,
+      `${summary.TakenAt} (${timeAgo(summary.TakenAt, nowMs).toLowerCase()}) by ${summary.Node}, release ${summary.Release}`,
     ],
     ["Swarm:", `${summary.ClusterID}, root certificate ${summary.RootDigest}`],
     [
@@ -52,7 +52,7 @@ export function backupText(summary: BackupSummary, nowMs: number): string {
     ],
     ["Contains:", countsText(summary)],
     ["Autolock:", summary.Autolock ? "on, with the unlock key from the time of the backup" : "off"],
-    ...(others.length === 0 ? [] : [["To demote:", `managers ${others.join(", ")}`]]),
+    ...(otherManagers.length === 0 ? [] : [["To demote:", `managers ${otherManagers.join(", ")}`]]),
   ];
   return renderColumns(lines, 12, 2);
 }

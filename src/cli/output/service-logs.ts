@@ -66,7 +66,7 @@ async function formatLine(
   }
   const message = parts.join(" ");
   if (options.raw) return `${time}${message}`;
-  const name = await names.of(details);
+  const name = await names.resolve(details);
   for (const key of Object.values(contextKeys)) details.delete(key);
   const extraDetails =
     options.details && details.size > 0
@@ -89,7 +89,7 @@ class TaskNames {
     this.#options = options;
     this.#names = new NameResolver(cli, options.noResolve);
   }
-  async of(details: ReadonlyMap<string, string>): Promise<string> {
+  async resolve(details: ReadonlyMap<string, string>): Promise<string> {
     const taskId = details.get(contextKeys.task) ?? "";
     const cached = this.#cache.get(taskId);
     if (cached !== undefined) return cached;

@@ -2,7 +2,7 @@
 import type { ContainerSpecJson, ServiceJson, UpdateConfigJson } from "../../specs/engine-types.ts";
 import { formatGoDuration } from "../../specs/values.ts";
 import { escapeLine } from "./escape.ts";
-import { ago, bytesSize } from "./units.ts";
+import { bytesSize, timeAgo } from "./units.ts";
 
 /** Formats one service. `networkNames` maps network IDs to names. */
 export function servicePretty(
@@ -55,9 +55,9 @@ function modeLines({ Spec: { Mode: mode } }: ServiceJson): string[] {
 function updateStatusLines({ UpdateStatus: status }: ServiceJson, nowMs: number): string[] {
   if (!status?.State) return [];
   const lines = ["UpdateStatus:", ` State:\t\t${status.State}`];
-  if (status.StartedAt) lines.push(` Started:\t${ago(status.StartedAt, nowMs)}`);
+  if (status.StartedAt) lines.push(` Started:\t${timeAgo(status.StartedAt, nowMs)}`);
   if (status.State === "completed" && status.CompletedAt) {
-    lines.push(` Completed:\t${ago(status.CompletedAt, nowMs)}`);
+    lines.push(` Completed:\t${timeAgo(status.CompletedAt, nowMs)}`);
   }
   lines.push(` Message:\t${status.Message ?? ""}`);
   return lines;

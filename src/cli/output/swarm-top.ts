@@ -25,19 +25,19 @@ const secondMs = 1000;
 const columnWidthMin = 10;
 const padding = 3;
 /** The minimum widths of the name and note columns when a table is wider than the screen. */
-const nameMin = 12;
-const noteMin = 30;
+const nameWidthMin = 12;
+const noteWidthMin = 30;
 /**
  * The number of trailing characters kept in a truncated name, so that a task's slot stays visible.
  */
 const suffixLength = 4;
 
-export function swarmTop(state: SwarmState, screen: Screen, nowMs: number): string {
+export function renderSwarmTop(state: SwarmState, screen: Screen, nowMs: number): string {
   const { nodes, tasks } = state;
   const ready = nodes.filter(({ Status }) => Status.State === "ready").length;
   const running = tasks.filter(({ Status }) => Status.State === "running").length;
   const leader = nodes.find(({ ManagerStatus }) => ManagerStatus?.Leader === true);
-  const head = `${ready} of ${nodes.length} nodes ready, ${running} of ${tasks.length} tasks running, ${
+  const statusLine = `${ready} of ${nodes.length} nodes ready, ${running} of ${tasks.length} tasks running, ${
     leader === undefined ? "no leader" : `leader ${nodeName(leader)}`
   }`;
   const sections = [nodeRows(state), serviceRows(state), taskRows(state, nowMs)];
@@ -53,11 +53,11 @@ export function swarmTop(state: SwarmState, screen: Screen, nowMs: number): stri
   const tables = sections.flatMap((rows, index) => {
     if (rows.length === 0) return [];
     const title = titles[index] ?? [];
-    const shown = withShortNames(title, rows.slice(0, heights[index]), screen.columns);
-    const remaining = rows.length - shown.length;
-    return [renderTable(title, shown) + (remaining > 0 ? `… and ${remaining} more\n` : "")];
+    const visibleRows = withShortNames(title, rows.slice(0, heights[index]), screen.columns);
+    const remaining = rows.length - visibleRows.length;
+    return [renderTable(title, visibleRows) + (remaining > 0 ? `… and ${remaining} more\n` : "")];
   });
-  return [`${head}\n`, ...tables]
+  return [`${statusLine}\n`, ...tables]
     .join("\n")
     .trimEnd()
     .split("\n")
@@ -66,8 +66,8 @@ export function swarmTop(state: SwarmState, screen: Screen, nowMs: number): stri
 }
 
 /**
- * Truncates names that would push the last column, which explains why a task is pending, off the
- * screen.
+ * Truncates long names so that the last column stays on the screen. That column explains why a task
+ * is pending.
  */
 function withShortNames(
   title: readonly string[],
@@ -84,7 +84,10 @@ function withShortNames(
       (sum, _, index) => sum + Math.max(columnWidthMin, columnWidth(index + 1) + padding),
       padding,
     );
-  const available = Math.max(nameMin, columns - middleWidth - Math.min(noteMin, columnWidth(last)));
+  const available = Math.max(
+    nameWidthMin,
+    columns - middleWidth - Math.min(noteWidthMin, columnWidth(last)),
+  );
   return rows.map(([name = "", ...rest]) => [truncateName(name, available), ...rest]);
 }
 
@@ -110,18 +113,22 @@ function nodeRows({ nodes, tasks, loads }: SwarmState): readonly (readonly strin
         Availability === "active" ? node.Status.State : `${node.Status.State}, ${Availability}`,
         node.ManagerStatus?.Leader === true ? "leader" : Role,
         String(tasks.filter(({ NodeID }) => NodeID === node.ID).length),
-        load === undefined ? "-" : bar(load.CPU),
-        load === undefined ? "-" : bar(load.Memory),
+        load === undefined ? "-" : renderBar(load.CPU),
+        load === undefined ? "-" : renderBar(load.Memory),
       ];
     });
 }
 
 /** Returns the service rows, with the services that lack the most tasks first. */
 function serviceRows({ services }: SwarmState): readonly (readonly string[])[] {
-  const missing = ({ ServiceStatus }: ServiceJson) =>
+  const missingTaskCount = ({ ServiceStatus }: ServiceJson) =>
     (ServiceStatus?.DesiredTasks ?? 0) - (ServiceStatus?.RunningTasks ?? 0);
   return [...services]
-    .sort((a, b) => missing(b) - missing(a) || naturalOrder(a.Spec.Name ?? "", b.Spec.Name ?? ""))
+    .sort(
+      (a, b) =>
+        missingTaskCount(b) - missingTaskCount(a) ||
+        naturalOrder(a.Spec.Name ?? "", b.Spec.Name ?? ""),
+    )
     .map(({ Spec, ServiceStatus, UpdateStatus }) => [
       sanitize(Spec.Name ?? ""),
       `${ServiceStatus?.RunningTasks ?? 0}/${ServiceStatus?.DesiredTasks ?? 0}`,
@@ -155,7 +162,7 @@ function nodeName(node: NodeJson): string {
   return sanitize(node.Spec.Name || node.Description?.Hostname || node.ID);
 }
 
-function bar(fraction: number): string {
+function renderBar(fraction: number): string {
   const filled = Math.round(Math.min(1, Math.max(0, fraction)) * barCells);
   return `${"█".repeat(filled)}${"░".repeat(barCells - filled)} ${String(Math.round(fraction * 100)).padStart(3)}%`;
 }

@@ -19,13 +19,13 @@ export function renderTable(
 }
 
 /** The last column is wrapped only if at least this width is available for it. */
-const lastColumnMin = 20;
+const lastColumnWidthMin = 20;
 
 /**
  * Like `renderTable`, but wraps the last column so that lines fit in `columns`. Null means no
  * limit.
  */
-export function renderFitted(
+export function renderWrappedTable(
   header: readonly string[],
   rawRows: readonly (readonly string[])[],
   columns: number | null,
@@ -39,11 +39,11 @@ export function renderFitted(
     )
     .reduce((sum, cellWidth) => sum + cellWidth, 0);
   const availableWidth = (columns ?? Number.POSITIVE_INFINITY) - usedWidth;
-  if (availableWidth < lastColumnMin) return renderTable(header, rows);
+  if (availableWidth < lastColumnWidthMin) return renderTable(header, rows);
   const wrappedRows = rows.flatMap((row) => {
-    const [first = "", ...more] = wrapWords(row.at(-1) ?? "", availableWidth);
+    const [first = "", ...continuationLines] = wrapWords(row.at(-1) ?? "", availableWidth);
     const empty = row.slice(0, -1).map(() => "");
-    return [[...row.slice(0, -1), first], ...more.map((line) => [...empty, line])];
+    return [[...row.slice(0, -1), first], ...continuationLines.map((line) => [...empty, line])];
   });
   return renderTable(header, wrappedRows);
 }

@@ -4,7 +4,7 @@ import type { NodeJson, PortConfig, ServiceJson, TaskJson } from "../../specs/en
 import type { Cli } from "../cli.ts";
 import { DaemonError } from "../client.ts";
 import { type ListLayout, renderList } from "./list.ts";
-import { ago, ellipsis, naturalOrder, shortId } from "./units.ts";
+import { ellipsis, naturalOrder, shortId, timeAgo } from "./units.ts";
 
 /** The length to which errors are truncated unless --no-trunc is set. */
 const errorLengthMax = 30;
@@ -22,8 +22,8 @@ interface TaskRow {
 }
 
 /**
- * Renders tasks sorted by name, newest first. Older tasks in the same slot are prefixed with ` \_
- * `.
+ * Renders tasks sorted by name, newest first. Older tasks in the same slot are indented and marked
+ * with `\_`.
  */
 export async function taskTable(
   cli: Cli,
@@ -123,7 +123,7 @@ function layout(cli: Cli, noTrunc: boolean): ListLayout<TaskRow> {
       CurrentState: {
         header: "CURRENT STATE",
         value: ({ task }) =>
-          `${capitalize(task.Status.State)} ${ago(task.Status.Timestamp, cli.now()).toLowerCase()}`,
+          `${capitalize(task.Status.State)} ${timeAgo(task.Status.Timestamp, cli.now()).toLowerCase()}`,
       },
       Error: { header: "ERROR", value: ({ task }) => formatError(task.Status.Err ?? "", noTrunc) },
       Ports: {

@@ -19,27 +19,27 @@ export function humanDuration(ms: number): string {
 }
 
 /** Formats an RFC 3339 time or Unix seconds as a relative time, such as "2 minutes ago". */
-export function ago(when: string | number, nowMs: number): string {
-  return `${humanDuration(nowMs - instantMs(when))} ago`;
+export function timeAgo(time: string | number, nowMs: number): string {
+  return `${humanDuration(nowMs - toEpochMs(time))} ago`;
 }
 
 /** Milliseconds since the epoch. */
-function instantMs(when: string | number): number {
-  return typeof when === "number" ? when * 1000 : Date.parse(when);
+function toEpochMs(time: string | number): number {
+  return typeof time === "number" ? time * 1000 : Date.parse(time);
 }
 
 /**
  * Formats a size like `docker images` (`77.5MB`), in powers of 1000 with three significant digits.
  */
 export function humanSize(bytes: number): string {
-  return withUnit(bytes, 1000, ["B", "kB", "MB", "GB", "TB", "PB"], 3);
+  return formatWithUnit(bytes, 1000, ["B", "kB", "MB", "GB", "TB", "PB"], 3);
 }
 
 /**
  * Formats a size like `docker info` (`23.54GiB`), in powers of 1024 with four significant digits.
  */
 export function bytesSize(bytes: number): string {
-  return withUnit(bytes, 1024, ["B", "KiB", "MiB", "GiB", "TiB", "PiB"], 4);
+  return formatWithUnit(bytes, 1024, ["B", "KiB", "MiB", "GiB", "TiB", "PiB"], 4);
 }
 
 /** Returns the first 12 characters of an ID, without the `sha256:` prefix. */
@@ -67,7 +67,12 @@ export function naturalOrder(a: string, b: string): number {
   return left.length - right.length;
 }
 
-function withUnit(value: number, base: number, units: readonly string[], digits: number): string {
+function formatWithUnit(
+  value: number,
+  base: number,
+  units: readonly string[],
+  digits: number,
+): string {
   let size = value;
   let unit = 0;
   while (size >= base && unit < units.length - 1) {
@@ -75,7 +80,7 @@ function withUnit(value: number, base: number, units: readonly string[], digits:
     unit += 1;
   }
   // Like Go's %.3g, round to significant digits and omit trailing zeros.
-  const shown =
+  const rounded =
     size >= 10 ** digits ? String(Math.round(size)) : String(Number(size.toPrecision(digits)));
-  return `${shown}${units[unit]}`;
+  return `${rounded}${units[unit]}`;
 }
