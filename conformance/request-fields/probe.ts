@@ -82,7 +82,7 @@ export class Probe {
     };
     const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`);
     this.#calls.length = 0;
-    this.#served.world.calls.length = 0;
+    this.#served.state.calls.length = 0;
     const socket = connect({ path: this.#served.socketPath, allowHalfOpen: true });
     socket.write(
       `${operation.replace(" ", " /v1.50")}${query} HTTP/1.1\r\n${lines.join("")}\r\n${payload}`,
@@ -100,7 +100,7 @@ export class Probe {
       status,
       type: answered.get("content-type"),
       text,
-      calls: JSON.stringify([this.#calls, this.#served.world.calls], plain),
+      calls: JSON.stringify([this.#calls, this.#served.state.calls], plain),
     };
   }
 

@@ -6,7 +6,7 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { kernelRows } from "../../cluster-tests/options/rows.ts";
-import { hasEngineApi, needsEngineApi } from "../../src/api/testing/shared.ts";
+import { hasEngineApi, skipReasonSuffix } from "../../src/api/testing/shared.ts";
 import type { Group } from "./classes.ts";
 import { containerOperations } from "./containers.ts";
 import { buildOperations, networkOperations, volumeOperations } from "./objects.ts";
@@ -42,7 +42,7 @@ beforeAll(async () => {
 });
 afterAll(() => probe.close());
 
-test.skipIf(!hasEngineApi)(`each declared field is in exactly one class${needsEngineApi}`, () => {
+test.skipIf(!hasEngineApi)(`each declared field is in exactly one class${skipReasonSuffix}`, () => {
   const declared = [...declaredFields()].flatMap(([id, paths]) =>
     paths.map((path) => `${id} ${path}`),
   );

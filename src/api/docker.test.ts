@@ -87,7 +87,7 @@ test.skipIf(clientVersion === null).each(words)(
 test.skipIf(clientVersion === null)(
   `docker service logs names its tasks${needsDocker}`,
   async () => {
-    served.world.logLines = [
+    served.state.logLines = [
       {
         taskId: ids.task,
         serviceId: ids.service,
@@ -114,7 +114,7 @@ test.skipIf(clientVersion === null)(
     expect((await docker("service", "update", "--detach", "--env-add", "C=d", "web")).code).toBe(0);
     expect((await docker("service", "scale", "--detach", "web=5")).code).toBe(0);
     expect((await docker("service", "rollback", "--detach", "web")).code).toBe(0);
-    expect(served.world.calls).toMatchObject([
+    expect(served.state.calls).toMatchObject([
       {
         name: "services.create",
         value: {
@@ -144,7 +144,7 @@ test.skipIf(clientVersion === null)(
       "--name c1 -it --rm -p 8080:80 -p 127.0.0.1::53/udp --expose 81 -v /srv:/srv:ro -v data:/data -v /anonymous --tmpfs /t:size=1m --mount type=tmpfs,dst=/u,tmpfs-size=1m -m 64m --cpus 0.5 --cpuset-cpus 0 --pids-limit 9 --ulimit nofile=10:20 --restart no --cap-add NET_ADMIN --security-opt no-new-privileges --security-opt systempaths=unconfined --health-cmd true --add-host h:1.2.3.4 --dns 8.8.8.8 --device /dev/null --network ov1 --network-alias www --ip 10.0.1.9 --shm-size 8m --sysctl net.a=1 --init --stop-timeout 3 --entrypoint sleep --annotation a=b --log-opt max-size=1m --group-add 5 --hostname hh --domainname dd -e A=b -l l=m -w /w -u 1 busybox 5";
     const { code, output } = await docker("create", ...flags.split(" "));
     expect({ code, output }).toEqual({ code: 0, output: `${"c".repeat(64)}\n` });
-    const { value } = served.world.calls.at(-1) ?? {};
+    const { value } = served.state.calls.at(-1) ?? {};
     expect(value).toMatchObject({
       name: "c1",
       platform: null,
@@ -181,7 +181,7 @@ test.skipIf(clientVersion === null)(
 test.skipIf(clientVersion === null)(
   `docker ps and container prune know containers of users${needsDocker}`,
   async () => {
-    const { world } = served;
+    const { state: world } = served;
     const [some] = world.containers;
     if (some === undefined) throw new Error("the world has a container");
     const host = aHostConfig({
@@ -281,7 +281,7 @@ test.skipIf(clientVersion === null)(
     ]) {
       expect({ command, ...(await docker(...command.split(" "))) }).toMatchObject({ code: 0 });
     }
-    expect(served.world.calls).toMatchObject([
+    expect(served.state.calls).toMatchObject([
       { name: "swarm.init", value: { autoLockManagers: true, availability: "drain" } },
       { name: "swarm.join", value: { joinToken: "T", remoteAddresses: ["192.0.2.9:2377"] } },
       { name: "swarm.update", value: { spec: { taskHistoryLimit: 3, heartbeatPeriodNs: 9e9 } } },
@@ -313,7 +313,7 @@ test.skipIf(clientVersion === null)(
 test.skipIf(clientVersion === null)(
   `docker service create waits until the tasks run and then ends${needsDocker}`,
   async () => {
-    const { world } = served;
+    const { state: world } = served;
     const [service] = world.services;
     const [running] = world.tasks;
     if (service === undefined || running === undefined) throw new Error("the world has a service");

@@ -13,7 +13,7 @@ beforeEach(async () => {
 afterEach(() => served.close());
 
 test("service logs are framed and prefixed with the timestamp and details", async () => {
-  served.world.logLines = [
+  served.state.logLines = [
     {
       taskId: ids.task,
       serviceId: ids.service,
@@ -31,7 +31,7 @@ test("service logs are framed and prefixed with the timestamp and details", asyn
   const length = String.fromCharCode(0, 0, 0, line.length);
   expect(answer.text).toBe(`\u0002\0\0\0${length}${line}`);
   expect(answer.headers.get("content-type")).toBe("application/vnd.docker.multiplexed-stream");
-  expect(served.world.calls[0]?.value).toMatchObject({
+  expect(served.state.calls[0]?.value).toMatchObject({
     tail: 5,
     sinceNs: 12_500_000_000n,
     stdout: false,
@@ -44,13 +44,13 @@ test("service logs are framed and prefixed with the timestamp and details", asyn
 });
 
 test("logs of a TTY container are not framed", async () => {
-  const [service, task] = [served.world.services[0], served.world.tasks[0]];
+  const [service, task] = [served.state.services[0], served.state.tasks[0]];
   if (service === undefined || task === undefined) throw new Error("no service or task");
   const container = { ...service.spec.task.container, tty: true };
   const spec = { ...service.spec.task, container };
-  served.world.services = [{ ...service, spec: { ...service.spec, task: spec } }];
-  served.world.tasks = [{ ...task, spec }];
-  served.world.logLines = [
+  served.state.services = [{ ...service, spec: { ...service.spec, task: spec } }];
+  served.state.tasks = [{ ...task, spec }];
+  served.state.logLines = [
     {
       taskId: ids.task,
       serviceId: ids.service,
@@ -73,7 +73,7 @@ test("creates a join token with the settings for its nodes, and reveals it only 
   const made = await served.call("POST", `${path}/create`, body);
   expect(made.status).toBe(201);
   expect(made.json()).toMatchObject({ Role: "worker", UsesMax: 2, Token: "SWMTKN-1-a-b" });
-  expect(served.world.calls[0]?.value).toMatchObject({
+  expect(served.state.calls[0]?.value).toMatchObject({
     role: "worker",
     usesMax: 2,
     labels: { a: "b" },

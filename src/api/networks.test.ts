@@ -31,7 +31,7 @@ test("creates a network with the requested options", async () => {
     Options: options,
   });
   expect(answer.status).toBe(201);
-  expect(served.world.calls).toEqual([
+  expect(served.state.calls).toEqual([
     {
       name: "networks.create",
       value: {
@@ -59,7 +59,7 @@ test("creates a network with the requested options", async () => {
       reservedAddresses: { r: "10.9.5.1" },
     },
   });
-  served.world.networks = [network];
+  served.state.networks = [network];
   const shown = (await served.call("GET", "/networks/mesh")).json();
   expect((shown as { IPAM: { Config: object[] } }).IPAM.Config).toEqual([pool]);
 });
@@ -84,8 +84,8 @@ test("a network without a driver has local scope", async () => {
     addressRange: null,
     reservedAddresses: {},
   };
-  expect(served.world.calls).toEqual([{ name: "networks.create", value: asked }]);
-  served.world.local.push({
+  expect(served.state.calls).toEqual([{ name: "networks.create", value: asked }]);
+  served.state.localNetworks.push({
     id: "b1",
     name: "back",
     driver: "bridge",
@@ -120,7 +120,7 @@ test.each(["bridge", "overlay"])("a %s network has one subnet per IP family", as
   expect((await create("10.1.0.0/24", "fd00::/64")).status).toBe(201);
   expect((await create("fd00::/64", "fd01::/64")).status).toBe(501);
   const ipv6 = { subnet: "fd00::/64", gateway: null };
-  expect(served.world.calls).toMatchObject([
+  expect(served.state.calls).toMatchObject([
     { name: "networks.create", value: { subnet: null, ipv6 } },
     { name: "networks.create", value: { subnet: "10.1.0.0/24", ipv6 } },
   ]);
@@ -140,7 +140,7 @@ test.each([
 
 test("connects a container to a network by name or ID, and disconnects it", async () => {
   const bridge = { id: "b0", name: "bridge", driver: "bridge", createdAtMs: 1, subnet: null };
-  served.world.local = [bridge];
+  served.state.localNetworks = [bridge];
   const connect = (path: string, body: object) =>
     served.call("POST", `/networks/bridge/${path}`, { Container: "web", ...body });
   const asked = { Aliases: ["store"], IPAMConfig: { IPv4Address: "10.1.0.9" } };
@@ -149,7 +149,7 @@ test("connects a container to a network by name or ID, and disconnects it", asyn
   expect((await connect("connect", { EndpointConfig: asked })).status).toBe(400);
   expect((await connect("disconnect", { Force: true })).status).toBe(200);
   const value = { networkId: bridge.id, networkName: "bridge", aliases: [], address: null };
-  expect(served.world.calls).toMatchObject([
+  expect(served.state.calls).toMatchObject([
     { name: "containers.connect", value: { id: "web", value } },
     { name: "containers.connect", value: { id: "web", value } },
     {
@@ -157,7 +157,7 @@ test("connects a container to a network by name or ID, and disconnects it", asyn
       value: { id: "web", value: { id: bridge.id, name: "bridge" } },
     },
   ]);
-  served.world.local = [{ ...bridge, name: "host", driver: "host" }];
+  served.state.localNetworks = [{ ...bridge, name: "host", driver: "host" }];
   const host = await served.call("POST", "/networks/host/connect", { Container: "web" });
   expect(host.json()).toMatchObject({
     message: expect.stringContaining("must be created in host network mode"),
@@ -165,7 +165,7 @@ test("connects a container to a network by name or ID, and disconnects it", asyn
   // An unknown network is passed on to the engine, because a stopped container may refer to a
   // network that is created later.
   await served.call("POST", "/networks/later/connect", { Container: "web" });
-  expect(served.world.calls.at(-1)).toMatchObject({
+  expect(served.state.calls.at(-1)).toMatchObject({
     value: { value: { networkId: "", networkName: "later" } },
   });
 });
@@ -173,7 +173,7 @@ test("connects a container to a network by name or ID, and disconnects it", asyn
 test("prunes networks according to Docker's filters, but never the ingress network", async () => {
   const named = (name: string, over: object) =>
     aNetwork(name, { spec: { ...aNetwork(name).spec, name, ...over } });
-  served.world.networks = [
+  served.state.networks = [
     named("ingress", { ingress: true }),
     named("a", { labels: { of: "me" } }),
     named("b", { labels: { of: "me", keep: "" } }),
@@ -182,5 +182,5 @@ test("prunes networks according to Docker's filters, but never the ingress netwo
   const filters = encodeURIComponent(JSON.stringify({ label: ["of=me"], "label!": ["keep"] }));
   const pruned = await served.call("POST", `/networks/prune?filters=${filters}`);
   expect(pruned.json()).toEqual({ NetworksDeleted: ["a"] });
-  expect(served.world.calls).toEqual([{ name: "networks.remove", value: "a" }]);
+  expect(served.state.calls).toEqual([{ name: "networks.remove", value: "a" }]);
 });

@@ -16,14 +16,14 @@ test("a dry run does not create the service", async () => {
     Nodes: [{ Name: "m1", Tasks: 2 }],
     Waiting: [{ Tasks: 1, Reason: "no node fits big" }],
   });
-  expect(served.world.calls).toEqual([]);
+  expect(served.state.calls).toEqual([]);
 });
 
 test("a rebalance plan changes nothing, and applying it lists the affected services", async () => {
   const path = "/shoal/v1/placement/rebalance?service=web&service=db";
   const plan = { Moves: [{ TaskName: "web.3", From: "m1", To: "m2" }], Moving: 0 };
   expect((await served.call("GET", path)).json()).toMatchObject({ ...plan, Asked: false });
-  expect(served.world.calls).toEqual([]);
+  expect(served.state.calls).toEqual([]);
   expect((await served.call("POST", path)).json()).toMatchObject({ ...plan, Asked: true });
-  expect(served.world.calls).toEqual([{ name: "placement.rebalance", value: ["web", "db"] }]);
+  expect(served.state.calls).toEqual([{ name: "placement.rebalance", value: ["web", "db"] }]);
 });

@@ -8,7 +8,7 @@ import { parse } from "yaml";
 import { aUserContainer } from "./testing/fake-containers.ts";
 import { aFakeState, ids } from "./testing/fake-state.ts";
 import { serve, type TestServer } from "./testing/serve.ts";
-import { hasEngineApi, needsEngineApi, swaggerText } from "./testing/shared.ts";
+import { hasEngineApi, skipReasonSuffix, swaggerText } from "./testing/shared.ts";
 
 type Schema = Record<string, unknown>;
 interface Swagger {
@@ -71,7 +71,7 @@ const reads = [
 ] as const;
 
 test.skipIf(!hasEngineApi).each(reads)(
-  `GET %s as %s fits its schema${needsEngineApi}`,
+  `GET %s as %s fits its schema${skipReasonSuffix}`,
   async (path, url) => {
     const answer = await served.call("GET", `/v1.50${url}`);
     expect(answer.status).toBe(200);
@@ -96,7 +96,7 @@ const writes = [
   ["/swarm/init", 200, {}],
 ] as const;
 test.skipIf(!hasEngineApi).each(writes)(
-  `POST %s fits its schema${needsEngineApi}`,
+  `POST %s fits its schema${skipReasonSuffix}`,
   async (path, status, body) => {
     const answer = await served.call("POST", `/v1.50${path}`, body);
     expect(answer.status).toBe(status);

@@ -63,7 +63,7 @@ const pings = [
 test.each(pings)(
   "in state %s with control available %s, the Swarm header is %s",
   async (state, control, header) => {
-    served.world.swarm = { ...served.world.swarm, state, controlAvailable: control };
+    served.state.swarm = { ...served.state.swarm, state, controlAvailable: control };
     expect((await served.call("HEAD", "/_ping")).headers.get("swarm")).toBe(header);
   },
 );
@@ -111,7 +111,7 @@ const lists = [
   "configs",
 ];
 test.each(lists)("an empty list of %s is [] and not null", async (path) => {
-  Object.assign(served.world, {
+  Object.assign(served.state, {
     nodes: [],
     services: [],
     tasks: [],
@@ -168,7 +168,7 @@ test("a request with a rejected option has no effect", async () => {
     message:
       "service create: log driver syslog is not supported (journald, json-file, local and none are)",
   });
-  expect(served.world.calls).toEqual([]);
+  expect(served.state.calls).toEqual([]);
 });
 
 const bodies = [
@@ -187,7 +187,7 @@ test.each(bodies)("rejects the body %s with status 400", async (body, message) =
   const answer = await served.call("POST", "/services/create", body);
   expect(answer.status).toBe(400);
   expect(answer.text).toContain(message);
-  expect(served.world.calls).toEqual([]);
+  expect(served.state.calls).toEqual([]);
 });
 
 test("rejects a body without a JSON content type, as Docker does", async () => {
@@ -274,14 +274,14 @@ test("service create converts and stores the spec, and returns 201", async () =>
   });
   expect(answer.status).toBe(201);
   expect(answer.json()).toEqual({ ID: ids.service, Warnings: [] });
-  expect(served.world.calls).toMatchObject([
+  expect(served.state.calls).toMatchObject([
     { name: "services.create", value: { name: "web", mode: { kind: "replicated", replicas: 1 } } },
   ]);
 });
 
 test("a rollback needs no spec, and an update needs a version", async () => {
   await served.call("POST", "/services/web/update?version=12&rollback=previous", { Bad: 1 });
-  expect(served.world.calls).toEqual([
+  expect(served.state.calls).toEqual([
     {
       name: "services.update",
       value: {
@@ -312,7 +312,7 @@ test("includes the task counts only with ?status=true", async () => {
 test("swarm init returns a JSON string and uses Docker's defaults", async () => {
   const answer = await served.call("POST", "/swarm/init", { AdvertiseAddr: "10.99.0.1" });
   expect(answer.text).toBe(`"${ids.node}"\n`);
-  expect(served.world.calls[0]?.value).toEqual({
+  expect(served.state.calls[0]?.value).toEqual({
     listenAddress: "0.0.0.0:2377",
     advertiseAddress: "10.99.0.1",
     dataPathAddress: "",
@@ -329,9 +329,9 @@ test("swarm init returns a JSON string and uses Docker's defaults", async () => 
 test("swarm update keeps omitted fields and reads the rotation flags", async () => {
   const path = "/swarm/update?version=12&rotateWorkerToken=true&rotateManagerToken=false";
   await served.call("POST", path, { Dispatcher: { HeartbeatPeriod: 7e9 } });
-  expect(served.world.calls[0]?.value).toEqual({
+  expect(served.state.calls[0]?.value).toEqual({
     version: 12,
-    spec: { ...served.world.cluster.spec, heartbeatPeriodNs: 7e9, heartbeatIsSet: true },
+    spec: { ...served.state.cluster.spec, heartbeatPeriodNs: 7e9, heartbeatIsSet: true },
     rotate: { workerToken: true, managerToken: false, unlockKey: false },
   });
 });
@@ -344,12 +344,12 @@ describe("a heartbeat period of 5 s", () => {
   const specAfter = async (body: object): Promise<unknown> => {
     const answer = await served.call("POST", "/swarm/update?version=12", body);
     expect(answer.status).toBe(200);
-    return (served.world.calls.at(-1) as { value: { spec: unknown } }).value.spec;
+    return (served.state.calls.at(-1) as { value: { spec: unknown } }).value.spec;
   };
 
   test("is set by an explicit update, but not by an update that sends back the inspected spec", async () => {
     const spec = await read();
-    const { spec: before } = served.world.cluster;
+    const { spec: before } = served.state.cluster;
     const heartbeat = { heartbeatPeriodNs: 5e9 };
     expect(
       await specAfter({ ...spec, Orchestration: { TaskHistoryRetentionLimit: 3 } }),
@@ -366,18 +366,18 @@ describe("a heartbeat period of 5 s", () => {
   });
 
   test("is reported exactly once it has been set, and docker info always reports 5 s", async () => {
-    const { cluster } = served.world;
+    const { cluster } = served.state;
     const shown = async (): Promise<unknown> =>
       JSON.parse((await served.call("GET", "/info")).text).Swarm.Cluster.Spec.Dispatcher;
     expect(await shown()).toEqual({ HeartbeatPeriod: 5e9 });
-    served.world.cluster = { ...cluster, spec: { ...cluster.spec, heartbeatIsSet: true } };
+    served.state.cluster = { ...cluster, spec: { ...cluster.spec, heartbeatIsSet: true } };
     expect((await read())["Dispatcher"]).toEqual({ HeartbeatPeriod: 5e9 });
     expect(await shown()).toEqual({ HeartbeatPeriod: 5e9 });
   });
 });
 
 test("rejects changes to Raft timing and accepts the current values", async () => {
-  const { electionTick } = served.world.cluster.spec;
+  const { electionTick } = served.state.cluster.spec;
   const update = async (ElectionTick: number) =>
     await served.call("POST", "/swarm/update?version=12", { Raft: { ElectionTick } });
   expect((await update(electionTick)).status).toBe(200);
@@ -389,7 +389,7 @@ test("rejects changes to Raft timing and accepts the current values", async () =
 });
 
 test("secret routes return Docker's 503 on a node that is not a manager", async () => {
-  served.world.swarm = { ...served.world.swarm, state: "inactive", controlAvailable: false };
+  served.state.swarm = { ...served.state.swarm, state: "inactive", controlAvailable: false };
   const answer = await served.call("GET", "/secrets");
   expect(answer.status).toBe(503);
   expect(answer.text).toContain("This node is not a swarm manager.");
@@ -421,7 +421,7 @@ test("import accepts repo, tag, changes and message", async () => {
     "tar",
   );
   expect(answer.text).toBe(`{"status":"${ids.image}"}\n`);
-  expect(served.world.calls[0]?.value).toEqual({
+  expect(served.state.calls[0]?.value).toEqual({
     reference: "x/y:1",
     changes: ["CMD a", "ENV b=c"],
     message: "hi",
@@ -434,7 +434,7 @@ test("import downloads a URL, and does not record its password", async () => {
   const load = (from: string) =>
     served.call("POST", `/images/create?fromSrc=${encodeURIComponent(from)}`);
   expect((await load("ana:sesame@files.example/root.tar")).status).toBe(200);
-  expect(served.world.calls[0]?.value).toMatchObject({
+  expect(served.state.calls[0]?.value).toMatchObject({
     message: "Imported from xxxxx:xxxxx@files.example/root.tar",
     archive: "http://ana:sesame@files.example/root.tar",
   });
@@ -458,17 +458,17 @@ test("saves images, and prunes them according to Docker's filters", async () => 
   );
   const pruned = await served.call("POST", `/images/prune?filters=${filters}`);
   expect(JSON.parse(pruned.text)).toEqual({
-    ImagesDeleted: [{ Deleted: served.world.images[0]?.id }],
+    ImagesDeleted: [{ Deleted: served.state.images[0]?.id }],
     SpaceReclaimed: 1_984_182,
   });
-  expect(served.world.calls).toEqual([
+  expect(served.state.calls).toEqual([
     { name: "images.prune", value: { danglingOnly: false, fits: 1 } },
   ]);
 });
 
 test("images with slashes in their name are found, tagged and removed", async () => {
-  const [first] = served.world.images;
-  if (first !== undefined) served.world.images = [{ ...first, tags: ["reg.io:5000/a/b:1"] }];
+  const [first] = served.state.images;
+  if (first !== undefined) served.state.images = [{ ...first, tags: ["reg.io:5000/a/b:1"] }];
   expect((await served.call("GET", "/images/reg.io:5000/a/b:1/json")).status).toBe(200);
   expect((await served.call("GET", "/images/reg.io:5000/a/b:1/history")).status).toBe(200);
   expect((await served.call("POST", "/images/reg.io:5000/a/b:1/tag?repo=c&tag=2")).status).toBe(
@@ -476,14 +476,14 @@ test("images with slashes in their name are found, tagged and removed", async ()
   );
   const removed = await served.call("DELETE", "/images/reg.io:5000/a/b:1?force=1");
   expect(removed.json()).toEqual([{ Untagged: "reg.io:5000/a/b:1" }, { Deleted: ids.image }]);
-  expect(served.world.calls).toMatchObject([
+  expect(served.state.calls).toMatchObject([
     { name: "images.tag", value: { target: "c:2" } },
     { name: "images.remove", value: { options: { force: true, prune: true } } },
   ]);
 });
 
 test("an event stream filtered by name prefix flushes its headers immediately and ends when the client disconnects", async () => {
-  served.world.events = [
+  served.state.events = [
     {
       type: "container",
       action: "start",
@@ -513,7 +513,7 @@ test("an event stream filtered by name prefix flushes its headers immediately an
   expect(bytes).toContain(
     '{"status":"start","id":"c1","from":"busybox","Type":"container","Action":"start","Actor":{"ID":"c1","Attributes":{"image":"busybox","name":"web.1"}},"scope":"local","time":1795186785,"timeNano":1795186785123456789}\n',
   );
-  await served.world.aborted;
+  await served.state.aborted;
 });
 
 test("a followed log sends its headers before the first line", async () => {
@@ -528,7 +528,7 @@ test("a followed log sends its headers before the first line", async () => {
     });
   });
   expect(first).toMatch(/^HTTP\/1\.1 200 OK\r\n/);
-  await served.world.aborted;
+  await served.state.aborted;
 });
 
 test("explain responds with the API's field names", async () => {

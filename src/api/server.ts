@@ -186,7 +186,7 @@ function closeServer(server: Server): Promise<void> {
   });
 }
 
-function refuseSchema(): never {
+function rejectSchemaCompilation(): never {
   throw failure("internal", "starting the API: a route has a schema, and no compiler is loaded");
 }
 
@@ -195,13 +195,16 @@ function createApplication(log: Log): FastifyInstance {
     exposeHeadRoutes: false,
     // Handlers read the bodies and apply their own limits. Archives have no limit.
     bodyLimit: Number.MAX_SAFE_INTEGER,
-    routerOptions: routerOptions,
+    routerOptions,
     rewriteUrl: (request) => withoutVersion(request.url ?? "/"),
     frameworkErrors: (error, _request, reply) => sendFailure(reply, error, log),
     // No route has a schema, and loading the schema compilers would take a tenth of the daemon's
     // startup time.
     schemaController: {
-      compilersFactory: { buildValidator: refuseSchema, buildSerializer: refuseSchema },
+      compilersFactory: {
+        buildValidator: rejectSchemaCompilation,
+        buildSerializer: rejectSchemaCompilation,
+      },
     },
   });
   app.removeAllContentTypeParsers();

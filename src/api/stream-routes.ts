@@ -26,7 +26,7 @@ export function streamRoute(
   const upgrade = toUpgradeHandler(context, handler);
   routes.add({ method: "POST", path, upgrade, ...declaration }, async (request, reply) => {
     await handler({
-      part: (name) => (request.params as Readonly<Record<string, string>>)[name] ?? "",
+      pathParameter: (name) => (request.params as Readonly<Record<string, string>>)[name] ?? "",
       query: parseQuery(request.url),
       version: parseApiVersion(request.originalUrl),
       json: () => readJson(request),

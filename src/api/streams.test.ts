@@ -78,7 +78,7 @@ describe("streams", () => {
     ]);
     expect(bytes).toContain("application/vnd.docker.raw-stream");
     expect(bytes.endsWith("\r\n\r\nab\u0001c")).toBe(true);
-    expect(served.world.calls.at(-1)).toEqual({ name: "execs.detached", value: id });
+    expect(served.state.calls.at(-1)).toEqual({ name: "execs.detached", value: id });
   });
 
   test("terminal output is framed if the client does not set Tty when it starts the exec", async () => {

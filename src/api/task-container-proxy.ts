@@ -21,7 +21,7 @@ type Node = NonNullable<ContainerLocation["node"]>;
 
 export class TaskContainerProxy {
   readonly #backend: TaskContainerLocator;
-  readonly #execs = new Map<string, Node>();
+  readonly #nodesByExecId = new Map<string, Node>();
 
   constructor(backend: TaskContainerLocator) {
     this.#backend = backend;
@@ -36,7 +36,7 @@ export class TaskContainerProxy {
     reference: string,
   ): Promise<{ readonly id: string; readonly node: Node | null } | null> {
     if (resource === "exec") {
-      const node = this.#execs.get(reference);
+      const node = this.#nodesByExecId.get(reference);
       return node === undefined ? null : { id: reference, node };
     }
     const location = await this.#backend.find(reference);
@@ -83,7 +83,7 @@ export class TaskContainerProxy {
       const chunks: Buffer[] = [];
       for await (const chunk of incoming) chunks.push(chunk as Buffer);
       const body = Buffer.concat(chunks);
-      this.#remember((JSON.parse(body.toString()) as { readonly Id: string }).Id, node);
+      this.#recordExecNode((JSON.parse(body.toString()) as { readonly Id: string }).Id, node);
       response.end(body);
       return;
     }
@@ -92,10 +92,11 @@ export class TaskContainerProxy {
     incoming.pipe(response);
   }
 
-  #remember(execId: string, node: Node): void {
-    this.#execs.set(execId, node);
-    const [oldest] = this.#execs.keys();
-    if (this.#execs.size > execsMax && oldest !== undefined) this.#execs.delete(oldest);
+  #recordExecNode(execId: string, node: Node): void {
+    this.#nodesByExecId.set(execId, node);
+    const [oldest] = this.#nodesByExecId.keys();
+    if (this.#nodesByExecId.size > execsMax && oldest !== undefined)
+      this.#nodesByExecId.delete(oldest);
   }
 }
 

@@ -21,7 +21,7 @@ test.each(["images", "containers", "networks", "build"])(
   async (kind) => {
     const filters = encodeURIComponent(JSON.stringify({ until: ["1h", "1"] }));
     const { status, text } = await served.call("POST", `/${kind}/prune?filters=${filters}`);
-    expect([status, served.world.calls]).toEqual([400, []]);
+    expect([status, served.state.calls]).toEqual([400, []]);
     expect(text).toContain("more than one until filter specified");
   },
 );

@@ -20,7 +20,7 @@ export interface ClientStream {
   readonly output: Writable;
 }
 export interface StreamRequest {
-  part(name: string): string;
+  pathParameter(name: string): string;
   readonly query: Query;
   /** The API version of the request. */
   readonly version: string;
@@ -69,7 +69,7 @@ export async function serveUpgrade(
     // Always consume the body, because any unread bytes would become the process's first input.
     const body = await readBody(request, socket);
     await handler({
-      part: (name) => params[name] ?? "",
+      pathParameter: (name) => params[name] ?? "",
       query: parseQuery(url),
       version: parseApiVersion(url),
       json: () => readJsonBody(request.headers, body),

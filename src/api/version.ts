@@ -15,11 +15,11 @@ export function comparableVersion(shoalVersion: string): string {
   return `${dockerRelease}+shoal.${shoalVersion}`;
 }
 
-const prefix = /^\/v([0-9]+(?:\.[0-9.]*)?)(?=\/|\?|$)/;
+const versionPrefix = /^\/v([0-9]+(?:\.[0-9.]*)?)(?=\/|\?|$)/;
 
 /** Removes the version prefix from a URL, if it has one. */
 export function withoutVersion(url: string): string {
-  const rest = url.replace(prefix, "");
+  const rest = url.replace(versionPrefix, "");
   return rest.startsWith("/") ? rest : `/${rest}`;
 }
 
@@ -28,7 +28,7 @@ export function withoutVersion(url: string): string {
  * ShoalError("invalid") for an unsupported version.
  */
 export function parseApiVersion(url: string): string {
-  const requested = prefix.exec(url)?.[1];
+  const requested = versionPrefix.exec(url)?.[1];
   if (requested === undefined) return apiVersion;
   if (compareVersions(requested, apiVersion) > 0) {
     throw failure(
@@ -62,17 +62,20 @@ export function compareVersions(a: string, b: string): number {
 /** Feature checks for the API version of a request. */
 export interface ClientVersion {
   /** Returns true if the client supports features that were added in `version`. */
-  has(version: string): boolean;
+  supports(version: string): boolean;
   /**
    * Returns true if the client still expects fields that were removed in `version`. Unversioned
    * requests keep removed fields, so that upgrading the daemon does not break scripts.
    */
-  keeps(version: string): boolean;
+  expectsFieldsRemovedIn(version: string): boolean;
 }
 
 /** Reads the version from the original URL of a request. */
 export function clientVersion(url: string): ClientVersion {
   const requested = parseApiVersion(url);
-  const has = (version: string) => compareVersions(requested, version) >= 0;
-  return { has, keeps: (version) => !has(version) || !prefix.test(url) };
+  const supports = (version: string) => compareVersions(requested, version) >= 0;
+  return {
+    supports,
+    expectsFieldsRemovedIn: (version) => !supports(version) || !versionPrefix.test(url),
+  };
 }

@@ -6,7 +6,7 @@ let served: TestServer;
 beforeAll(async () => {
   served = await serve();
   const event = { scope: "local", attributes: {}, timeNs: 1n, actorId: "1" } as const;
-  served.world.events.push({ ...event, type: "image", action: "create" });
+  served.state.events.push({ ...event, type: "image", action: "create" });
 });
 afterAll(() => served.close());
 
@@ -77,7 +77,9 @@ test.each([
     Config: { Hostname: "box" },
     NetworkSettings: { Networks: { front: { Aliases: ["api"] } } },
   };
-  expect(containerForVersion(inspected, { has: () => false, keeps: () => true })).toMatchObject({
+  expect(
+    containerForVersion(inspected, { supports: () => false, expectsFieldsRemovedIn: () => true }),
+  ).toMatchObject({
     NetworkSettings: { Networks: { front: { Aliases } } },
   });
 });

@@ -12,9 +12,9 @@ afterEach(() => served.close());
 
 test("lists volumes according to Docker's filters", async () => {
   const mount = aMount({ kind: "volume", source: "data", target: "/d" });
-  const [first] = served.world.containers;
+  const [first] = served.state.containers;
   if (first === undefined) throw new Error("the world has a container");
-  served.world.containers = [
+  served.state.containers = [
     {
       ...first,
       spec: { ...first.spec, mounts: [mount] },

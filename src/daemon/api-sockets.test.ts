@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { silentLog } from "../lib/log.ts";
-import { groupId, hasDockerdSocket, linkDockerSocket, passedSockets } from "./api-sockets.ts";
+import { groupId, hasDockerdSocket, inheritedSocketFds, linkDockerSocket } from "./api-sockets.ts";
 
 let folder = "";
 const servers: Server[] = [];
@@ -106,7 +106,7 @@ test.each([
   [{ LISTEN_PID: "7", LISTEN_FDS: "x" }, null],
   [{}, null],
 ])("finds the sockets that systemd passed with %o", (environment, sockets) => {
-  const found = () => passedSockets(environment, 7);
+  const found = () => inheritedSocketFds(environment, 7);
   if (sockets === null) expect(found).toThrow("no sockets found via socket activation");
   else expect(found()).toEqual(sockets);
 });

@@ -37,7 +37,7 @@ export async function openApiSockets(
   const limitUnixConnections = (server: Server) => unixLimit.guardHttp(server);
   for (const host of config.hosts) {
     if (host.kind === "fd") {
-      for (const fd of passedSockets(process.env, process.pid))
+      for (const fd of inheritedSocketFds(process.env, process.pid))
         await api.listen({ fd }, limitUnixConnections);
       continue;
     }
@@ -62,7 +62,7 @@ export async function openApiSockets(
   const removeLink = await linkDockerSocket(socket.path, dockerSocket, log);
   // Keep the link to a systemd socket, which outlives the daemon and starts it on the next
   // connection.
-  return socket.isPassed ? async () => {} : removeLink;
+  return socket.isInherited ? async () => {} : removeLink;
 }
 
 /**
@@ -73,23 +73,26 @@ export async function hasDockerdSocket(
   ownSocket: string | null,
   path: string = dockerSocket,
 ): Promise<boolean> {
-  const [found, ownStats] = await Promise.all(
+  const [stats, ownStats] = await Promise.all(
     [lstat(path), stat(ownSocket ?? "")].map((pending) => pending.catch(() => null)),
   );
-  return found?.isSocket() === true && (found.ino !== ownStats?.ino || found.dev !== ownStats.dev);
+  return stats?.isSocket() === true && (stats.ino !== ownStats?.ino || stats.dev !== ownStats.dev);
 }
 
 /** Returns the API's first Unix socket, or null if it has none with a path. */
 export async function findApiSocket({
   hosts,
-}: Pick<Config, "hosts">): Promise<{ readonly path: string; readonly isPassed: boolean } | null> {
+}: Pick<Config, "hosts">): Promise<{
+  readonly path: string;
+  readonly isInherited: boolean;
+} | null> {
   const unixHost = hosts.find((host) => host.kind === "unix");
-  if (unixHost !== undefined) return { path: unixHost.path, isPassed: false };
+  if (unixHost !== undefined) return { path: unixHost.path, isInherited: false };
   if (!hosts.some(({ kind }) => kind === "fd")) return null;
   const table = await readFile("/proc/net/unix", "utf8");
-  for (const fd of passedSockets(process.env, process.pid)) {
+  for (const fd of inheritedSocketFds(process.env, process.pid)) {
     const path = unixSocketPath(table, await readlink(`/proc/self/fd/${fd}`));
-    if (path !== null) return { path, isPassed: true };
+    if (path !== null) return { path, isInherited: true };
   }
   return null;
 }
@@ -106,7 +109,7 @@ export function unixSocketPath(table: string, target: string): string | null {
  * Returns the socket descriptors that systemd passed (sd_listen_fds(3)). Throws Docker's error if
  * there are none.
  */
-export function passedSockets(
+export function inheritedSocketFds(
   environment: Readonly<Record<string, string | undefined>>,
   pid: number,
 ): readonly number[] {
@@ -151,9 +154,9 @@ export async function linkDockerSocket(
   log: Log,
 ): Promise<() => Promise<void>> {
   const target = resolve(socket);
-  const isOurs = async () => (await readlink(path).catch(() => null)) === target;
+  const pointsToThisDaemon = async () => (await readlink(path).catch(() => null)) === target;
   try {
-    if (!(await isOurs())) {
+    if (!(await pointsToThisDaemon())) {
       const existing = await lstat(path).catch(() => null);
       if (existing !== null) {
         // A link to another program's socket was created by the operator. Keep it even if that
@@ -176,7 +179,7 @@ export async function linkDockerSocket(
     return async () => {};
   }
   return async () => {
-    if (await isOurs()) await unlink(path);
+    if (await pointsToThisDaemon()) await unlink(path);
   };
 }
 

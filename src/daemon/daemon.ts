@@ -280,9 +280,9 @@ function openLocalNetworks(
     publish,
     store: ownNetworks,
     containers: () => engine.list(),
-    usersOf: networks.attachedIds,
+    listConnectedContainers: networks.attachedIds,
     apply: networks.applyLocal,
-    ofTasks: () => worker.networks(),
+    listTaskNetworks: () => worker.networks(),
   });
 }
 

@@ -40,7 +40,7 @@ test("passes files, options and secrets to the build and returns its steps and i
     ...["naming to docker.io/library/y:1", "naming to docker.io/library/y:1 done"],
     "exporting to image DONE",
   ]);
-  expect(served.world.calls).toEqual([
+  expect(served.state.calls).toEqual([
     {
       name: "builds.lent",
       value: {
@@ -73,7 +73,7 @@ test("pushes a registry cache under its own reference", async () => {
   const cacheTo = [{ type: "registry", attributes: { ref: "reg:5000/x:cache", mode: "max" } }];
   const { error } = await runClientBuild(served.socketPath, { files, cacheTo });
   expect(error).toBeNull();
-  expect(served.world.calls.slice(-2)).toMatchObject([
+  expect(served.state.calls.slice(-2)).toMatchObject([
     { name: "builds.name", value: "reg:5000/x:cache" },
     { name: "registry.push", value: { name: "reg:5000/x", tag: "cache" } },
   ]);
@@ -99,7 +99,7 @@ test.each([
   [{ outputs: [{ type: "moby", attributes: { y: "1" } }] }, "the output option y=1"],
 ])("rejects %j with an error that names it", async (build, message) => {
   expect((await runClientBuild(served.socketPath, { files, ...build })).error).toContain(message);
-  expect(served.world.calls).toEqual([]);
+  expect(served.state.calls).toEqual([]);
 });
 
 test("the builder reports its version and cache usage, and prunes its cache on request", async () => {

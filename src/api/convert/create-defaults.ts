@@ -10,14 +10,14 @@ export function withCreateDefaults<R extends Request>(
   cgroupVersion: string,
 ): R {
   const { spec, host: hostConfig } = request;
-  const sharesIpc = hostConfig.ipcMode === "" && !version.has("1.40");
+  const sharesIpc = hostConfig.ipcMode === "" && !version.supports("1.40");
   const sharesCgroups =
     hostConfig.cgroupnsMode === "" &&
     cgroupVersion === "1" &&
-    (hostConfig.privileged || !version.has("1.41"));
+    (hostConfig.privileged || !version.supports("1.41"));
   // Before API 1.44, the submounts of a read-only bind mount stay writable.
   const mounts = spec.mounts.map((mount) =>
-    mount.kind === "bind" && mount.readOnly && !version.has("1.44")
+    mount.kind === "bind" && mount.readOnly && !version.supports("1.44")
       ? { ...mount, writableBelow: true }
       : mount,
   );

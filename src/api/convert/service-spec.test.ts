@@ -4,7 +4,7 @@
  */
 import { expect, test } from "vitest";
 import { ShoalError } from "../../lib/errors.ts";
-import { hasEngineApi, needsEngineApi, recording } from "../testing/shared.ts";
+import { hasEngineApi, loadRecording, skipReasonSuffix } from "../testing/shared.ts";
 import { isSet } from "./go-json-reader.ts";
 import { readServiceSpec, writeServiceSpec } from "./service-spec.ts";
 
@@ -262,14 +262,14 @@ const bodies = hasEngineApi
       "stack-deploy",
       "stack-deploy2",
     ].flatMap((name) =>
-      recording(name)
+      loadRecording(name)
         .filter(({ m, u }) => m === "POST" && u.includes("/services/"))
         .map(({ u, b }) => [name, u.replace(/\?.*/, ""), b] as const),
     )
   : [["none", "none", "{}"] as const];
 
 test.skipIf(!hasEngineApi).each(bodies)(
-  `recorded %s %s: kept whole${needsEngineApi}`,
+  `recorded %s %s: kept whole${skipReasonSuffix}`,
   (_name, _url, text) => {
     const body = withoutEmptyValues(JSON.parse(text) as Json);
     const spec = readServiceSpec(body, "service create");

@@ -25,8 +25,8 @@ const defaultEndpointFields = [
 
 /** Adapts the response of `GET /containers/{id}/json`. */
 export function containerForVersion(inspected: object, version: ClientVersion): object {
-  if (!version.has("1.45")) return withImplicitAliases(inspected);
-  if (version.keeps("1.52")) return inspected;
+  if (!version.supports("1.45")) return withImplicitAliases(inspected);
+  if (version.expectsFieldsRemovedIn("1.52")) return inspected;
   const { Config, HostConfig, NetworkSettings } = inspected as Record<string, Fields>;
   return {
     ...inspected,
@@ -70,8 +70,8 @@ export function containerSummaryForVersion(
   const { HostConfig } = summary as Record<string, Fields>;
   return {
     ...summary,
-    ...(!version.has("1.46") && { HostConfig: omitFields(HostConfig, ["Annotations"]) }),
-    ...(version.has("1.52") && {
+    ...(!version.supports("1.46") && { HostConfig: omitFields(HostConfig, ["Annotations"]) }),
+    ...(version.supports("1.52") && {
       Health: { Status: health?.status ?? "none", FailingStreak: health?.failingStreak ?? 0 },
     }),
   };
@@ -79,7 +79,7 @@ export function containerSummaryForVersion(
 
 /** Adapts the response of `GET /images/{name}/json`. */
 export function imageForVersion(inspected: object, version: ClientVersion): object {
-  if (version.keeps("1.52")) return inspected;
+  if (version.expectsFieldsRemovedIn("1.52")) return inspected;
   const removed = ["Container", "ContainerConfig", "VirtualSize"];
   const { Author, Comment, Config, DockerVersion, Parent, ...rest } = omitFields(
     inspected,
@@ -94,17 +94,17 @@ export function imageForVersion(inspected: object, version: ClientVersion): obje
 
 /** Adapts an entry of `GET /images/json`. */
 export function imageSummaryForVersion(summary: object, version: ClientVersion): object {
-  return version.keeps("1.52") ? summary : omitFields(summary, ["VirtualSize"]);
+  return version.expectsFieldsRemovedIn("1.52") ? summary : omitFields(summary, ["VirtualSize"]);
 }
 
 /** Adapts the response of `GET /info`. */
 export function infoForVersion(info: object, version: ClientVersion): object {
   return {
     ...omitFields(info, [
-      ...(version.has("1.49") ? [] : ["FirewallBackend"]),
-      ...(version.has("1.50") ? [] : ["DiscoveredDevices"]),
+      ...(version.supports("1.49") ? [] : ["FirewallBackend"]),
+      ...(version.supports("1.50") ? [] : ["DiscoveredDevices"]),
     ]),
-    ...(!version.has("1.50") && { BridgeNfIptables: false, BridgeNfIp6tables: false }),
+    ...(!version.supports("1.50") && { BridgeNfIptables: false, BridgeNfIp6tables: false }),
   };
 }
 

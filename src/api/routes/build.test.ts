@@ -27,7 +27,7 @@ test("passes the build options to the backend", async () => {
   const answer = await build(query);
   expect(answer).toContain('{"stream":"Step 1/1 : FROM a\\n"}');
   expect(answer).toContain(`{"aux":{"ID":"sha256:${"b".repeat(64)}"}}`);
-  expect(served.world.calls).toMatchObject([
+  expect(served.state.calls).toMatchObject([
     {
       name: "builds.build",
       value: {
@@ -57,7 +57,7 @@ test("--cache-from with a missing image disables the cache", async () => {
     [["nowhere", "busybox"], true],
   ] as const) {
     await build(`cachefrom=${text(names)}`);
-    expect(served.world.calls.at(-1)).toMatchObject({ value: { usesCache } });
+    expect(served.state.calls.at(-1)).toMatchObject({ value: { usesCache } });
   }
 });
 
@@ -87,7 +87,7 @@ test.each([
   const answer = await build(query);
   expect(answer).toContain(` ${status} `);
   expect(answer).toContain(message);
-  expect(served.world.calls).toEqual([]);
+  expect(served.state.calls).toEqual([]);
 });
 
 test("lists and prunes the build cache", async () => {
@@ -104,7 +104,7 @@ test.each([
   ["rm=0&forcerm=1", undefined],
 ])("with %j, the containers that are kept are: %s", async (query, kept) => {
   await served.call("POST", `/build?${query}`, "");
-  const { keptContainers } = Object(served.world.calls.at(-1)?.value);
+  const { keptContainers } = Object(served.state.calls.at(-1)?.value);
   expect(keptContainers).toBe(kept);
 });
 

@@ -25,7 +25,7 @@ test.each([
 ])("commits with %j and %j", async (query, body, request) => {
   const answer = await served.call("POST", `/commit?container=c${query}`, body ?? undefined);
   expect([answer.status, answer.json()]).toEqual([201, { Id: `sha256:${"d".repeat(64)}` }]);
-  expect(served.world.calls.at(-1)).toMatchObject({
+  expect(served.state.calls.at(-1)).toMatchObject({
     name: "containers.commit",
     value: { id: "c", request },
   });

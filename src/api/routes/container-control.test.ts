@@ -26,12 +26,12 @@ const requests = [
 ] as const;
 test.each(requests)("%s %s: %i", async (method, path, status, name, value) => {
   expect((await served.call(method, path)).status).toBe(status);
-  expect(served.world.calls.at(-1)).toMatchObject({ name: `containers.${name}`, value: { value } });
+  expect(served.state.calls.at(-1)).toMatchObject({ name: `containers.${name}`, value: { value } });
 });
 
 test.each(["web%2Fdb", "web/db"])("docker rm --link %s", async (path) => {
   expect((await served.call("DELETE", `/containers/${path}?link=1`)).status).toBe(204);
-  expect(served.world.calls.at(-1)).toEqual({
+  expect(served.state.calls.at(-1)).toEqual({
     name: "containers.unlink",
     value: { id: "web/db", value: undefined },
   });
@@ -55,11 +55,11 @@ test("wait returns the exit code, and update returns no warnings", async () => {
   const answer = await served.call("POST", "/containers/69bb/update", body);
   expect(answer.json()).toEqual({ Warnings: [] });
   const value = { memoryBytes: 2 ** 26, pids: 2, nanoCpus: null, cpus: null };
-  expect(served.world.calls.at(-1)).toMatchObject({ value: { value } });
+  expect(served.state.calls.at(-1)).toMatchObject({ value: { value } });
   const policy = (Name: string) =>
     served.call("POST", "/v1.50/containers/69bb/update", { RestartPolicy: { Name } });
   expect((await policy("always")).status).toBe(200);
-  expect(served.world.calls.at(-1)).toMatchObject({
+  expect(served.state.calls.at(-1)).toMatchObject({
     name: "containers.update",
     value: { value: { memoryBytes: null, restart: { name: "always", maximumRetryCount: 0 } } },
   });

@@ -48,11 +48,11 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
       const platform = query.get("platform") || null;
       const body = await readJson(request);
       const version = clientVersion(request.originalUrl);
-      if (!version.keeps("1.52")) refuseContainerMacAddress(body);
+      if (!version.expectsFieldsRemovedIn("1.52")) refuseContainerMacAddress(body);
       const hostInfo = await backend.system.info();
       const parsed = readCreateRequest(body, hostInfo);
       await checkLogPatterns(parsed.request.logDriver);
-      if (!version.has("1.44")) refuseMultipleEndpoints(parsed.request.host);
+      if (!version.supports("1.44")) refuseMultipleEndpoints(parsed.request.host);
       const createRequest = withCreateDefaults(parsed.request, version, hostInfo.cgroupVersion);
       // If this responds with 404, the Docker CLI pulls the image and retries.
       const { config } = await backend.images.get(parsed.request.spec.image, platform);
@@ -64,7 +64,7 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
         platform,
         host: { ...hostConfig, exposedPorts },
       });
-      const portWarnings = version.has("1.52") ? emptyBindingWarnings(body) : [];
+      const portWarnings = version.supports("1.52") ? emptyBindingWarnings(body) : [];
       const labelMessages = labelWarnings("container", createRequest.spec.labels);
       return sendJson(
         reply,
@@ -126,7 +126,7 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
       const current = writeHostConfig(await backend.containers.get(pathParameter(request, "id")));
       const { change, warnings } = readResourceChange(body, hostInfo, current);
       // Clients before API 1.40 send a PidsLimit of 0 with every update.
-      const pids = clientVersion(request.originalUrl).has("1.40") ? change.pids : null;
+      const pids = clientVersion(request.originalUrl).supports("1.40") ? change.pids : null;
       const updateWarnings = await control.update(pathParameter(request, "id"), {
         ...change,
         pids,
@@ -154,7 +154,7 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
   async function attach(request: StreamRequest, unframed: boolean): Promise<void> {
     const { query } = request;
     const keys = parseDetachKeys(query.get("detachKeys"));
-    const container = await backend.containers.get(request.part("id"));
+    const container = await backend.containers.get(request.pathParameter("id"));
     const streams = {
       stdin: query.flag("stdin"),
       stdout: query.flag("stdout"),

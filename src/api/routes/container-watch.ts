@@ -55,7 +55,7 @@ export function containerWatchRoutes(routes: RouteTable, { backend, closing }: A
       const { cgroupVersion } = await backend.system.info();
       const signal = clientSignal(request, reply, closing);
       const stream = openStream(reply, "application/json", signal);
-      const osType = clientVersion(request.originalUrl).has("1.52") && { os_type: "linux" };
+      const osType = clientVersion(request.originalUrl).supports("1.52") && { os_type: "linux" };
       let previous: ContainerUsage | null = null;
       try {
         for (;;) {

@@ -41,7 +41,7 @@ export function diskUsageRoutes(routes: RouteTable, context: ApiContext): void {
       measure("build-cache", cacheItems),
     ]);
     const layersBytes = images ? (await context.backend.system.diskUsage()).layersBytes : 0;
-    const isVerbose = version.has("1.52") && query.flag("verbose");
+    const isVerbose = version.supports("1.52") && query.flag("verbose");
     return sendJson(reply, {
       // A client that sends `verbose` knows API 1.52 and does not read the older fields.
       ...(!isVerbose && {
@@ -51,7 +51,7 @@ export function diskUsageRoutes(routes: RouteTable, context: ApiContext): void {
         Volumes: toJsonList(volumes),
         BuildCache: toJsonList(cache),
       }),
-      ...(version.has("1.52") && {
+      ...(version.supports("1.52") && {
         ...(images && { ImageUsage: writeTotals(images, isVerbose, layersBytes) }),
         ...(containers && { ContainerUsage: writeTotals(containers, isVerbose) }),
         ...(volumes && { VolumeUsage: writeTotals(volumes, isVerbose) }),

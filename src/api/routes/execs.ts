@@ -34,7 +34,7 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
     { action: "exec", resource: "exec", forwarded: true },
     async (request) => {
       const { detach, size, expectsTerminal } = readStart(await request.json());
-      const { id, request: execRequest } = await execs.get(request.part("id"));
+      const { id, request: execRequest } = await execs.get(request.pathParameter("id"));
       if (detach) {
         await execs.start(id, null);
         return request.sendEmpty(200);

@@ -28,7 +28,7 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
     const summaries = images.map((image) => {
       const { containers = 0, sharedBytes = 0 } = usages.get(image.id) ?? {};
       const summary = writeImageSummary(image, {
-        ...(version.has("1.51") && { containers }),
+        ...(version.supports("1.51") && { containers }),
         ...(query.flag("shared-size") && { sharedBytes }),
       });
       return imageSummaryForVersion(summary, version);
@@ -190,7 +190,7 @@ function getPlatform(query: Query): string | null {
  */
 function getPlatforms(request: FastifyRequest): string | null {
   const query = getQuery(request);
-  if (!clientVersion(request.originalUrl).has("1.52")) return getPlatform(query);
+  if (!clientVersion(request.originalUrl).supports("1.52")) return getPlatform(query);
   return query.all("platform").map(readPlatform).join(",") || null;
 }
 

@@ -87,7 +87,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
         throw failure("not-found", `network ${reference} not found`);
       }
       const containers = await backend.containers.list();
-      const status = clientVersion(request.originalUrl).has("1.52")
+      const status = clientVersion(request.originalUrl).supports("1.52")
         ? await getNetworkStatus(backend, network, containers)
         : {};
       if (!swarm)

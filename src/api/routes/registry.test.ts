@@ -32,7 +32,7 @@ test("a pull streams progress in the format that the Docker CLI expects", async 
   expect(answer).toContain(`"progress":"[${"=".repeat(12)}>${" ".repeat(38)}]    500kB/2MB"`);
   expect(answer).toContain('{"status":"Status: Downloaded"}');
   const request = { name: "x", tag: "latest", platform: null, credentials };
-  expect(served.world.calls).toEqual([{ name: "registry.pull", value: request }]);
+  expect(served.state.calls).toEqual([{ name: "registry.pull", value: request }]);
 });
 
 test("an error before any output sets the HTTP status, and a later one is sent in the stream", async () => {
@@ -48,7 +48,7 @@ test("an error before any output sets the HTTP status, and a later one is sent i
 
 test.each(["e30=", "rubbish!", "bnVsbA"])("%s contains no credentials", async (authorization) => {
   await ask("POST", "/images/create?fromImage=x&tag=latest", authorization);
-  expect(served.world.calls).toMatchObject([{ value: { credentials: null } }]);
+  expect(served.state.calls).toMatchObject([{ value: { credentials: null } }]);
 });
 
 test("resolves an image name to its digest, so that a service can be pinned", async () => {
@@ -70,7 +70,7 @@ test("resolves an image name to its digest, so that a service can be pinned", as
 test("logs in to a registry", async () => {
   const answer = await served.call("POST", "/auth", auth);
   expect(answer.json()).toEqual({ IdentityToken: "", Status: "Login Succeeded" });
-  expect(served.world.calls).toEqual([{ name: "registry.login", value: credentials }]);
+  expect(served.state.calls).toEqual([{ name: "registry.login", value: credentials }]);
   expect((await served.call("POST", "/auth", {})).status).toBe(400);
 });
 
@@ -86,7 +86,7 @@ test("applies the filters of a search", async () => {
       description: "A store",
     },
   ]);
-  expect(served.world.calls).toEqual([
+  expect(served.state.calls).toEqual([
     { name: "registry.search", value: { term: "redis", limit: 25 } },
   ]);
   expect((await served.call("GET", "/images/search?term=redis&limit=101")).status).toBe(400);
@@ -101,14 +101,14 @@ test("a service stores its registry credentials but never returns them", async (
     `POST /services/create HTTP/1.1\r\nHost: x\r\nX-Registry-Auth: ${header}\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\nConnection: close\r\n\r\n${body}`,
   );
   expect(answer).toContain("201 Created");
-  const [created] = served.world.calls;
+  const [created] = served.state.calls;
   expect(created).toMatchObject({
     name: "services.create",
     value: { task: { container: { registryAuth: header } } },
   });
-  const [service] = served.world.services;
+  const [service] = served.state.services;
   if (service === undefined) throw new Error("no service");
-  served.world.services = [{ ...service, spec: (created as { value: typeof service.spec }).value }];
+  served.state.services = [{ ...service, spec: (created as { value: typeof service.spec }).value }];
   expect((await served.call("GET", "/services")).text).toContain("reg:5000/a");
   expect((await served.call("GET", "/services")).text).not.toContain(header);
   const refused = await served.call("POST", "/services/web/update?version=12&registryAuthFrom=x", {
@@ -123,7 +123,7 @@ test("a push streams progress and reports the digest for signing", async () => {
   expect(answer).toContain('{"status":"The push refers to repository [reg:5000/a/b]"}');
   expect(answer).toContain(`"aux":{"Tag":"v1","Digest":"sha256:${"5".repeat(64)}","Size":528}`);
   const request = { name: "reg:5000/a/b", tag: "v1", credentials };
-  expect(served.world.calls).toEqual([{ name: "registry.push", value: request }]);
+  expect(served.state.calls).toEqual([{ name: "registry.push", value: request }]);
   const refused = await served.call("POST", "/images/none/push");
   expect(refused.text).toContain('"error":"An image does not exist locally with the tag: none"');
 });

@@ -9,9 +9,9 @@ beforeEach(async () => {
 afterEach(() => served.close());
 
 test("system df reports container sizes, even if a container is removed concurrently", async () => {
-  const [container] = served.world.containers;
+  const [container] = served.state.containers;
   if (container !== undefined)
-    served.world.containers.push({ ...container, id: removedContainerId });
+    served.state.containers.push({ ...container, id: removedContainerId });
   const { Containers } = (await served.call("GET", "/system/df")).json() as {
     readonly Containers: readonly { readonly SizeRw?: number }[];
   };
@@ -33,7 +33,7 @@ test("system df reports only the requested object types", async () => {
 test("the event filter matches actions with details by prefix", async () => {
   const event = { type: "container", scope: "local", attributes: {}, timeNs: 1n } as const;
   const actions = ["health_status: healthy", "exec_create: sh", "exec_die", "die"];
-  served.world.events.push(...actions.map((action) => ({ ...event, actorId: "1", action })));
+  served.state.events.push(...actions.map((action) => ({ ...event, actorId: "1", action })));
   const found = async (name: string) => {
     const filters = encodeURIComponent(JSON.stringify({ event: [name] }));
     const answer = await served.call("GET", `/events?until=1&filters=${filters}`);

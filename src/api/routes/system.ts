@@ -121,16 +121,16 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
       .map((type) => type.split(";")[0]?.trim() ?? "");
     const format =
       accepted.find((type) => eventFormats.includes(type)) ??
-      (version.keeps("1.52") ? "application/json" : "application/x-ndjson");
+      (version.expectsFieldsRemovedIn("1.52") ? "application/json" : "application/x-ndjson");
     // RFC 7464 puts a record separator before each JSON text.
     const separator = format === "application/json-seq" ? "\x1e" : "";
     const stream = openStream(reply, format, signal);
     try {
       for await (const event of events) {
         const isSupportedByClient =
-          version.has("1.46") || event.type !== "image" || event.action !== "create";
+          version.supports("1.46") || event.type !== "image" || event.action !== "create";
         if (isSupportedByClient && eventMatches(event, filters)) {
-          await stream.write(separator + eventLine(event, version.keeps("1.52")));
+          await stream.write(separator + eventLine(event, version.expectsFieldsRemovedIn("1.52")));
         }
         if (signal.aborted) break;
       }

@@ -61,7 +61,8 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
     // Before API 1.42, a prune also removed named volumes. The Docker CLI of those versions warns
     // about this.
     const all =
-      (booleanFilter(filters, "all") ?? false) || !clientVersion(request.originalUrl).has("1.42");
+      (booleanFilter(filters, "all") ?? false) ||
+      !clientVersion(request.originalUrl).supports("1.42");
     const prunable = (await volumes.list()).filter(
       ({ labels }) =>
         (all || Object.hasOwn(labels, anonymousLabel)) &&

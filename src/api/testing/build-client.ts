@@ -83,12 +83,12 @@ export async function runClientBuild(
     call === null
       ? await hijack(socketPath, "/v1.50/session", sessionHeaders)
       : tunnelConnection(call, () => call.end());
-  const serving = serveCalls(sessionConnection, createSessionServices(build, received));
+  const sessionServer = serveCalls(sessionConnection, createSessionServices(build, received));
   const ref = randomUUID();
   const lines: string[] = [];
   const disconnect = () => {
     control.close();
-    serving.destroy();
+    sessionServer.destroy();
   };
   const status = watchStatus(control, ref, (line) => {
     lines.push(line);
@@ -100,12 +100,12 @@ export async function runClientBuild(
   let definition: ClientOutcome["definition"] = null;
   const outputs = build.outputs ?? [{ type: "moby", attributes: {} }];
   const cache = { exports: build.cacheTo ?? [] };
-  const solved = control.callUnary(
+  const solveResponse = control.callUnary(
     "/moby.buildkit.v1.Control/Solve",
     ["SolveRequest", { ref, session, exporters: outputs, cache }],
     "SolveResponse",
   );
-  solved.catch(() => {});
+  solveResponse.catch(() => {});
   try {
     await control.callUnary(bridge("Ping"), ["Empty", {}], "Pong", headers);
     const options = { filename: "Dockerfile", ...build.options };
@@ -126,7 +126,7 @@ export async function runClientBuild(
       const { code, message, details } = error;
       await sendReturn({ error: { code, message, details } });
     }
-    const { values } = await solved;
+    const { values } = await solveResponse;
     await status;
     const receivedBytes = Buffer.concat(received);
     return { values, lines, error: null, details: [], received: receivedBytes, definition };
@@ -205,11 +205,12 @@ async function* listFiles(
   files: Readonly<Record<string, string>>,
   { headers }: Call,
 ): AsyncGenerator<BuildFile> {
-  const wanted = [headers["followpaths"] ?? []].flat().flatMap((text) => text.split(", "));
+  const requestedPaths = [headers["followpaths"] ?? []].flat().flatMap((text) => text.split(", "));
   const seen = new Set<string>();
   const common = { uid: 0, gid: 0, modifiedMs: 0, link: "", device: [0, 0] as const };
   for (const path of Object.keys(files).sort()) {
-    if (wanted.length > 0 && !wanted.some((pattern) => matchesPath(path, pattern))) continue;
+    if (requestedPaths.length > 0 && !requestedPaths.some((pattern) => matchesPath(path, pattern)))
+      continue;
     const parts = path.split("/");
     for (let depth = 1; depth < parts.length; depth++) {
       const directory = parts.slice(0, depth).join("/");

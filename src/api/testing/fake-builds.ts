@@ -16,9 +16,17 @@ const imageId = `sha256:${"b".repeat(64)}`;
 export function fakeBuilds(record: (name: string, value: unknown) => void): BuildBackend {
   return {
     async build(fullRequest, report) {
-      const { signal: _signal, context, args, credentials, client, take, ...request } = fullRequest;
-      if (client !== null && take !== null)
-        return await sessionBuild(record, fullRequest, client, take, report);
+      const {
+        signal: _signal,
+        context,
+        args,
+        credentials,
+        client,
+        take: onBuilt,
+        ...request
+      } = fullRequest;
+      if (client !== null && onBuilt !== null)
+        return await sessionBuild(record, fullRequest, client, onBuilt, report);
       let bytes = 0;
       for await (const chunk of context) bytes += chunk.byteLength;
       record("builds.build", { ...request, args: [...args], credentials: [...credentials], bytes });
@@ -70,7 +78,7 @@ async function sessionBuild(
   record: (name: string, value: unknown) => void,
   { dockerfile, args, labels, target }: BuildRequest,
   client: BuildClient,
-  take: (image: BuiltImage) => Promise<void>,
+  onBuilt: (image: BuiltImage) => Promise<void>,
   report: (line: BuildLine) => Promise<void>,
 ): Promise<BuildOutcome> {
   const names: string[] = [];
@@ -93,7 +101,7 @@ async function sessionBuild(
   async function* bytes() {
     yield* chunks;
   }
-  await take({
+  await onBuilt({
     id: imageId,
     async name(tag) {
       record("builds.name", tag);

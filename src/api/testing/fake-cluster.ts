@@ -33,7 +33,7 @@ export function fakeCluster(
       managers: async () => [
         { nodeId: ids.node, leader: true, reachability: "reachable", address: "192.0.2.1:2377" },
       ],
-      forecast: async (lost) => ({ keepsMajority: lost.length < 2, tasks: [] }),
+      forecast: async (lostNodes) => ({ keepsMajority: lostNodes.length < 2, tasks: [] }),
       loads: async () =>
         new Map(
           state.nodes.map(({ id }, index) => [
@@ -116,11 +116,11 @@ export function fakeCluster(
     configs: fakeFiles("config", state, record),
     networks: {
       list: async () => state.networks,
-      listLocal: async () => state.local,
+      listLocal: async () => state.localNetworks,
       get: async (reference) =>
         find<Network | LocalNetwork>(
           "network",
-          [...state.networks, ...state.local],
+          [...state.networks, ...state.localNetworks],
           reference,
           (row) => ("spec" in row ? row.spec.name : row.name),
         ),

@@ -34,7 +34,7 @@ export function fakeRegistry(record: (name: string, value: unknown) => void): Re
       // Only images whose name contains "/web" exist.
       if (!name.includes("/web")) throw failure("not-found", `manifest for ${name} not found`);
       return {
-        descriptor: { mediaType: "application/x", digest: digest, size: 7 },
+        descriptor: { mediaType: "application/x", digest, size: 7 },
         platforms: [
           { os: "linux", architecture: "amd64", variant: "" },
           { os: "linux", architecture: "arm", variant: "v7" },

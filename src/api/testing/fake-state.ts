@@ -36,7 +36,7 @@ export interface FakeState {
   networks: Network[];
   secrets: Secret[];
   configs: Secret[];
-  local: LocalNetwork[];
+  localNetworks: LocalNetwork[];
   images: Image[];
   containers: Container[];
   volumes: Volume[];
@@ -110,7 +110,7 @@ export function aFakeState(): FakeState {
     services: services(),
     tasks: tasks(),
     networks: [aNetwork(ids.network, { meta, spec: { ...aNetwork("x").spec, name: "ov1" } })],
-    local: [
+    localNetworks: [
       { id: "4".repeat(64), name: "host", driver: "host", createdAtMs: now - 90_000, subnet: null },
       { id: "5".repeat(64), name: "none", driver: "null", createdAtMs: now - 90_000, subnet: null },
     ],

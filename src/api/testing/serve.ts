@@ -14,7 +14,7 @@ import { fakeBackend } from "./fake-backend.ts";
 import { aFakeState, type FakeState, now } from "./fake-state.ts";
 
 export interface TestServer {
-  readonly world: FakeState;
+  readonly state: FakeState;
   readonly socketPath: string;
   readonly directory: string;
   /** Sends a raw request and returns the raw response. */
@@ -46,7 +46,7 @@ export async function serve(
   await server.listen({ path: socketPath, mode: 0o660 });
   const raw = (request: string) => exchange(socketPath, request);
   return {
-    world: state,
+    state: state,
     socketPath,
     directory,
     raw,
@@ -83,8 +83,8 @@ export function parseResponse(bytes: string): TestResponse {
   const [first = "", ...lines] = bytes.slice(0, end).split("\r\n");
   const headers = new Map(
     lines.map((line) => {
-      const at = line.indexOf(":");
-      return [line.slice(0, at).toLowerCase(), line.slice(at + 1).trim()];
+      const offset = line.indexOf(":");
+      return [line.slice(0, offset).toLowerCase(), line.slice(offset + 1).trim()];
     }),
   );
   const chunked = headers.get("transfer-encoding") === "chunked";
@@ -95,12 +95,12 @@ export function parseResponse(bytes: string): TestResponse {
 
 function unchunk(body: string): string {
   let text = "";
-  for (let at = 0; at < body.length; ) {
-    const lineEnd = body.indexOf("\r\n", at);
-    const length = Number.parseInt(body.slice(at, lineEnd), 16);
+  for (let offset = 0; offset < body.length; ) {
+    const lineEnd = body.indexOf("\r\n", offset);
+    const length = Number.parseInt(body.slice(offset, lineEnd), 16);
     if (!(length > 0)) break;
     text += body.slice(lineEnd + 2, lineEnd + 2 + length);
-    at = lineEnd + 2 + length + 2;
+    offset = lineEnd + 2 + length + 2;
   }
   return text;
 }

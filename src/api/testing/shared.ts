@@ -10,7 +10,7 @@ export const hasEngineApi: boolean = existsSync(join(engineApiDirectory, "record
  * A suffix for the titles of tests that need the data directory. It explains why they are skipped
  * if it is missing.
  */
-export const needsEngineApi: string = hasEngineApi
+export const skipReasonSuffix: string = hasEngineApi
   ? ""
   : ` [SKIPPED: ${engineApiDirectory} is missing; set SHOAL_SHARED to the directory that contains data/engine-api]`;
 
@@ -27,7 +27,7 @@ export interface Exchange {
 }
 
 /** Loads the exchanges of a recording. */
-export function recording(name: string): readonly Exchange[] {
+export function loadRecording(name: string): readonly Exchange[] {
   return readFileSync(join(engineApiDirectory, "recordings", `${name}.jsonl`), "utf8")
     .split("\n")
     .filter((line) => line !== "")

@@ -55,7 +55,7 @@ export function createClusterBackend(
   const { swarm, clock, random, logs, localNetworks } = options;
 
   /** Returns the manager and a view that includes everything that was committed before the call. */
-  async function current(): Promise<{ readonly manager: Manager; readonly view: View }> {
+  async function linearizedState(): Promise<{ readonly manager: Manager; readonly view: View }> {
     const manager = swarm.manager();
     await manager.raft.linearize();
     return { manager, view: manager.store.view() };
@@ -66,7 +66,7 @@ export function createClusterBackend(
    * before the call.
    */
   async function read<T>(steps: (view: View) => Steps<T>): Promise<T> {
-    return await runInSlices(readPinned((await current()).manager.store, steps));
+    return await runInSlices(readPinned((await linearizedState()).manager.store, steps));
   }
 
   /**
@@ -75,12 +75,12 @@ export function createClusterBackend(
    */
   async function change<T extends { readonly group: ActionGroup }>(
     name: string,
-    decide: (view: View, manager: Manager) => T,
+    buildActions: (view: View, manager: Manager) => T,
   ): Promise<T> {
     return await retryOnConflict(
       async () => {
-        const { manager, view } = await current();
-        return decide(view, manager);
+        const { manager, view } = await linearizedState();
+        return buildActions(view, manager);
       },
       async ({ group }) => {
         await commit(swarm.manager().raft, group, name);
@@ -92,9 +92,9 @@ export function createClusterBackend(
     init: (request) => swarm.init(request),
     join: (request) => swarm.join(request),
     leave: (force) => swarm.leave(force),
-    inspect: async () => requireCluster((await current()).view),
+    inspect: async () => requireCluster((await linearizedState()).view),
     async update(version, spec, rotate, root) {
-      const { manager, view } = await current();
+      const { manager, view } = await linearizedState();
       const next = await planRootChange(
         requireCluster(view),
         spec,
@@ -115,25 +115,34 @@ export function createClusterBackend(
       return await takeBackup(manager, swarm.state()?.nodeId ?? "", clock.now());
     },
     restore: async (backup, addresses) => swarm.restore(await readBackup(backup), addresses),
-    ...createJoinTokenBackend({ clock, random, change, view: async () => (await current()).view }),
-    unlockKey: async () => requireCluster((await current()).view).unlockKey ?? "",
+    ...createJoinTokenBackend({
+      clock,
+      random,
+      change,
+      view: async () => (await linearizedState()).view,
+    }),
+    unlockKey: async () => requireCluster((await linearizedState()).view).unlockKey ?? "",
     unlock: (key) => swarm.unlock(key),
   };
 
   // Run one forecast at a time, because each holds a copy of the store.
   const forecasts = new Semaphore(1);
   const nodes: NodeBackend = {
-    list: async () => [...(await current()).view.table("nodes").all()],
-    get: async (reference) => lookUp((await current()).view, "nodes", reference),
+    list: async () => [...(await linearizedState()).view.table("nodes").all()],
+    get: async (reference) => lookUp((await linearizedState()).view, "nodes", reference),
     async managers() {
-      const { manager, view } = await current();
+      const { manager, view } = await linearizedState();
       return managerStatuses(manager, view);
     },
     loads: () => nodeLoads(swarm),
     forecast: (references, signal) =>
       forecasts.run(async () => {
         signal.throwIfAborted();
-        return await forecastLoss((await current()).manager, references, { clock, random, signal });
+        return await forecastLoss((await linearizedState()).manager, references, {
+          clock,
+          random,
+          signal,
+        });
       }),
     async update(reference, version, spec) {
       await change(reference, (view, manager) =>
@@ -141,7 +150,7 @@ export function createClusterBackend(
       );
     },
     async remove(reference, force) {
-      const { manager, view } = await current();
+      const { manager, view } = await linearizedState();
       await waitForDemotion(manager, lookUp(view, "nodes", reference).id, clock);
       await change(reference, (view) => removeNode(view, reference, force));
     },
@@ -162,14 +171,14 @@ export function createClusterBackend(
           return service !== undefined && !isDirty(task, service, view);
         }),
       ),
-    get: async (reference) => lookUp((await current()).view, "tasks", reference),
+    get: async (reference) => lookUp((await linearizedState()).view, "tasks", reference),
     async *logs(reference, query) {
-      const task = lookUp((await current()).view, "tasks", reference);
-      yield* logs.ofTask(swarm.manager(), task.id, query);
+      const task = lookUp((await linearizedState()).view, "tasks", reference);
+      yield* logs.taskLogs(swarm.manager(), task.id, query);
     },
   };
 
-  const view = async () => (await current()).view;
+  const view = async () => (await linearizedState()).view;
   const services = createServiceBackend({
     swarm,
     localNetworks,
@@ -182,8 +191,16 @@ export function createClusterBackend(
   });
   const placement = createPlacementBackend({ clock, random, change, read });
   const networks = createNetworkBackend({ swarm, clock, random, localNetworks, change, view });
-  const files = createSecretAndConfigBackends({ clock, random, change, view });
-  return { swarm: swarmBackend, nodes, services, placement, tasks, networks, ...files };
+  const secretAndConfigBackends = createSecretAndConfigBackends({ clock, random, change, view });
+  return {
+    swarm: swarmBackend,
+    nodes,
+    services,
+    placement,
+    tasks,
+    networks,
+    ...secretAndConfigBackends,
+  };
 }
 
 /**

@@ -17,15 +17,16 @@ export async function forecastLoss(
   options: { readonly clock: Clock; readonly random: Random; readonly signal: AbortSignal },
 ): Promise<LossForecast> {
   const view = store.view();
-  const lost = new Set(references.map((reference) => lookUp(view, "nodes", reference).id));
+  const lostNodeIds = new Set(references.map((reference) => lookUp(view, "nodes", reference).id));
   const nodes = [...view.table("nodes").all()];
   const { membership, leader } = raft.status();
-  if (!keepsMajority(nodes, membership.voters, lost)) return { keepsMajority: false, tasks: [] };
+  if (!keepsMajority(nodes, membership.voters, lostNodeIds))
+    return { keepsMajority: false, tasks: [] };
   const slices = new TimeSlices(options.signal);
   const tasks = await simulateNodeLoss({
     rows: await runInSlices(saveInSteps(store)),
-    lostNodeIds: lost,
-    losesLeader: nodes.some(({ id, manager }) => lost.has(id) && manager?.raftId === leader),
+    lostNodeIds: lostNodeIds,
+    losesLeader: nodes.some(({ id, manager }) => lostNodeIds.has(id) && manager?.raftId === leader),
     now: options.clock.now(),
     random: options.random,
     yieldToEventLoop: () => slices.next(),

@@ -18,7 +18,7 @@ import type { Distribution, RegistryCredentials } from "../../model/registry.ts"
 import type { NamedImage } from "../../wire/session.ts";
 
 /** The media type that is reported for an image that no registry has described. */
-const pinnedType = "application/vnd.docker.distribution.manifest.v2+json";
+const pinnedMediaType = "application/vnd.docker.distribution.manifest.v2+json";
 
 export interface ImageResolverOptions {
   readonly client: RegistryClient;
@@ -61,7 +61,7 @@ export async function resolveImage(
     );
   } catch (cause) {
     signal.throwIfAborted();
-    const timedOut = cause instanceof Timeout;
+    const timedOut = cause instanceof TimeoutError;
     if (timedOut) client.markUnreachable(domain);
     const error = timedOut
       ? failure("unavailable", `registry ${domain} did not respond within ${timeoutMs / 1000} s`)
@@ -78,7 +78,7 @@ export async function resolveImage(
 }
 
 async function findFallback(
-  { images, pinned, named, clock }: ImageResolverOptions,
+  { images, pinned, named: findNamedImage, clock }: ImageResolverOptions,
   reference: Reference,
   signal: AbortSignal,
 ): Promise<Fallback | null> {
@@ -92,7 +92,7 @@ async function findFallback(
   const pinnedImage = reference.digest === null ? pinned(name) : null;
   if (pinnedImage === null) return null;
   const distribution = {
-    descriptor: { mediaType: pinnedType, digest: pinnedImage.digest, size: 0 },
+    descriptor: { mediaType: pinnedMediaType, digest: pinnedImage.digest, size: 0 },
     platforms: pinnedImage.platforms.map((platform) => ({ ...platform, variant: "" })),
   };
   // Registries identify images by manifest digest, so an image that is pinned by ID did not come
@@ -100,7 +100,7 @@ async function findFallback(
   if (images.find(pinnedImage.digest)?.id === pinnedImage.digest)
     return { distribution, isIndependent: true };
   const found = await withTimeout(clock, localLookupMs, signal, (limitedSignal) =>
-    named(name, limitedSignal),
+    findNamedImage(name, limitedSignal),
   ).catch(
     // If the managers do not respond, assume that the image came from the registry.
     () => null,
@@ -117,7 +117,7 @@ function toDistribution(image: Image, reference: Reference): Distribution {
   const { os, architecture, variant } = image;
   return {
     descriptor: {
-      mediaType: pinnedType,
+      mediaType: pinnedMediaType,
       digest: reference.digest ?? manifestDigest ?? image.id,
       size: 0,
     },
@@ -125,9 +125,9 @@ function toDistribution(image: Image, reference: Reference): Distribution {
   };
 }
 
-class Timeout extends Error {}
+class TimeoutError extends Error {}
 
-/** Runs `work`, and aborts it with a Timeout after `ms`. */
+/** Runs `work`, and aborts it with a TimeoutError after `ms`. */
 async function withTimeout<T>(
   clock: Clock,
   ms: number,
@@ -135,7 +135,7 @@ async function withTimeout<T>(
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const timeout = new AbortController();
-  const cancel = clock.wakeAt(after(clock.now(), ms), () => timeout.abort(new Timeout()));
+  const cancel = clock.wakeAt(after(clock.now(), ms), () => timeout.abort(new TimeoutError()));
   const limitedSignal = AbortSignal.any([signal, timeout.signal]);
   try {
     return await abortable(work(limitedSignal), limitedSignal);

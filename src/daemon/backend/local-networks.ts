@@ -28,7 +28,7 @@ export interface LocalNetworks {
   create(spec: LocalNetworkSpec): Promise<string>;
   /** Fails for a predefined network, and for a network with connected containers. */
   remove(network: LocalNetwork): Promise<void>;
-  ofTasks(): Promise<readonly Network[]>;
+  listTaskNetworks(): Promise<readonly Network[]>;
 }
 export interface LocalNetworksOptions {
   readonly engineId: string;
@@ -37,19 +37,19 @@ export interface LocalNetworksOptions {
   readonly store: LocalNetworkStore;
   readonly containers: () => Promise<readonly Container[]>;
   /** Returns the IDs of the containers that are connected to a network. */
-  readonly usersOf: (networkId: string) => readonly string[];
+  readonly listConnectedContainers: (networkId: string) => readonly string[];
   /**
    * Creates or removes the bridge of a network. Returns an error message if it could not be
    * created, or null.
    */
   readonly apply: (networkId: string) => Promise<string | null>;
   /** Returns the swarm networks of this node's tasks from the worker's agent. */
-  readonly ofTasks: () => Promise<readonly Network[]>;
+  readonly listTaskNetworks: () => Promise<readonly Network[]>;
   readonly publish: (event: Omit<EngineEvent, "timeNs">) => void;
 }
 
 export function createLocalNetworks(options: LocalNetworksOptions): LocalNetworks {
-  const { bridge, engineId, store: store, startedAtMs } = options;
+  const { bridge, engineId, store, startedAtMs } = options;
   const predefined = [
     {
       name: "bridge",
@@ -88,12 +88,12 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
       publish("create", id, spec);
       return id;
     },
-    async remove({ asked, id, name }) {
-      if (asked === undefined) {
+    async remove({ asked: requestedSpec, id, name }) {
+      if (requestedSpec === undefined) {
         throw failure("forbidden", `${name} is a pre-defined network and cannot be removed`);
       }
       const containers = await options.containers();
-      const endpoints = options.usersOf(id).map((containerId) => {
+      const endpoints = options.listConnectedContainers(id).map((containerId) => {
         const container = containers.find((candidate) => candidate.id === containerId);
         return `name:"${container?.name ?? containerId}" id:"${containerId.slice(0, shortIdDigits)}"`;
       });
@@ -105,9 +105,9 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
       }
       await store.remove(id);
       await options.apply(id);
-      publish("destroy", id, asked);
+      publish("destroy", id, requestedSpec);
     },
-    ofTasks: options.ofTasks,
+    listTaskNetworks: options.listTaskNetworks,
   };
 }
 
@@ -116,14 +116,17 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
  * misleading.
  */
 export function refuseLocalNetworks(
-  locals: LocalNetworks,
+  localNetworks: LocalNetworks,
   view: View,
   { task }: ServiceSpec,
 ): void {
   for (const { target } of task.networks) {
-    const local = locals
+    const local = localNetworks
       .all()
-      .find(({ asked, id, name }) => asked !== undefined && (id === target || name === target));
+      .find(
+        ({ asked: requestedSpec, id, name }) =>
+          requestedSpec !== undefined && (id === target || name === target),
+      );
     const [swarmNetwork] = view.table("networks").by("name", target.toLowerCase());
     if (local === undefined || swarmNetwork !== undefined) continue;
     throw failure(
@@ -154,11 +157,11 @@ function bridgeOptions({
   };
 }
 
-function toLocalNetwork({ createdAt, id, numbers, spec }: StoredNetwork): LocalNetwork {
+function toLocalNetwork({ createdAt, id, numbers: allocation, spec }: StoredNetwork): LocalNetwork {
   const network = { id, name: spec.name, createdAtMs: createdAt, asked: spec };
-  if (numbers !== null) {
-    const subnet = { block: numbers.subnet, gateway: numbers.gateway };
-    const { ipv6 } = numbers;
+  if (allocation !== null) {
+    const subnet = { block: allocation.subnet, gateway: allocation.gateway };
+    const { ipv6 } = allocation;
     return { ...network, driver: spec.driver, subnet, ...(ipv6 !== undefined && { ipv6 }) };
   }
   const { gateway, subnet } = spec;

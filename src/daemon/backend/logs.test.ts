@@ -46,7 +46,7 @@ function cluster() {
   });
   const read = (follow: boolean) =>
     logs
-      .ofService({ store }, "s1", {
+      .serviceLogs({ store }, "s1", {
         follow,
         stdout: true,
         stderr: true,

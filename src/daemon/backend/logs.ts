@@ -22,8 +22,12 @@ const retryDelayMs = 1_000;
 type ManagerStore = Pick<Manager, "store">;
 
 export interface SwarmLogs {
-  ofService(manager: ManagerStore, serviceId: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
-  ofTask(manager: ManagerStore, taskId: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
+  serviceLogs(
+    manager: ManagerStore,
+    serviceId: string,
+    query: LogsQuery,
+  ): AsyncIterable<TaskLogLine>;
+  taskLogs(manager: ManagerStore, taskId: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
 }
 
 /** Creates a log reader that uses cluster connections, authenticated as this node. */
@@ -34,17 +38,17 @@ export function createSwarmLogs(
 ): SwarmLogs {
   const dependencies = { swarm, clock, read };
   return {
-    ofService(manager, serviceId, query) {
+    serviceLogs(manager, serviceId, query) {
       const tasks = [...manager.store.view().table("tasks").by("service", serviceId)];
-      const belongs = (task: Task): boolean => task.serviceId === serviceId;
-      return new MergedLogs(dependencies, manager, query).lines(tasks, belongs);
+      const includesTask = (task: Task): boolean => task.serviceId === serviceId;
+      return new MergedLogs(dependencies, manager, query).lines(tasks, includesTask);
     },
-    ofTask(manager, taskId, query) {
+    taskLogs(manager, taskId, query) {
       const task = manager.store.view().table("tasks").get(taskId);
-      const belongs = ({ id }: Task): boolean => id === taskId;
+      const includesTask = ({ id }: Task): boolean => id === taskId;
       return new MergedLogs(dependencies, manager, query).lines(
         task === undefined ? [] : [task],
-        belongs,
+        includesTask,
       );
     },
   };
@@ -61,13 +65,13 @@ class MergedLogs {
   readonly #dependencies: LogDependencies;
   readonly #manager: ManagerStore;
   readonly #query: LogsQuery;
-  readonly #stop = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #buffered: TaskLogLine[] = [];
   readonly #failures: string[] = [];
   readonly #followed = new Set<string>();
   #openStreams = 0;
   #wake: () => void = () => {};
-  #resume: (() => void)[] = [];
+  #pausedReaders: (() => void)[] = [];
 
   constructor(dependencies: LogDependencies, manager: ManagerStore, query: LogsQuery) {
     this.#dependencies = dependencies;
@@ -76,19 +80,19 @@ class MergedLogs {
   }
 
   /**
-   * Yields the logs of `tasks`. When following, it also includes later tasks for which `belongs`
-   * returns true.
+   * Yields the logs of `tasks`. When following, it also includes later tasks for which
+   * `includesTask` returns true.
    */
   async *lines(
     tasks: readonly Task[],
-    belongs: (task: Task) => boolean,
+    includesTask: (task: Task) => boolean,
   ): AsyncIterable<TaskLogLine> {
     const { signal, follow } = this.#query;
-    const stop = this.#stop;
+    const stop = this.#abortController;
     const end = () => stop.abort();
     signal.addEventListener("abort", end);
     for (const task of tasks) this.#follow(task);
-    const unwatch = follow ? this.#followNewTasks(belongs) : () => {};
+    const unwatch = follow ? this.#followNewTasks(includesTask) : () => {};
     stop.signal.addEventListener("abort", () => this.#wake());
     try {
       yield* this.#drainBuffer();
@@ -107,7 +111,7 @@ class MergedLogs {
   }
 
   async *#drainBuffer(): AsyncIterable<TaskLogLine> {
-    while (!this.#stop.signal.aborted) {
+    while (!this.#abortController.signal.aborted) {
       const line = this.#buffered.shift();
       if (line !== undefined) {
         yield line;
@@ -122,13 +126,13 @@ class MergedLogs {
   }
 
   #resumeReading(): void {
-    for (const resume of this.#resume.splice(0)) resume();
+    for (const resume of this.#pausedReaders.splice(0)) resume();
   }
 
-  #followNewTasks(belongs: (task: Task) => boolean): () => void {
+  #followNewTasks(includesTask: (task: Task) => boolean): () => void {
     return this.#manager.store.watch(({ changes }) => {
       for (const change of changes) {
-        if (change.table === "tasks" && change.after !== null && belongs(change.after)) {
+        if (change.table === "tasks" && change.after !== null && includesTask(change.after)) {
           this.#follow(change.after);
         }
       }
@@ -143,9 +147,9 @@ class MergedLogs {
     if (isBefore(task.status.state, minState)) return;
     this.#followed.add(task.id);
     this.#openStreams += 1;
-    this.#pull(task)
+    this.#readTaskLog(task)
       .catch((error: unknown) => {
-        if (this.#stop.signal.aborted) return;
+        if (this.#abortController.signal.aborted) return;
         const [reason, node] = [errorMessage(error), this.#nodeName(task.nodeId ?? "")];
         this.#failures.push(reason.includes(node) ? reason : `node ${node}: ${reason}`);
       })
@@ -159,16 +163,21 @@ class MergedLogs {
    * Reads a task's log. When following, it reconnects to a lost node and resumes after the last
    * line, for as long as the task exists.
    */
-  async #pull(task: Task): Promise<void> {
+  async #readTaskLog(task: Task): Promise<void> {
     const position: LogPosition = { time: null, lines: 0 };
     for (;;) {
       try {
-        return await this.#pullOnce(task, position);
+        return await this.#readTaskLogOnce(task, position);
       } catch (error) {
         const isUnavailable = error instanceof ShoalError && error.code === "unavailable";
-        if (!this.#query.follow || !isUnavailable || this.#stop.signal.aborted) throw error;
+        if (!this.#query.follow || !isUnavailable || this.#abortController.signal.aborted)
+          throw error;
       }
-      await pause(this.#dependencies.clock, retryDelayMs, this.#stop.signal);
+      await sleepUnlessAborted(
+        this.#dependencies.clock,
+        retryDelayMs,
+        this.#abortController.signal,
+      );
       if (this.#manager.store.view().table("tasks").get(task.id) === undefined) return;
     }
   }
@@ -178,7 +187,7 @@ class MergedLogs {
     return name === undefined ? nodeId : `${nodeId} (${name})`;
   }
 
-  async #pullOnce(task: Task, position: LogPosition): Promise<void> {
+  async #readTaskLogOnce(task: Task, position: LogPosition): Promise<void> {
     const { swarm, read } = this.#dependencies;
     const nodeId = task.nodeId ?? "";
     const node = this.#manager.store.view().table("nodes").get(nodeId);
@@ -189,7 +198,7 @@ class MergedLogs {
     // The node resends all lines with the last timestamp, so skip the ones that were already
     // received.
     let linesToSkip = position.lines;
-    const { signal } = this.#stop;
+    const { signal } = this.#abortController;
     const address = dialAddress(swarm.state(), node.clusterAddress);
     for await (const text of read(address, swarm.identity(), search, signal)) {
       const record = JSON.parse(text) as LogRecord;
@@ -212,7 +221,7 @@ class MergedLogs {
       });
       this.#wake();
       if (this.#buffered.length > bufferedLinesMax) {
-        await new Promise<void>((resolve) => this.#resume.push(resolve));
+        await new Promise<void>((resolve) => this.#pausedReaders.push(resolve));
       }
     }
   }
@@ -258,7 +267,7 @@ interface LogPosition {
 }
 
 /** Resolves after `ms` milliseconds, or when `signal` is aborted. */
-async function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
+async function sleepUnlessAborted(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
   await new Promise<void>((resolve) => {
     const cancelTimer = clock.wakeAt(after(clock.now(), ms), done);
     function done(): void {

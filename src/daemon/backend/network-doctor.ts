@@ -22,7 +22,7 @@ const peersMax = 200;
  * `networkId` selects the network whose entries and addresses are checked. Null selects all
  * networks.
  */
-export async function examineNetworks(
+export async function diagnoseNetworks(
   swarm: Pick<SwarmNode, "identity" | "state">,
   view: View,
   networkId: string | null,

@@ -16,7 +16,7 @@ import type { Network, NetworkSpec } from "../../model/network.ts";
 import { optionWarnings } from "../../overlay-net/plan/plan-local.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { LocalNetworks } from "./local-networks.ts";
-import { examineNetworks } from "./network-doctor.ts";
+import { diagnoseNetworks } from "./network-doctor.ts";
 
 /** How long `network create` waits for a removed network to release its subnet. */
 const removalWaitMs = 60_000;
@@ -43,18 +43,18 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
    * still stopping, and the next deploy requests the same subnet.
    */
   async function createOverlay(spec: NetworkSpec): Promise<string> {
-    for (let waited = 0; waited < removalWaitMs; waited += removalPollMs) {
-      const rows = swarm.managerOrNull()?.store.view();
-      if (rows === undefined || findBlockingRemovedNetwork(rows, spec) === null) break;
+    for (let waitedMs = 0; waitedMs < removalWaitMs; waitedMs += removalPollMs) {
+      const storeView = swarm.managerOrNull()?.store.view();
+      if (storeView === undefined || findBlockingRemovedNetwork(storeView, spec) === null) break;
       await sleep(clock, removalPollMs);
     }
-    return (await change(spec.name, (rows) => createNetwork(rows, spec, random))).id;
+    return (await change(spec.name, (storeView) => createNetwork(storeView, spec, random))).id;
   }
 
   const backend: NetworkBackend = {
     async list() {
       return swarm.managerOrNull() === null
-        ? await localNetworks.ofTasks()
+        ? await localNetworks.listTaskNetworks()
         : listActiveNetworks(await view());
     },
     defaultBridgeOptions: localNetworks.defaultOptions ?? {},
@@ -94,20 +94,24 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
       return { id, warning: warnings.join("; ") };
     },
     async usedAddresses(networkId) {
-      const rows = swarm.managerOrNull()?.store.view();
-      const network = rows?.table("networks").get(networkId);
-      return rows === undefined || network === undefined ? null : [...usedAddresses(rows, network)];
+      const storeView = swarm.managerOrNull()?.store.view();
+      const network = storeView?.table("networks").get(networkId);
+      return storeView === undefined || network === undefined
+        ? null
+        : [...usedAddresses(storeView, network)];
     },
     async diagnose(reference) {
-      const rows = await view();
-      const network = reference === null ? null : findNetwork(listActiveNetworks(rows), reference);
-      return await examineNetworks(swarm, rows, network?.id ?? null);
+      const storeView = await view();
+      const network =
+        reference === null ? null : findNetwork(listActiveNetworks(storeView), reference);
+      return await diagnoseNetworks(swarm, storeView, network?.id ?? null);
     },
     async remove(reference) {
       // Resolve the name first, so that an unknown network is reported as not found even outside a
       // swarm.
       const network = await backend.get(reference);
-      if ("spec" in network) await change(reference, (rows) => removeNetwork(rows, network.id));
+      if ("spec" in network)
+        await change(reference, (storeView) => removeNetwork(storeView, network.id));
       else await localNetworks.remove(network);
     },
   };

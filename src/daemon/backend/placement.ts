@@ -46,8 +46,8 @@ export function createPlacementBackend(options: PlacementBackendOptions): Placem
     tryService: (spec) =>
       trials.run(() =>
         read(function* (view) {
-          const named = withName(view, spec, random);
-          const { placed, waiting } = yield* predictPlacement(view, named, random, clock.now());
+          const namedSpec = withName(view, spec, random);
+          const { placed, waiting } = yield* predictPlacement(view, namedSpec, random, clock.now());
           return {
             nodes: [...placed].map(([nodeId, tasks]) => ({
               name: getNodeName(view, nodeId),
@@ -60,9 +60,9 @@ export function createPlacementBackend(options: PlacementBackendOptions): Placem
     rebalancePlan: async (references) => (await plan(references)).shown,
     async rebalance(references) {
       const { moves, shown } = await plan(references);
-      const moving = [...new Set(moves.map(({ service }) => service.id))];
+      const movingServiceIds = [...new Set(moves.map(({ service }) => service.id))];
       await change("rebalance", (view) => ({
-        group: moving
+        group: movingServiceIds
           .flatMap((id) => view.table("services").get(id) ?? [])
           .map((service) => updateRow("services", service, { isRebalancing: true })),
       }));

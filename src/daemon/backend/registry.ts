@@ -29,8 +29,8 @@ export function createRegistryBackend(
           ? await repository.tags(options.signal)
           : [null];
       for (const listedTag of tags) {
-        const wanted = listedTag === null ? reference : { ...reference, tag: listedTag };
-        yield* images.pull(familiarReference(wanted), repository, {
+        const taggedReference = listedTag === null ? reference : { ...reference, tag: listedTag };
+        yield* images.pull(familiarReference(taggedReference), repository, {
           ...options,
           verifiesDigest: true,
         });

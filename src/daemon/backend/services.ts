@@ -43,11 +43,11 @@ export interface ServiceBackendOptions {
 }
 
 export function createServiceBackend(options: ServiceBackendOptions): ServiceBackend {
-  const { swarm, clock, random, logs, change, read, view: current } = options;
+  const { swarm, clock, random, logs, change, read, view: getView } = options;
 
   return {
-    list: async () => [...(await current()).table("services").all()],
-    get: async (reference) => lookUp(await current(), "services", reference),
+    list: async () => [...(await getView()).table("services").all()],
+    get: async (reference) => lookUp(await getView(), "services", reference),
     counts: (serviceIds) => read((view) => countTasksInSteps(view, serviceIds)),
     async create(spec) {
       const { id, warnings } = await change(spec.name, (view) => {
@@ -72,8 +72,8 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       await change(reference, (view) => removeService(view, reference));
     },
     async *logs(reference, query) {
-      const service = lookUp(await current(), "services", reference);
-      yield* logs.ofService(swarm.manager(), service.id, query);
+      const service = lookUp(await getView(), "services", reference);
+      yield* logs.serviceLogs(swarm.manager(), service.id, query);
     },
     async explain(reference) {
       const { store } = swarm.manager();

@@ -50,7 +50,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
       // The remove event is published when the network is marked as removed. Later changes,
       // including the row's deletion, produce none.
       if (before?.removed === true) return null;
-      if (before !== null && after !== null && isSameToUsers(before, after)) return null;
+      if (before !== null && after !== null && hasNoVisibleChange(before, after)) return null;
       const name = (after ?? before)?.spec.name ?? "";
       return { ...base, type: "network", attributes: { name, type: "overlay" } };
     }
@@ -153,7 +153,7 @@ function recordChange(
  * Ignores internal updates: allocating an address moves the cursor, and attaching a service
  * rewrites the row unchanged.
  */
-function isSameToUsers(before: Network, after: Network): boolean {
+function hasNoVisibleChange(before: Network, after: Network): boolean {
   return JSON.stringify(userVisibleFields(before)) === JSON.stringify(userVisibleFields(after));
 }
 
