@@ -82,15 +82,7 @@ export async function startDaemon(
     (connection, peer) => api.serveManagerConnection(connection, peer.nodeId),
     onFatal,
   );
-  const {
-    parts: nodeEngine,
-    swarm,
-    registries,
-    metrics,
-    joiner: autoJoin,
-    shutdown,
-    dashboard,
-  } = node;
+  const { nodeEngine, swarm, registries, metrics, autoJoin, shutdown, dashboard } = node;
   const backend = await createBackend(environment, node);
   const onResponse = metrics?.onResponse ?? null;
   const api = createApiServer({ backend, log, clock, acceptWebSocket, onResponse });
@@ -172,7 +164,7 @@ async function openNode(
     random,
     log,
     describe: (place) => describeNode(config, host, place, encryption, nodeEngine.ownNetworks),
-    openAgent: (options) => worker.openAgent(sources.sharingSession(options)),
+    openAgent: (options) => worker.openAgent(sources.withImageLookup(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.handleRequest(...request),
     findImage: sources.findImage,
@@ -189,13 +181,13 @@ async function openNode(
   const shutdown = new NodeShutdown({ engine, swarm, clock, log });
   const dashboard = new NodeDashboard(swarm, clock, log);
   return {
-    parts: nodeEngine,
+    nodeEngine,
     registries,
     metrics,
     sources,
     worker,
     swarm,
-    joiner: autoJoin,
+    autoJoin,
     shutdown,
     dashboard,
   };
@@ -206,17 +198,8 @@ async function createBackend(
   { config, log, clock, random, engineId, host, startedAtMs }: Environment,
   node: Awaited<ReturnType<typeof openNode>>,
 ): Promise<Backend> {
-  const {
-    parts: nodeEngine,
-    registries,
-    metrics,
-    sources,
-    worker,
-    swarm,
-    joiner: autoJoin,
-    shutdown,
-    dashboard,
-  } = node;
+  const { nodeEngine, registries, metrics, sources, worker, swarm, autoJoin, shutdown, dashboard } =
+    node;
   const { native, images, files, commit, engine, networks } = nodeEngine;
   const { dataRoot } = config;
   const info = async () => {

@@ -33,7 +33,7 @@ export interface HostShutdownDependencies {
 export class NodeShutdown {
   readonly #dependencies: HostShutdownDependencies;
   readonly #clock: Clock;
-  #run: Promise<void> | null = null;
+  #shutdownPromise: Promise<void> | null = null;
 
   constructor(dependencies: HostShutdownDependencies) {
     this.#dependencies = dependencies;
@@ -42,13 +42,13 @@ export class NodeShutdown {
 
   /** Takes the node out of service until the daemon restarts. Rejects if a container is still running. */
   run(): Promise<void> {
-    this.#run ??= this.#shutDown();
-    return this.#run;
+    this.#shutdownPromise ??= this.#shutDown();
+    return this.#shutdownPromise;
   }
 
   /** Returns the warnings for `docker info`. */
   warnings(): readonly string[] {
-    if (this.#run === null) return [];
+    if (this.#shutdownPromise === null) return [];
     return [
       "WARNING: The host is shutting down, so this node starts no containers. To return it to service, restart the daemon.",
     ];
@@ -71,13 +71,13 @@ export class NodeShutdown {
     const standalone = running.filter(({ host }) => host !== undefined);
     await Promise.all([
       swarm.hostShutdown()?.stopTasks(timeoutMs),
-      this.#waitAtMost(this.#stop(standalone, shutdownGraceMs), timeoutMs),
+      this.#waitAtMost(this.#stopContainers(standalone, shutdownGraceMs), timeoutMs),
     ]);
     // Stop the containers that started late, exceeded the maximum grace period, or belong to no
     // known task.
     const remaining = await this.#listRunning();
     const lastGraceMs = (container: Container) => Math.min(gracePeriodMs(container), stepTimeoutMs);
-    await this.#waitAtMost(this.#stop(remaining, lastGraceMs), stopMarginMs);
+    await this.#waitAtMost(this.#stopContainers(remaining, lastGraceMs), stopMarginMs);
     // This manager may have been elected again in the meantime.
     await this.#transferLeadership(swarm.managerOrNull());
 
@@ -92,7 +92,7 @@ export class NodeShutdown {
     return (await this.#dependencies.engine.list()).filter(({ state }) => state === "running");
   }
 
-  async #stop(
+  async #stopContainers(
     containers: readonly Container[],
     graceMs: (container: Container) => number,
   ): Promise<void> {
@@ -115,8 +115,8 @@ export class NodeShutdown {
     const to = chooseSuccessor(store.view(), raft.status());
     if (to === null) return;
     raft.transferLeadership(to);
-    const hasMoved = () => ![null, raft.status().id].includes(raft.status().leader);
-    if (await pollUntil(this.#clock, hasMoved, stepTimeoutMs)) {
+    const hasNewLeader = () => ![null, raft.status().id].includes(raft.status().leader);
+    if (await pollUntil(this.#clock, hasNewLeader, stepTimeoutMs)) {
       this.#dependencies.log.info(
         { leader: manager.leaderAddress() },
         "transferred the Raft leadership",

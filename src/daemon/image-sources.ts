@@ -23,7 +23,7 @@ export interface ImageSources {
   /** Searches all managers for an image name. Can be called only on a manager. */
   readonly findImage: FindImage;
   /** Lets tasks look up image names over the agent's session. */
-  sharingSession(options: AgentOptions): AgentOptions;
+  withImageLookup(options: AgentOptions): AgentOptions;
 }
 
 export function imageSources(
@@ -55,7 +55,7 @@ export function imageSources(
       peers: (digest, signal) => findPeers(peers, digest, signal),
       named: (name, signal) => names.find(name, platform, signal),
     }),
-    sharingSession: (options) => ({
+    withImageLookup: (options) => ({
       ...options,
       connect: async (...target) => names.wrapChannel(await options.connect(...target)),
     }),

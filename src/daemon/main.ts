@@ -26,7 +26,7 @@ async function main(): Promise<void> {
   await checkDefaultLogPatterns(config.logDriver);
   const log = createLog(config.logLevel);
   for (const notice of config.notices) log.warn({}, notice);
-  const die = (error: unknown): void => {
+  const exitOnError = (error: unknown): void => {
     log.error(
       { error: errorMessage(error), stack: error instanceof Error ? error.stack : undefined },
       "shoald is exiting after an unexpected error",
@@ -36,7 +36,7 @@ async function main(): Promise<void> {
   // An unexpected error in a builder or registry request fails only that request. Any other one
   // stops the daemon.
   const onFault = (error: unknown): void => {
-    if (!containFault(error)) die(error);
+    if (!containFault(error)) exitOnError(error);
   };
   process.on("uncaughtException", onFault);
   process.on("unhandledRejection", onFault);
@@ -57,7 +57,7 @@ async function main(): Promise<void> {
         clearTimeout(timer);
         process.exit(0);
       })
-      .catch(die);
+      .catch(exitOnError);
   };
   process.on("SIGTERM", () => stop("SIGTERM"));
   process.on("SIGINT", () => stop("SIGINT"));

@@ -18,7 +18,12 @@ import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { containerFamilies, type MeasuredContainer } from "../metrics/containers.ts";
 import { engineFamilies } from "../metrics/engine.ts";
-import { begin, type ContainerAction, type OperationStats, Recorder } from "../metrics/recorder.ts";
+import {
+  beginOperation,
+  type ContainerAction,
+  type OperationStats,
+  Recorder,
+} from "../metrics/recorder.ts";
 import { type MetricsServer, openMetrics } from "../metrics/server.ts";
 import { managerFamilies, membershipFamilies, TaskRecorder } from "../metrics/swarm.ts";
 import { writeText } from "../metrics/text.ts";
@@ -65,16 +70,16 @@ export class NodeMetrics {
 
   /** Returns the engine for tasks, wrapped to record the duration of its operations. */
   timedEngine(): Engine {
-    return this.#timed(this.#options.engine, engineActions);
+    return this.#withTiming(this.#options.engine, engineActions);
   }
 
   /** Wraps the container backend to record the duration of its operations. */
   timedContainers(containers: Backend["containers"]): Backend["containers"] {
     return {
       ...containers,
-      control: this.#timed(containers.control, engineActions),
-      files: this.#timed(containers.files, { changes: "changes" }),
-      commit: this.#timed(containers, { commit: "commit" }).commit,
+      control: this.#withTiming(containers.control, engineActions),
+      files: this.#withTiming(containers.files, { changes: "changes" }),
+      commit: this.#withTiming(containers, { commit: "commit" }).commit,
     };
   }
 
@@ -84,7 +89,8 @@ export class NodeMetrics {
     return new Proxy(images, {
       get(_, name) {
         if (name === "pull") {
-          return (...args: Parameters<ImageStore["pull"]>) => counted(pulls, images.pull(...args));
+          return (...args: Parameters<ImageStore["pull"]>) =>
+            recordOperation(pulls, images.pull(...args));
         }
         const member: unknown = Reflect.get(images, name, images);
         return typeof member === "function" ? member.bind(images) : member;
@@ -97,7 +103,7 @@ export class NodeMetrics {
     return {
       ...backend,
       async build(request, report) {
-        const end = begin(recorder.builds);
+        const end = beginOperation(recorder.builds);
         const startedAt = performance.now();
         let succeeded = false;
         try {
@@ -122,7 +128,7 @@ export class NodeMetrics {
     if (address === null) return;
     this.#server = await openMetrics({
       ...address,
-      read: () => this.#read(backend),
+      read: () => this.#collectMetrics(backend),
       limitConnections: (server) =>
         new ConnectionLimit(listenerCaps.metrics, log).guardHttp(server),
       log,
@@ -135,7 +141,7 @@ export class NodeMetrics {
     await this.#server?.close();
   }
 
-  async #read(backend: Backend): Promise<string> {
+  async #collectMetrics(backend: Backend): Promise<string> {
     const { config, engine, clock, swarm } = this.#options;
     const [info, containers, images, volumes, { layersBytes }, disk] = await Promise.all([
       backend.system.info(),
@@ -221,7 +227,7 @@ export class NodeMetrics {
   }
 
   /** Wraps `target` to record the duration of the methods listed in `actions`. */
-  #timed<T extends object>(
+  #withTiming<T extends object>(
     target: T,
     actions: Readonly<Partial<Record<keyof T, ContainerAction>>>,
   ): T {
@@ -247,8 +253,11 @@ export class NodeMetrics {
  * Yields `values` and records them as one operation. If the consumer stops early, the operation
  * counts as failed.
  */
-async function* counted<T>(stats: OperationStats, values: AsyncIterable<T>): AsyncGenerator<T> {
-  const end = begin(stats);
+async function* recordOperation<T>(
+  stats: OperationStats,
+  values: AsyncIterable<T>,
+): AsyncGenerator<T> {
+  const end = beginOperation(stats);
   const startedAt = performance.now();
   let succeeded = false;
   try {

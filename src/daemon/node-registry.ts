@@ -41,8 +41,8 @@ export interface NodeRegistryOptions {
 /** Opens the registry and returns a function that closes it. */
 export async function openNodeRegistry(options: NodeRegistryOptions): Promise<() => Promise<void>> {
   const { config, repositories, images, swarm, clock, log } = options;
-  const closing = new AbortController();
-  const { signal } = closing;
+  const abortController = new AbortController();
+  const { signal } = abortController;
   const peers = managersAsPeers(() => swarm);
   const copies = new SwarmCopies({
     repositories,
@@ -69,7 +69,7 @@ export async function openNodeRegistry(options: NodeRegistryOptions): Promise<()
   follow(swarm.managerOrNull());
   const server = config.registry && (await openServer(options, config.registry, copies, signal));
   return async () => {
-    closing.abort();
+    abortController.abort();
     await server?.close();
   };
 }

@@ -41,11 +41,11 @@ export function createWorkerOpener(dependencies: {
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
     async openAgent(options) {
       const db = await openWorkerDb(options.databaseDirectory);
-      let registered: () => void = () => {};
+      let resolveConnected: () => void = () => {};
       const connected = new Promise<void>((resolve) => {
-        registered = resolve;
+        resolveConnected = resolve;
       });
-      const opened = createAgent({
+      const newAgent = createAgent({
         nodeId: options.nodeId,
         clusterAddress: options.clusterAddress,
         managers: options.managers,
@@ -66,7 +66,7 @@ export function createWorkerOpener(dependencies: {
         load: createLoadMeter(clock),
         onMembership: (membership) => options.onMembership({ kind: "membership", ...membership }),
         onRegistered() {
-          registered();
+          resolveConnected();
           options.onRegistered();
         },
         onGoodbye: (reason) => {
@@ -75,26 +75,26 @@ export function createWorkerOpener(dependencies: {
         },
       });
       const cleanUp = async (): Promise<void> => {
-        if (agent === opened) agent = null;
+        if (agent === newAgent) agent = null;
         await db.close();
       };
       return {
         connected,
-        problem: () => opened.problem,
-        describe: () => opened.describe(),
-        announceStop: () => opened.announceStop(),
-        hostShutdown: opened.hostShutdown,
+        problem: () => newAgent.problem,
+        describe: () => newAgent.describe(),
+        announceStop: () => newAgent.announceStop(),
+        hostShutdown: newAgent.hostShutdown,
         async start() {
-          agent = opened;
-          await opened.start();
+          agent = newAgent;
+          await newAgent.start();
         },
         async stop() {
-          await opened.stop();
+          await newAgent.stop();
           await cleanUp();
         },
         async leave() {
-          await opened.leave();
-          await opened.stop();
+          await newAgent.leave();
+          await newAgent.stop();
           await cleanUp();
         },
       };

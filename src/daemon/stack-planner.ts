@@ -15,33 +15,33 @@ export type PlannerReply =
   | { readonly code: ErrorCode; readonly message: string };
 
 export class StackPlanner {
-  #last: Promise<unknown> = Promise.resolve();
-  #waiting = 0;
+  #queueTail: Promise<unknown> = Promise.resolve();
+  #pendingCount = 0;
 
   /**
    * Returns the plan for a request body as JSON. Plans run one at a time, and `signal` cancels this
    * one.
    */
   async plan(body: string, signal: AbortSignal): Promise<string> {
-    if (this.#waiting >= stackPlansMax) {
+    if (this.#pendingCount >= stackPlansMax) {
       throw failure("unavailable", `${stackPlansMax} stack files are being read; try again`);
     }
-    this.#waiting += 1;
-    const planned = this.#last.then(() => runThread(body, signal));
-    this.#last = planned.catch(() => {}).then(() => this.#waiting--);
+    this.#pendingCount += 1;
+    const planned = this.#queueTail.then(() => runThread(body, signal));
+    this.#queueTail = planned.catch(() => {}).then(() => this.#pendingCount--);
     return await planned;
   }
 }
 
 async function runThread(body: string, signal: AbortSignal): Promise<string> {
-  const canceled = failure("unavailable", "reading the stack file: the request was canceled");
-  if (signal.aborted) throw canceled;
+  const canceledError = failure("unavailable", "reading the stack file: the request was canceled");
+  if (signal.aborted) throw canceledError;
   const heapMiB = stackPlanHeapBytesMax / 2 ** 20;
   const worker = new Worker(threadScriptPath(), {
     workerData: body,
     resourceLimits: { maxOldGenerationSizeMb: heapMiB },
   });
-  const exceeded = (limit: string) =>
+  const limitError = (limit: string) =>
     failure(
       "invalid",
       `reading the stack file takes more than ${limit}; split it into several stacks`,
@@ -49,14 +49,16 @@ async function runThread(body: string, signal: AbortSignal): Promise<string> {
   let timer: NodeJS.Timeout | undefined;
   try {
     return await new Promise<string>((resolve, reject) => {
-      timer = setTimeout(() => reject(exceeded(`${stackPlanMsMax / 1_000} s`)), stackPlanMsMax);
-      signal.addEventListener("abort", () => reject(canceled), { once: true });
+      timer = setTimeout(() => reject(limitError(`${stackPlanMsMax / 1_000} s`)), stackPlanMsMax);
+      signal.addEventListener("abort", () => reject(canceledError), { once: true });
       worker.on("message", (reply: PlannerReply) =>
         "json" in reply ? resolve(reply.json) : reject(failure(reply.code, reply.message)),
       );
       worker.on("error", (error: NodeJS.ErrnoException) =>
         reject(
-          error.code === "ERR_WORKER_OUT_OF_MEMORY" ? exceeded(`${heapMiB} MiB of memory`) : error,
+          error.code === "ERR_WORKER_OUT_OF_MEMORY"
+            ? limitError(`${heapMiB} MiB of memory`)
+            : error,
         ),
       );
     });

@@ -8,7 +8,7 @@ import { Histogram } from "../lib/histogram.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
 import { containerFamilies } from "./containers.ts";
-import { begin, Recorder } from "./recorder.ts";
+import { beginOperation, Recorder } from "./recorder.ts";
 import { openMetrics } from "./server.ts";
 import { family, histograms, writeLabels, writeText } from "./text.ts";
 
@@ -109,7 +109,7 @@ test("counts requests by route pattern", () => {
 
 test("counts a long operation when it starts, and records its result when it ends", () => {
   const { pulls } = new Recorder();
-  const [first, second] = [begin(pulls), begin(pulls)];
+  const [first, second] = [beginOperation(pulls), beginOperation(pulls)];
   first(true, 3);
   expect(pulls).toMatchObject({ started: 2, running: 1, failed: 0 });
   second(false, 1);

@@ -40,12 +40,12 @@ export class Recorder {
 
   recordRequest({ method, route, status, seconds }: CompletedRequest): void {
     observe(this.requests, writeLabels({ method, route }), seconds);
-    count(this.statuses, writeLabels({ method, route, code: String(status) }));
+    incrementCounter(this.statuses, writeLabels({ method, route, code: String(status) }));
   }
 
   /** Counts a build step. */
   recordBuildStep(result: StepResult): void {
-    count(this.steps, writeLabels({ result }));
+    incrementCounter(this.steps, writeLabels({ result }));
   }
 
   recordAction(action: ContainerAction, seconds: number): void {
@@ -54,7 +54,9 @@ export class Recorder {
 }
 
 /** Records the start of an operation, and returns a function that records its end. */
-export function begin(stats: OperationStats): (succeeded: boolean, seconds: number) => void {
+export function beginOperation(
+  stats: OperationStats,
+): (succeeded: boolean, seconds: number) => void {
   stats.started += 1;
   stats.running += 1;
   return (succeeded, seconds) => {
@@ -68,7 +70,7 @@ function createOperationStats(): OperationStats {
   return { running: 0, started: 0, failed: 0, seconds: new Histogram(longOperationBuckets) };
 }
 
-function count(byLabels: Map<string, number>, labels: string): void {
+function incrementCounter(byLabels: Map<string, number>, labels: string): void {
   byLabels.set(labels, (byLabels.get(labels) ?? 0) + 1);
 }
 

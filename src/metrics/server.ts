@@ -9,7 +9,7 @@ export interface MetricsServer {
   close(): Promise<void>;
 }
 const compress = promisify(gzip);
-const textType = "text/plain; version=0.0.4; charset=utf-8";
+const contentType = "text/plain; version=0.0.4; charset=utf-8";
 
 /** Starts the metrics server. Throws ShoalError("unavailable") if the address cannot be bound. */
 export async function openMetrics(options: {
@@ -22,13 +22,13 @@ export async function openMetrics(options: {
   readonly log: Log;
 }): Promise<MetricsServer> {
   const { host, port, log } = options;
-  let reading: Promise<string> | null = null;
+  let pendingRead: Promise<string> | null = null;
   // Concurrent scrapes share one collection, so the containers are measured only once.
   const read = () => {
-    reading ??= options.read().finally(() => {
-      reading = null;
+    pendingRead ??= options.read().finally(() => {
+      pendingRead = null;
     });
-    return reading;
+    return pendingRead;
   };
   const server = createServer((request, response) => {
     handleRequest(request, response, read).catch((error: unknown) => {
@@ -80,7 +80,7 @@ async function handleRequest(
   // Labels are repetitive, so the fastest level compresses well.
   const body = acceptsGzip ? await compress(text, { level: constants.Z_BEST_SPEED }) : text;
   response.writeHead(200, {
-    "content-type": textType,
+    "content-type": contentType,
     "content-length": Buffer.byteLength(body),
     vary: "accept-encoding",
     ...(acceptsGzip && { "content-encoding": "gzip" }),

@@ -32,20 +32,20 @@ export interface DockerdKey {
 }
 
 const anyValue = () => true;
-const remove = "Remove the setting.";
+const defaultRemedy = "Remove the setting.";
 
-function row(
+function defineKey(
   names: string | readonly [key: string, flag: string, short?: string],
   kind: DockerdKey["kind"],
   accepts: DockerdKey["accepts"],
   behavior: string,
-  remedy = remove,
+  remedy = defaultRemedy,
 ): DockerdKey {
   const [key, flag, short] = typeof names === "string" ? [names, names] : names;
   return { key, flag, kind, accepts, behavior, remedy, ...(short !== undefined && { short }) };
 }
 
-function tolerating(tolerates: RegExp, key: DockerdKey): DockerdKey {
+function withToleratedValues(tolerates: RegExp, key: DockerdKey): DockerdKey {
   return { ...key, tolerates };
 }
 
@@ -59,76 +59,81 @@ const useSlowdown = 'Use "slowdown" to lengthen them.';
 const rootOnly = "Remove the setting, and run containers with --user.";
 
 export const dockerdKeys: readonly DockerdKey[] = [
-  row(
+  defineKey(
     "allow-direct-routing",
     "switch",
     [],
     "Shoal has no setting for direct routing to containers.",
     "Remove the setting, and publish the ports.",
   ),
-  row("allow-nondistributable-artifacts", "list", anyValue, "dockerd 28 ignores this setting too."),
-  row(
+  defineKey(
+    "allow-nondistributable-artifacts",
+    "list",
+    anyValue,
+    "dockerd 28 ignores this setting too.",
+  ),
+  defineKey(
     "api-cors-header",
     "text",
     [""],
     "The API sends no CORS headers.",
     "Add them in a reverse proxy.",
   ),
-  row(
+  defineKey(
     ["authorization-plugins", "authorization-plugin"],
     "list",
     [],
     "Shoal does not run authorization plugins.",
     "Restrict the API with the socket's group or with TLS client certificates.",
   ),
-  row(
+  defineKey(
     "bip6",
     "text",
     [""],
     "Shoal chooses the IPv6 gateway of the default bridge network.",
     'Set the subnet with "fixed-cidr-v6".',
   ),
-  row(
+  defineKey(
     ["bridge", "bridge", "b"],
     "text",
     [""],
     "Shoal always creates the default bridge network itself.",
     "Remove the setting, and run containers with --network none or on a macvlan network.",
   ),
-  row(
+  defineKey(
     "builder",
     "tree",
     (item) => !/^entitlements=(network-host=false|security-insecure=true)$/i.test(item),
     "Shoal has its own builder, without BuildKit's garbage collection, history and entitlement settings.",
     "Remove the entitlement.",
   ),
-  row(
+  defineKey(
     ["cdi-spec-dirs", "cdi-spec-dir"],
     "list",
     cdiSpecDirectories,
     "Shoal reads CDI specifications from the default directories.",
     "Move the specifications there.",
   ),
-  row("containerd", "text", anyValue, noContainerd),
-  row("containerd-namespace", "text", anyValue, noContainerd),
-  row("containerd-plugin-namespace", "text", anyValue, noContainerd),
-  row("containerd-plugins-namespace", "text", anyValue, noContainerd),
-  row("cpu-rt-period", "count", [0], noRealtime),
-  row("cpu-rt-runtime", "count", [0], noRealtime),
-  row(
+  defineKey("containerd", "text", anyValue, noContainerd),
+  defineKey("containerd-namespace", "text", anyValue, noContainerd),
+  defineKey("containerd-plugin-namespace", "text", anyValue, noContainerd),
+  defineKey("containerd-plugins-namespace", "text", anyValue, noContainerd),
+  defineKey("cpu-rt-period", "count", [0], noRealtime),
+  defineKey("cpu-rt-runtime", "count", [0], noRealtime),
+  defineKey(
     "cri-containerd",
     "switch",
     [false],
     noContainerd,
     "Run containerd as a separate service for Kubernetes.",
   ),
-  row("default-gateway", "text", [""], ownGateway, useMacvlan),
-  row("default-gateway-v6", "text", [""], ownGateway, useMacvlan),
+  defineKey("default-gateway", "text", [""], ownGateway, useMacvlan),
+  defineKey("default-gateway-v6", "text", [""], ownGateway, useMacvlan),
   // Sandboxed runtimes such as gVisor and Kata Containers are rejected, because ignoring them would
   // weaken isolation.
-  tolerating(
+  withToleratedValues(
     /^(crun|youki)$/,
-    row(
+    defineKey(
       "default-runtime",
       "text",
       ["runc", "io.containerd.runc.v2", "nvidia", ""],
@@ -136,102 +141,102 @@ export const dockerdKeys: readonly DockerdKey[] = [
       "Remove the setting if your containers may run without that runtime's isolation.",
     ),
   ),
-  row("deprecated-key-path", "text", anyValue, "dockerd 28 ignores this setting too."),
-  tolerating(
+  defineKey("deprecated-key-path", "text", anyValue, "dockerd 28 ignores this setting too."),
+  withToleratedValues(
     /^native\.cgroupdriver=systemd$/,
-    row(
+    defineKey(
       ["exec-opts", "exec-opt"],
       "list",
       ["native.cgroupdriver=cgroupfs"],
       "Shoal manages cgroups directly, also on hosts with systemd.",
     ),
   ),
-  row("experimental", "switch", anyValue, "Shoal has no experimental features."),
-  row(
+  defineKey("experimental", "switch", anyValue, "Shoal has no experimental features."),
+  defineKey(
     ["features", "feature"],
     "tree",
     (item) => item !== "cdi=false",
     "Shoal has one builder and one image store, and CDI is always enabled.",
     "Remove the feature.",
   ),
-  row(
+  defineKey(
     "init-path",
     "text",
     [""],
     "Shoal uses its built-in init.",
     "Remove the setting, or make your init the image's entrypoint.",
   ),
-  row(
+  defineKey(
     "ip-masq",
     "switch",
     [true],
     "Shoal always masquerades traffic from the default bridge network.",
     "Create a network with --opt com.docker.network.bridge.enable_ip_masquerade=false instead.",
   ),
-  tolerating(
+  withToleratedValues(
     /^false$/,
-    row(
+    defineKey(
       "live-restore",
       "switch",
       [true],
       "Containers keep running when the daemon stops, unless the host is shutting down.",
     ),
   ),
-  tolerating(
+  withToleratedValues(
     /^text$/,
-    row("log-format", "text", ["json", ""], "The daemon always logs JSON lines."),
+    defineKey("log-format", "text", ["json", ""], "The daemon always logs JSON lines."),
   ),
-  tolerating(
+  withToleratedValues(
     /^\d+$/,
-    row(
+    defineKey(
       "max-download-attempts",
       "count",
       [5],
       "Shoal gives up a download after five attempts without progress.",
     ),
   ),
-  row(
+  defineKey(
     "network-control-plane-mtu",
     "count",
     anyValue,
     "Shoal has no gossip protocol whose packets this setting would limit.",
   ),
-  row(
+  defineKey(
     "network-diagnostic-port",
     "count",
     [0],
     "Shoal has no network diagnostic server.",
     "Use `shoal network doctor` instead.",
   ),
-  row("raw-logs", "switch", anyValue, "The daemon's log never has colors."),
-  row(
+  defineKey("raw-logs", "switch", anyValue, "The daemon's log never has colors."),
+  defineKey(
     "resolv-conf",
     "text",
     ["/etc/resolv.conf", ""],
     "Shoal reads the host's DNS settings from /etc/resolv.conf.",
     'Use "dns", "dns-search" and "dns-opts" instead.',
   ),
-  row("rootless", "switch", [false], "The daemon runs as root.", rootOnly),
-  tolerating(
+  defineKey("rootless", "switch", [false], "The daemon runs as root.", rootOnly),
+  withToleratedValues(
     /^/,
-    row(
+    defineKey(
       ["runtimes", "add-runtime"],
       "tree",
       (item) => item.startsWith("nvidia="),
       "Shoal cannot run other OCI runtimes, and refuses containers that select one.",
     ),
   ),
-  row(
+  defineKey(
     "seccomp-profile",
     "text",
     ["builtin", ""],
     "Containers get the built-in seccomp profile by default.",
     "Give containers their profile with --security-opt seccomp=FILE.",
   ),
-  row("selinux-enabled", "switch", [false], "Shoal does not apply SELinux labels."),
-  tolerating(
+  defineKey("selinux-enabled", "switch", [false], "Shoal does not apply SELinux labels."),
+  withToleratedValues(
     /^(aufs|btrfs|devicemapper|fuse-overlayfs|overlay|overlayfs|vfs|zfs)$/,
-    row(
+    defineKey(
       ["storage-driver", "storage-driver", "s"],
       "text",
       ["overlay2", ""],
@@ -240,7 +245,7 @@ export const dockerdKeys: readonly DockerdKey[] = [
     ),
   ),
   // Options that limit disk usage or put the data on another device are rejected.
-  row(
+  defineKey(
     ["storage-opts", "storage-opt"],
     "list",
     (item) =>
@@ -248,18 +253,18 @@ export const dockerdKeys: readonly DockerdKey[] = [
     "Shoal's storage driver has no options.",
     "Remove the setting. To limit disk usage, give the data root its own file system.",
   ),
-  row(
+  defineKey(
     "swarm-default-advertise-addr",
     "text",
     [""],
     "Shoal has no default for the advertised address.",
     "Pass --advertise-addr to `docker swarm init` or `docker swarm join`.",
   ),
-  row("swarm-raft-election-tick", "count", [0], raftTiming, useSlowdown),
-  row("swarm-raft-heartbeat-tick", "count", [0], raftTiming, useSlowdown),
-  tolerating(/^true$/, row("userland-proxy", "switch", [false], noProxy)),
-  row("userland-proxy-path", "text", anyValue, noProxy),
-  row("userns-remap", "text", [""], "Shoal does not remap user IDs.", rootOnly),
+  defineKey("swarm-raft-election-tick", "count", [0], raftTiming, useSlowdown),
+  defineKey("swarm-raft-heartbeat-tick", "count", [0], raftTiming, useSlowdown),
+  withToleratedValues(/^true$/, defineKey("userland-proxy", "switch", [false], noProxy)),
+  defineKey("userland-proxy-path", "text", anyValue, noProxy),
+  defineKey("userns-remap", "text", [""], "Shoal does not remap user IDs.", rootOnly),
 ];
 
 function isAccepted({ accepts }: DockerdKey, item: string): boolean {
@@ -274,26 +279,28 @@ function getRejectionReason(
   const definition = dockerdKeys.find((candidate) => candidate.key === key);
   if (definition === undefined) return null;
   const { accepts, behavior, remedy } = definition;
-  const refused = (typeof value === "object" ? value : [String(value)]).find(
+  const rejectedValue = (typeof value === "object" ? value : [String(value)]).find(
     (item) => !isAccepted(definition, item) && definition.tolerates?.test(item) !== true,
   );
-  if (refused === undefined) return null;
+  if (rejectedValue === undefined) return null;
   const choices = typeof accepts === "function" ? [] : accepts.filter((item) => item !== "");
-  const only = choices.length > 0 ? `, only ${choices.join(" or ")}` : "";
-  return `${refused} is not supported${only}. ${behavior} ${remedy}`;
+  const allowedValuesHint = choices.length > 0 ? `, only ${choices.join(" or ")}` : "";
+  return `${rejectedValue} is not supported${allowedValuesHint}. ${behavior} ${remedy}`;
 }
 
 /**
  * Throws one error that lists every rejected setting, so that a file can be corrected in one pass.
  */
-export function refuseUnsupported(
+export function rejectUnsupportedSettings(
   values: ReadonlyMap<string, string | number | boolean | readonly string[]>,
   source: "file" | "flags",
 ): void {
   const problems = dockerdKeys.flatMap(({ flag, key }) => {
     const value = values.get(key);
-    const refusal = value === undefined ? null : getRejectionReason(key, value);
-    return refusal === null ? [] : `${source === "file" ? `"${key}"` : `--${flag}`}: ${refusal}`;
+    const rejectionReason = value === undefined ? null : getRejectionReason(key, value);
+    return rejectionReason === null
+      ? []
+      : `${source === "file" ? `"${key}"` : `--${flag}`}: ${rejectionReason}`;
   });
   if (problems.length > 0) throw failure("invalid", problems.join("\n"));
 }
@@ -318,9 +325,11 @@ export function collectWarnings(settings: SettingsReader): readonly string[] {
     const { key, behavior } = definition;
     const items = settings.items(key).filter((item) => !isAccepted(definition, item));
     // The entries of a runtime begin with its name, which is enough to identify it.
-    const shown = new Set(items.map((item) => (key === "runtimes" ? item.split("=")[0] : item)));
-    if (shown.size === 0) return [];
-    return `WARNING: The setting "${key}": ${[...shown].join(", ")} has no effect. ${behavior}`;
+    const reportedItems = new Set(
+      items.map((item) => (key === "runtimes" ? item.split("=")[0] : item)),
+    );
+    if (reportedItems.size === 0) return [];
+    return `WARNING: The setting "${key}": ${[...reportedItems].join(", ")} has no effect. ${behavior}`;
   });
   if (readNvidiaRuntime(settings).nvidiaRuntime === undefined) return warnings;
   return [

@@ -42,7 +42,7 @@ function decode(bytes: Uint8Array): string {
 const stringPattern = /"(?:[^"\\\p{Cc}]|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4}))*"/u.source;
 const literalPattern =
   /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?(?![\w.])|(?:true|false|null)(?!\w)/.source;
-const token = new RegExp(
+const tokenPattern = new RegExp(
   `[ \\t\\r\\n]*(?:(${stringPattern})|(${literalPattern})|([{}[\\],:]))`,
   "uy",
 );
@@ -51,15 +51,15 @@ type Expected = "value" | "value or ]" | "name" | "name or }" | ":" | ", or end"
 
 /** Finds the position of the first syntax error, which JSON.parse does not always report. */
 function findSyntaxError(text: string): { readonly at: number; readonly expected: Expected } {
-  const open: string[] = [];
+  const openBrackets: string[] = [];
   let expected: Expected = "value";
   let at = 0;
   for (;;) {
-    token.lastIndex = at;
-    const match = token.exec(text);
+    tokenPattern.lastIndex = at;
+    const match = tokenPattern.exec(text);
     const [, quoted, literal, punctuation] = match ?? [];
     const next: Expected | null =
-      match === null ? null : nextState(expected, open, quoted, literal, punctuation);
+      match === null ? null : nextState(expected, openBrackets, quoted, literal, punctuation);
     if (match === null || next === null) {
       return { at: text.length - text.slice(at).trimStart().length, expected };
     }
@@ -74,29 +74,29 @@ function findSyntaxError(text: string): { readonly at: number; readonly expected
  */
 function nextState(
   expected: Expected,
-  open: string[],
+  openBrackets: string[],
   quoted: string | undefined,
   literal: string | undefined,
   punctuation: string | undefined,
 ): Expected | null {
-  const inObject = open.at(-1) === "{";
+  const inObject = openBrackets.at(-1) === "{";
   if (expected === "name" || expected === "name or }") {
     if (quoted !== undefined) return ":";
     if (punctuation !== "}" || expected === "name") return null;
   } else if (expected === ":") {
     return punctuation === ":" ? "value" : null;
   } else if (expected === ", or end") {
-    if (punctuation === ",") return inObject ? "name" : open.length > 0 ? "value" : null;
-    if (punctuation !== (inObject ? "}" : "]") || open.length === 0) return null;
+    if (punctuation === ",") return inObject ? "name" : openBrackets.length > 0 ? "value" : null;
+    if (punctuation !== (inObject ? "}" : "]") || openBrackets.length === 0) return null;
   } else {
     if (quoted !== undefined || literal !== undefined) return ", or end";
     if (punctuation === "{" || punctuation === "[") {
-      open.push(punctuation);
+      openBrackets.push(punctuation);
       return punctuation === "{" ? "name or }" : "value or ]";
     }
     if (punctuation !== "]" || expected === "value") return null;
   }
-  open.pop();
+  openBrackets.pop();
   return ", or end";
 }
 

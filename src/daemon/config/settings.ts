@@ -5,7 +5,7 @@
 import { parseArgs } from "node:util";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
-import { dockerdKeys, refuseUnsupported } from "./dockerd-keys.ts";
+import { dockerdKeys, rejectUnsupportedSettings } from "./dockerd-keys.ts";
 import { parseJsonText } from "./json-text.ts";
 import { withFlatProxies } from "./proxy-settings.ts";
 
@@ -280,7 +280,7 @@ export function readArguments(args: readonly string[]): Arguments {
       values.set(setting.key, [...(typeof previous === "object" ? previous : []), token.value]);
     }
   }
-  refuseUnsupported(values, "flags");
+  rejectUnsupportedSettings(values, "flags");
   return {
     values,
     configFile,
@@ -319,7 +319,7 @@ export function readSettingsFile(bytes: Uint8Array): ReadonlyMap<string, Value> 
     }
     values.set(key, value);
   }
-  refuseUnsupported(values, "file");
+  rejectUnsupportedSettings(values, "file");
   return values;
 }
 
