@@ -186,7 +186,7 @@ it("import sends its changes and prints the image ID", async () => {
     "tar",
   );
   expect(ran).toEqual({ code: 0, out: "sha256:1\n", err: "" });
-  const query = new URL(engine.asked[0]?.path ?? "", "http://x").searchParams;
+  const query = new URL(engine.requests[0]?.path ?? "", "http://x").searchParams;
   expect(query.getAll("changes")).toEqual(["CMD a", "ENV b=c"]);
   expect([query.get("fromSrc"), query.get("repo"), query.get("tag")]).toEqual(["-", "web", "1"]);
 });

@@ -98,9 +98,9 @@ describe.skipIf(!hasDocker)(
     it.for(cases)("%s", async (text) => {
       const words = text.split(/(?<!\\) /).map((word) => word.replace("\\ ", " "));
       const theirs = await docker(words);
-      const asked = writes(engine.asked);
+      const asked = writes(engine.requests);
       const ours = await engine.run(...words);
-      expect(writes(engine.asked).slice(asked.length)).toEqual(asked);
+      expect(writes(engine.requests).slice(asked.length)).toEqual(asked);
       expect({ code: ours.code, out: ours.out }).toEqual(theirs);
     });
   },
@@ -281,7 +281,7 @@ it("rejects an unsupported option and names it before sending any request", asyn
     out: "",
     err: "service create: --secret is not supported by this version of shoal\n",
   });
-  expect(engine.asked).toEqual([]);
+  expect(engine.requests).toEqual([]);
 });
 
 function writes(asked: readonly RecordedRequest[]): RecordedRequest[] {

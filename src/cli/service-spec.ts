@@ -50,19 +50,19 @@ export function createSpec(
       ContainerSpec: containerSpec(image, args, flags, context),
       Resources: {
         Limits: compact({
-          NanoCPUs: cpus(flags, "limit-cpu"),
+          NanoCPUs: readNanoCpus(flags, "limit-cpu"),
           MemoryBytes: flags.bytes("limit-memory") ?? 0,
           Pids: flags.number("limit-pids") ?? 0,
         }),
         Reservations: compact({
-          NanoCPUs: cpus(flags, "reserve-cpu"),
+          NanoCPUs: readNanoCpus(flags, "reserve-cpu"),
           MemoryBytes: flags.bytes("reserve-memory") ?? 0,
         }),
       },
       Placement: placement(flags),
       ForceUpdate: 0,
     },
-    Mode: mode(flags),
+    Mode: parseServiceMode(flags),
     EndpointSpec: { Mode: flags.text("endpoint-mode") ?? "vip" },
   };
   const restart = restartPolicy(flags, undefined);
@@ -189,7 +189,7 @@ export function logDriver(flags: Flags): TaskTemplateJson["LogDriver"] {
 }
 
 /** Returns the value of a CPU flag in nano-CPUs, or 0 if it is not set. */
-export function cpus(flags: Flags, name: string): number {
+export function readNanoCpus(flags: Flags, name: string): number {
   const text = flags.text(name);
   return text === null ? 0 : nanoCpus(text);
 }
@@ -198,7 +198,7 @@ export function cpus(flags: Flags, name: string): number {
  * Resolves environment variables like Docker. A bare `NAME` takes the caller's value, or is omitted
  * if the caller has none. Later entries override earlier ones.
  */
-export function environment(
+export function resolveEnvironment(
   entries: readonly string[],
   env: Readonly<Record<string, string | undefined>>,
 ): string[] {
@@ -219,7 +219,7 @@ function containerSpec(
   flags: Flags,
   context: SpecContext,
 ): ContainerSpecJson {
-  const grace = flags.durationNs("stop-grace-period");
+  const gracePeriodNs = flags.durationNs("stop-grace-period");
   const entrypoint = flags.text("entrypoint");
   const health = healthcheck(flags, undefined);
   return {
@@ -229,7 +229,7 @@ function containerSpec(
       Command: entrypoint === null ? [] : shellWords(entrypoint),
       Args: [...args],
       Hostname: flags.text("hostname") ?? "",
-      Env: environment([...context.fileEnv, ...flags.list("env")], context.env),
+      Env: resolveEnvironment([...context.fileEnv, ...flags.list("env")], context.env),
       Dir: flags.text("workdir") ?? "",
       User: flags.text("user") ?? "",
       Groups: [...flags.list("group")],
@@ -245,7 +245,7 @@ function containerSpec(
       Ulimits: flags.list("ulimit").map(parseUlimit),
       OomScoreAdj: flags.number("oom-score-adj") ?? 0,
     }),
-    ...(grace === null ? {} : { StopGracePeriod: grace }),
+    ...(gracePeriodNs === null ? {} : { StopGracePeriod: gracePeriodNs }),
     ...(health === undefined ? {} : { Healthcheck: health }),
     Init: flags.isEnabled("init"),
     DNSConfig: compact({
@@ -264,7 +264,7 @@ function placement(flags: Flags): PlacementJson {
   });
 }
 
-function mode(flags: Flags): ServiceModeJson {
+function parseServiceMode(flags: Flags): ServiceModeJson {
   const name = flags.text("mode") ?? "replicated";
   const replicas = flags.number("replicas");
   switch (name) {

@@ -18,10 +18,10 @@ import {
 import { labelMap, shellWords } from "../specs/values.ts";
 import type { Flags } from "./flag.ts";
 import {
-  cpus,
-  environment,
   healthcheck,
   logDriver,
+  readNanoCpus,
+  resolveEnvironment,
   restartPolicy,
   updateConfig,
 } from "./service-spec.ts";
@@ -101,10 +101,10 @@ function updateContainer(container: ContainerSpecJson, flags: Flags, context: Up
   if (flags.has("init")) container.Init = flags.isEnabled("init");
   if (flags.has("tty")) container.TTY = flags.isEnabled("tty");
   if (flags.has("read-only")) container.ReadOnly = flags.isEnabled("read-only");
-  const grace = flags.durationNs("stop-grace-period");
-  if (grace !== null) container.StopGracePeriod = grace;
-  const oom = flags.number("oom-score-adj");
-  if (oom !== null) container.OomScoreAdj = oom;
+  const gracePeriodNs = flags.durationNs("stop-grace-period");
+  if (gracePeriodNs !== null) container.StopGracePeriod = gracePeriodNs;
+  const oomScoreAdj = flags.number("oom-score-adj");
+  if (oomScoreAdj !== null) container.OomScoreAdj = oomScoreAdj;
   const health = healthcheck(flags, container.Healthcheck);
   if (health !== undefined) container.Healthcheck = health;
 
@@ -112,7 +112,7 @@ function updateContainer(container: ContainerSpecJson, flags: Flags, context: Up
   const added = flags.list("env-add");
   if (removed.size > 0 || added.length > 0) {
     const kept = (container.Env ?? []).filter((entry) => !removed.has(entry.split("=")[0] ?? ""));
-    setOrDelete(container, "Env", environment([...kept, ...added], context.env));
+    setOrDelete(container, "Env", resolveEnvironment([...kept, ...added], context.env));
   }
   for (const [flag, field] of [
     ["container-label", "Labels"],
@@ -124,7 +124,7 @@ function updateContainer(container: ContainerSpecJson, flags: Flags, context: Up
 }
 
 function updateLists(container: ContainerSpecJson, flags: Flags): void {
-  const change = (
+  const applyListFlags = (
     field: "Groups" | "Hosts",
     flag: string,
     parse: (text: string) => string,
@@ -138,13 +138,13 @@ function updateLists(container: ContainerSpecJson, flags: Flags): void {
     );
     setOrDelete(container, field, [...new Set([...kept, ...added])]);
   };
-  change(
+  applyListFlags(
     "Groups",
     "group",
     (text) => text,
     (entry, text) => entry === text,
   );
-  change("Hosts", "host", hostLine, (entry, text) => {
+  applyListFlags("Hosts", "host", hostLine, (entry, text) => {
     const [address = "", ...names] = entry.split(/\s+/);
     const separatorIndex = text.indexOf(":");
     const name = separatorIndex < 0 ? text : text.slice(0, separatorIndex);
@@ -187,16 +187,19 @@ function updateLists(container: ContainerSpecJson, flags: Flags): void {
     );
     setOrDelete(container, "Ulimits", [...kept, ...limitsAdded]);
   }
-  const [add, drop] = [capabilities(flags.list("cap-add")), capabilities(flags.list("cap-drop"))];
-  if (add.length > 0 || drop.length > 0) {
+  const [capsToAdd, capsToDrop] = [
+    capabilities(flags.list("cap-add")),
+    capabilities(flags.list("cap-drop")),
+  ];
+  if (capsToAdd.length > 0 || capsToDrop.length > 0) {
     // Adding a capability removes it from the drop list, and vice versa.
     const added = new Set([
-      ...(container.CapabilityAdd ?? []).filter((name) => !drop.includes(name)),
-      ...add,
+      ...(container.CapabilityAdd ?? []).filter((name) => !capsToDrop.includes(name)),
+      ...capsToAdd,
     ]);
     const dropped = new Set([
-      ...(container.CapabilityDrop ?? []).filter((name) => !add.includes(name)),
-      ...drop,
+      ...(container.CapabilityDrop ?? []).filter((name) => !capsToAdd.includes(name)),
+      ...capsToDrop,
     ]);
     setOrDelete(container, "CapabilityAdd", [...added].sort());
     setOrDelete(container, "CapabilityDrop", [...dropped].sort());
@@ -206,10 +209,10 @@ function updateLists(container: ContainerSpecJson, flags: Flags): void {
 function updateTask(task: TaskTemplateJson, flags: Flags, context: UpdateContext): void {
   const limits = { ...task.Resources?.Limits };
   const reservations = { ...task.Resources?.Reservations };
-  if (flags.has("limit-cpu")) limits.NanoCPUs = cpus(flags, "limit-cpu");
+  if (flags.has("limit-cpu")) limits.NanoCPUs = readNanoCpus(flags, "limit-cpu");
   if (flags.has("limit-memory")) limits.MemoryBytes = flags.bytes("limit-memory") ?? 0;
   if (flags.has("limit-pids")) limits.Pids = flags.number("limit-pids") ?? 0;
-  if (flags.has("reserve-cpu")) reservations.NanoCPUs = cpus(flags, "reserve-cpu");
+  if (flags.has("reserve-cpu")) reservations.NanoCPUs = readNanoCpus(flags, "reserve-cpu");
   if (flags.has("reserve-memory")) reservations.MemoryBytes = flags.bytes("reserve-memory") ?? 0;
   if (
     ["limit-cpu", "limit-memory", "limit-pids", "reserve-cpu", "reserve-memory"].some((name) =>
@@ -247,9 +250,9 @@ function updateTask(task: TaskTemplateJson, flags: Flags, context: UpdateContext
     const kept = (task.Networks ?? []).filter(
       ({ Target }) => !context.networksRemoved.has(Target ?? ""),
     );
-    const present = new Set(kept.map(({ Target }) => Target));
+    const attachedNetworkIds = new Set(kept.map(({ Target }) => Target));
     for (const network of context.networksAdded) {
-      if (present.has(network.Target)) {
+      if (attachedNetworkIds.has(network.Target)) {
         throw failure("invalid", `service is already attached to network ${network.Target}`);
       }
     }

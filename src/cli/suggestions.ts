@@ -17,12 +17,12 @@ const dockerCommands: Readonly<Record<string, string>> = {
  * Returns a hint to append to the error for the unknown subcommand `word` of `path`, or an empty
  * string.
  */
-export function commandHint(path: string, word: string, known: readonly string[]): string {
+export function commandHint(path: string, word: string, commandNames: readonly string[]): string {
   if (dockerCommands[path]?.split(" ").includes(word)) {
     const command = `${path.replace("shoal", "docker")} ${word}`;
     return `\n\nUse '${command}': the Docker CLI works with the same daemon.`;
   }
-  return didYouMean(closestNames(word, known).map((name) => `${path} ${name}`));
+  return didYouMean(closestNames(word, commandNames).map((name) => `${path} ${name}`));
 }
 
 /**
@@ -30,9 +30,9 @@ export function commandHint(path: string, word: string, known: readonly string[]
  * similar name.
  */
 export async function serviceHint(cli: Cli, message: string): Promise<string> {
-  const [, ...found] =
+  const [, ...captures] =
     /no such (?:task or )?service: (\S+)$|\bservice (\S+) not found$/.exec(message) ?? [];
-  const missingName = found.find((name) => name !== undefined);
+  const missingName = captures.find((name) => name !== undefined);
   if (missingName === undefined) return "";
   // Ignore a failure to list services, so that the original error is still reported.
   const services = await cli
@@ -40,8 +40,10 @@ export async function serviceHint(cli: Cli, message: string): Promise<string> {
     .json<ServiceJson[]>("GET", "/services")
     .catch(() => []);
   const names = services.map(({ Spec }) => Spec.Name ?? "").filter((name) => name !== missingName);
-  const inStacks = names.filter((name) => name.endsWith(`_${missingName}`));
-  return didYouMean(inStacks.length > 0 ? inStacks : closestNames(missingName, names));
+  const stackServiceNames = names.filter((name) => name.endsWith(`_${missingName}`));
+  return didYouMean(
+    stackServiceNames.length > 0 ? stackServiceNames : closestNames(missingName, names),
+  );
 }
 
 function didYouMean(names: readonly string[]): string {

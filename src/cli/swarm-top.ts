@@ -37,7 +37,7 @@ export async function showSwarm(cli: Cli): Promise<number> {
   // Fetch once before switching screens, so that an initial error appears on the normal screen.
   let state = await fetchState(cli);
   const quit = new AbortController();
-  const stopKeys = onQuitKey(cli, () => quit.abort());
+  const stopReadingKeys = onQuitKey(cli, () => quit.abort());
   const signal = AbortSignal.any([cli.signal, quit.signal]);
   out.write(enterAlternateScreen);
   try {
@@ -61,7 +61,7 @@ export async function showSwarm(cli: Cli): Promise<number> {
     }
   } finally {
     out.write(leaveAlternateScreen);
-    stopKeys();
+    stopReadingKeys();
   }
   return 0;
 }

@@ -6,7 +6,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
-import { stackPlanHeapBytesMax, stackPlanMsMax, stackPlansMax } from "../dashboard/limits.ts";
+import { stackPlanHeapBytesMax, stackPlansMax, stackPlanTimeoutMs } from "../dashboard/limits.ts";
 import { type ErrorCode, failure } from "../lib/errors.ts";
 
 /** The thread's reply: the plan as JSON, or the reason why the stack file was rejected. */
@@ -49,7 +49,10 @@ async function runThread(body: string, signal: AbortSignal): Promise<string> {
   let timer: NodeJS.Timeout | undefined;
   try {
     return await new Promise<string>((resolve, reject) => {
-      timer = setTimeout(() => reject(limitError(`${stackPlanMsMax / 1_000} s`)), stackPlanMsMax);
+      timer = setTimeout(
+        () => reject(limitError(`${stackPlanTimeoutMs / 1_000} s`)),
+        stackPlanTimeoutMs,
+      );
       signal.addEventListener("abort", () => reject(canceledError), { once: true });
       worker.on("message", (reply: PlannerReply) =>
         "json" in reply ? resolve(reply.json) : reject(failure(reply.code, reply.message)),

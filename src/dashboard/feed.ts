@@ -8,10 +8,10 @@ import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import type { NodeLoad } from "../model/node.ts";
-import { loadEveryMs, pollIntervalMs } from "./limits.ts";
+import { loadPollIntervalMs, pollIntervalMs } from "./limits.ts";
 import { Message } from "./message.ts";
 import {
-  changeBetween,
+  diffOverviews,
   type OverviewEntries,
   type OverviewMaps,
   OverviewWriter,
@@ -36,7 +36,7 @@ export class Feed {
   /** Viewers that are waiting for the full overview. They receive no changes until then. */
   readonly #newViewers = new Set<Viewer>();
   readonly #writer = new OverviewWriter();
-  #last: OverviewMaps | null = null;
+  #lastOverview: OverviewMaps | null = null;
   /** The cached full overview for new viewers, or null if it must be serialized again. */
   #snapshot: Message | null = null;
   #lastError = "";
@@ -56,7 +56,7 @@ export class Feed {
    */
   watch(viewer: Viewer): () => void {
     this.#viewers.add(viewer);
-    if (this.#last !== null && this.#snapshot !== null) viewer(this.#snapshot);
+    if (this.#lastOverview !== null && this.#snapshot !== null) viewer(this.#snapshot);
     else this.#newViewers.add(viewer);
     if (!this.#isPolling) void this.#poll();
     return () => {
@@ -64,33 +64,36 @@ export class Feed {
       this.#newViewers.delete(viewer);
       if (this.#viewers.size > 0) return;
       this.#cancelPoll();
-      this.#last = null;
+      this.#lastOverview = null;
     };
   }
 
   async #poll(): Promise<void> {
     this.#isPolling = true;
     this.#cancelPoll();
-    const started = this.#clock.now();
+    const startedAt = this.#clock.now();
     try {
       await this.#publish(await runInSlices(this.#writer.write(await this.#readRows())));
     } catch (error) {
       const message = errorMessage(error);
-      if (message !== this.#lastError) this.#send(serialize({ kind: "trouble", message }));
+      if (message !== this.#lastError) this.#broadcast(serialize({ kind: "trouble", message }));
       this.#lastError = message;
-      this.#last = null;
+      this.#lastOverview = null;
     }
     this.#isPolling = false;
     if (this.#viewers.size === 0) {
-      this.#last = null;
+      this.#lastOverview = null;
       return;
     }
-    this.#cancelPoll = this.#clock.wakeAt(after(started, pollIntervalMs), () => void this.#poll());
+    this.#cancelPoll = this.#clock.wakeAt(
+      after(startedAt, pollIntervalMs),
+      () => void this.#poll(),
+    );
   }
 
   async #publish(current: OverviewMaps): Promise<void> {
-    const last = this.#last;
-    const change = last === null ? null : await runInSlices(changeBetween(last, current));
+    const last = this.#lastOverview;
+    const change = last === null ? null : await runInSlices(diffOverviews(last, current));
     if (change === null || change.size > 0) {
       this.#snapshot = null;
       const message = change === null ? null : await serializeInSlices("change", change);
@@ -99,7 +102,7 @@ export class Feed {
         else if (!this.#newViewers.has(viewer)) viewer(message);
       }
     }
-    this.#last = current;
+    this.#lastOverview = current;
     this.#lastError = "";
     if (this.#newViewers.size === 0) return;
     const snapshot =
@@ -109,14 +112,14 @@ export class Feed {
     this.#newViewers.clear();
   }
 
-  #send(message: Message): void {
+  #broadcast(message: Message): void {
     for (const viewer of this.#viewers) viewer(message);
   }
 
   /** Refreshes node load in the background, so that a slow leader does not delay the overview. */
   #refreshLoads(): void {
     const now = this.#clock.now();
-    if (Math.abs(now - this.#loadsReadAt) < loadEveryMs) return;
+    if (Math.abs(now - this.#loadsReadAt) < loadPollIntervalMs) return;
     this.#loadsReadAt = now;
     this.#backend.nodes.loads().then(
       (loads) => {

@@ -3,16 +3,16 @@
 /** The interval at which the cluster state is polled while a browser is connected. */
 export const pollIntervalMs: number = 500;
 /** The interval at which node load is polled. Nodes report it at the same interval. */
-export const loadEveryMs: number = 3_000;
+export const loadPollIntervalMs: number = 3_000;
 /**
  * Keep-alive messages let the server detect a lost browser, and let the page detect a lost manager.
  */
-export const keepAliveEveryMs: number = 3_000;
+export const keepAliveIntervalMs: number = 3_000;
 /**
  * The interval at which sign-in links for the other managers are resent, so that they do not
  * expire.
  */
-export const linksEveryMs: number = 5 * 60_000;
+export const linkRefreshIntervalMs: number = 5 * 60_000;
 /**
  * A browser with more unsent data than this is disconnected. It then reconnects and receives the
  * full overview.
@@ -32,7 +32,7 @@ export const stackTextLengthMax: number = 1024 * 1024;
 /** The maximum length of a stack plan as JSON, in characters. */
 export const stackPlanLengthMax: number = 16 * 1024 * 1024;
 /** The timeout for planning one stack. */
-export const stackPlanMsMax = 20_000;
+export const stackPlanTimeoutMs = 20_000;
 /** The heap limit of the thread that plans a stack. */
 export const stackPlanHeapBytesMax: number = 384 * 1024 * 1024;
 /** The maximum number of stack plans that are running or queued. */

@@ -6,7 +6,7 @@ import { constants, deflateRaw, deflateRawSync } from "node:zlib";
 /** Favor speed over size, because the overview of a large cluster is about a megabyte. */
 const options = { level: 3, finishFlush: constants.Z_SYNC_FLUSH };
 /** A minimal gzip header (RFC 1952), which is sent before the first compressed message. */
-export const gzipHead: Buffer = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255]);
+export const gzipHeader: Buffer = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255]);
 
 export class Message {
   readonly text: string;
@@ -24,8 +24,8 @@ export class Message {
   }
 
   /**
-   * Returns self-contained, byte-aligned deflate blocks. `gzipHead` followed by any sequence of
-   * them forms a gzip stream.
+   * Returns self-contained, byte-aligned deflate blocks. `gzipHeader` followed by any sequence of
+   * such blocks forms a gzip stream.
    */
   get deflated(): Buffer {
     this.#deflated ??= deflateRawSync(this.text, options);

@@ -1,4 +1,7 @@
-/** Ends responses that are still being sent, such as logs and events, when the session that requested them ends. */
+/**
+ * Tracks streaming responses, such as logs and events. It closes a response when its session
+ * expires or is revoked.
+ */
 import type { ServerResponse } from "node:http";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import type { Session, SignInStore, SignIns } from "./sign-in.ts";
@@ -15,13 +18,17 @@ export class OpenResponses {
     this.#signIns = signIns;
     this.#clock = clock;
     this.close = store.watch(() => {
-      for (const [response, session] of this.#sessions) this.#check(response, session);
+      for (const [response, session] of this.#sessions)
+        this.#closeIfUnauthorized(response, session);
     });
   }
 
-  /** Returns false if the response is closed already, or the session has ended since it was verified. */
+  /**
+   * Starts tracking a response. Returns false if the response is already closed, or if the session
+   * is no longer valid.
+   */
   add(response: ServerResponse, session: Session): boolean {
-    this.#check(response, session);
+    this.#closeIfUnauthorized(response, session);
     if (response.destroyed) return false;
     this.#sessions.set(response, session);
     const cancel = this.#clock.wakeAt(session.until as InstantMs, () => response.destroy());
@@ -32,7 +39,7 @@ export class OpenResponses {
     return true;
   }
 
-  #check(response: ServerResponse, session: Session): void {
+  #closeIfUnauthorized(response: ServerResponse, session: Session): void {
     const cluster = this.#store.current();
     if (cluster === null || this.#signIns.verifySession(cluster, session) === null)
       response.destroy();

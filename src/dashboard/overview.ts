@@ -14,11 +14,11 @@ import { errorWithNotice } from "../model/task-notice.ts";
 import { isTerminal } from "../model/task-state.ts";
 import {
   type FileRow,
-  kinds,
   type LoadRow,
   type NetworkRow,
   type NodeRow,
   type Overview,
+  overviewKinds,
   type ServiceRow,
   type TaskRow,
 } from "./page/overview.ts";
@@ -45,18 +45,19 @@ export type OverviewMaps = {
  */
 export class OverviewWriter {
   readonly #cache = new WeakMap<object, unknown>();
-  #loads: { readonly of: ClusterRows["loads"]; readonly rows: OverviewMaps["loads"] } | null = null;
+  #loads: { readonly source: ClusterRows["loads"]; readonly rows: OverviewMaps["loads"] } | null =
+    null;
 
   *write(rows: ClusterRows): Steps<OverviewMaps> {
     const managers = new Map(rows.managers.map((status) => [status.nodeId, status]));
-    if (this.#loads?.of !== rows.loads) {
-      this.#loads = { of: rows.loads, rows: byId([...rows.loads].map(loadRow)) };
+    if (this.#loads?.source !== rows.loads) {
+      this.#loads = { source: rows.loads, rows: byId([...rows.loads].map(loadRow)) };
     }
     return {
       nodes: byId(rows.nodes.map((node) => nodeRow(node, managers.get(node.id)))),
       loads: this.#loads.rows,
       services: yield* this.#rowsById(rows.services, serviceRow),
-      tasks: yield* this.#rowsById(yield* filterInSteps(rows.tasks, isShown), taskRow),
+      tasks: yield* this.#rowsById(yield* filterInSteps(rows.tasks, isVisibleTask), taskRow),
       networks: yield* this.#rowsById(rows.networks, networkRow),
       secrets: yield* this.#rowsById(rows.secrets, fileRow),
       configs: yield* this.#rowsById(rows.configs, fileRow),
@@ -101,15 +102,15 @@ export function* overviewText(entries: OverviewEntries): Steps<string> {
  * Returns the rows that differ between `before` and `after`. The result is empty if nothing
  * changed.
  */
-export function* changeBetween(before: OverviewMaps, after: OverviewMaps): Steps<OverviewEntries> {
+export function* diffOverviews(before: OverviewMaps, after: OverviewMaps): Steps<OverviewEntries> {
   const change = new Map<string, [string, unknown][]>();
-  for (const kind of kinds) {
+  for (const kind of overviewKinds) {
     const [old, current]: ReadonlyMap<string, unknown>[] = [before[kind], after[kind]];
     if (old === undefined || current === undefined || old === current) continue;
     const rows: [string, unknown][] = [];
     yield* eachInSteps(current, ([id, row]) => {
       const previous = old.get(id);
-      if (previous !== row && !isSame(previous, row)) rows.push([id, row]);
+      if (previous !== row && !hasSameValue(previous, row)) rows.push([id, row]);
     });
     yield* eachInSteps(old.keys(), (id) => current.has(id) || rows.push([id, null]));
     if (rows.length > 0) change.set(kind, rows);
@@ -121,7 +122,7 @@ export function* changeBetween(before: OverviewMaps, after: OverviewMaps): Steps
  * The overview includes only service tasks that have not terminated. Task history is on the
  * service's page.
  */
-function isShown(task: Task): boolean {
+function isVisibleTask(task: Task): boolean {
   return task.serviceId !== "" && !isTerminal(task.status.state);
 }
 
@@ -218,6 +219,6 @@ function byId<Row extends { readonly id: string }>(rows: readonly Row[]): Readon
  * Compares rows by value. Node rows need this, because they depend on the current leader and are
  * rebuilt on every poll.
  */
-function isSame(a: unknown, b: unknown): boolean {
+function hasSameValue(a: unknown, b: unknown): boolean {
   return a !== undefined && JSON.stringify(a) === JSON.stringify(b);
 }

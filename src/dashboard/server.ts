@@ -21,18 +21,24 @@ import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/err
 import type { Log } from "../lib/log.ts";
 import { Feed } from "./feed.ts";
 import {
-  keepAliveEveryMs,
-  linksEveryMs,
+  keepAliveIntervalMs,
+  linkRefreshIntervalMs,
   signInBytesMax,
   stackBytesMax,
   unsentBytesMax,
   viewersMax,
 } from "./limits.ts";
-import { gzipHead, Message } from "./message.ts";
+import { gzipHeader, Message } from "./message.ts";
 import { OpenResponses } from "./open-responses.ts";
 import { tokenHeader } from "./page/session.ts";
 import { requireAllowedHost, requireSameOrigin } from "./request-origin.ts";
-import { type Credentials, type Session, type SignInStore, SignIns, sessionMs } from "./sign-in.ts";
+import {
+  type Credentials,
+  type Session,
+  type SignInStore,
+  SignIns,
+  sessionLifetimeMs,
+} from "./sign-in.ts";
 
 export interface DashboardOptions {
   readonly host: string;
@@ -107,10 +113,10 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
 }
 
 function sendError(response: ServerResponse, error: unknown, log: Log): void {
-  const isKnown = error instanceof ShoalError;
-  if (!isKnown) log.error({ error }, "unexpected error while handling a dashboard request");
+  const isShoalError = error instanceof ShoalError;
+  if (!isShoalError) log.error({ error }, "unexpected error while handling a dashboard request");
   if (response.headersSent) return void response.destroy();
-  response.writeHead(isKnown ? httpStatusForCode(error.code) : 500, {
+  response.writeHead(isShoalError ? httpStatusForCode(error.code) : 500, {
     "content-type": "application/json",
   });
   response.end(JSON.stringify({ message: errorMessage(error) }));
@@ -218,7 +224,7 @@ class DashboardHandler {
       ? this.#signIns.renew(this.#readCredentials(request))
       : this.#signIns.redeemLink(link, backend.system.swarm().nodeId));
     if (link !== "") log.info({ address: request.socket.remoteAddress }, "dashboard sign-in");
-    this.#setCookie(response, session.cookie, sessionMs / 1000);
+    this.#setCookie(response, session.cookie, sessionLifetimeMs / 1000);
     response.writeHead(204, { [tokenHeader]: session.token, "cache-control": "no-store" }).end();
   }
 
@@ -250,8 +256,9 @@ class DashboardHandler {
    * to other managers to check whether they are reachable.
    */
   #contentSecurityPolicy(content: Buffer): string {
-    const [, map = ""] = /<script type="importmap">(.*?)<\/script>/s.exec(content.toString()) ?? [];
-    const hash = createHash("sha256").update(map).digest("base64");
+    const [, importMap = ""] =
+      /<script type="importmap">(.*?)<\/script>/s.exec(content.toString()) ?? [];
+    const hash = createHash("sha256").update(importMap).digest("base64");
     const managers = this.#otherManagers().map(({ address }) => this.#origin(address));
     return [
       "default-src 'none'",
@@ -293,18 +300,18 @@ class DashboardHandler {
       "cache-control": "no-store",
       ...(acceptsGzip && { "content-encoding": "gzip" }),
     });
-    if (acceptsGzip) response.write(gzipHead);
+    if (acceptsGzip) response.write(gzipHeader);
     const send = (message: Message) => {
       if (response.writableLength > unsentBytesMax) response.destroy();
       else response.write(acceptsGzip ? message.deflated : message.text);
     };
-    const every = (ms: number, work: () => void) => {
+    const repeatEvery = (ms: number, work: () => void) => {
       let cancel = () => {};
-      const next = () => {
+      const runAndReschedule = () => {
         work();
-        cancel = clock.wakeAt(after(clock.now(), ms), next);
+        cancel = clock.wakeAt(after(clock.now(), ms), runAndReschedule);
       };
-      next();
+      runAndReschedule();
       return () => cancel();
     };
     const sendLinks = () => {
@@ -313,8 +320,8 @@ class DashboardHandler {
     };
     const cleanups = [
       this.#feed.watch(send),
-      every(keepAliveEveryMs, () => send(new Message(": \n\n"))),
-      every(linksEveryMs, sendLinks),
+      repeatEvery(keepAliveIntervalMs, () => send(new Message(": \n\n"))),
+      repeatEvery(linkRefreshIntervalMs, sendLinks),
     ];
     response.once("close", () => {
       this.#viewers.delete(response);
@@ -323,8 +330,8 @@ class DashboardHandler {
   }
 
   /**
-   * Returns sign-in links that the page uses to fail over to the other managers. They are assumed
-   * to use the same dashboard port.
+   * Returns sign-in links that the page uses to fail over to the other managers. All managers are
+   * assumed to use the same dashboard port.
    */
   #failoverLinks(session: Session): readonly string[] {
     const cluster = this.#options.signIns.current();

@@ -9,7 +9,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import { noSignIns, signInEntriesMax, withSignedOut, withUsedLink } from "../model/sign-ins.ts";
 import { aCluster } from "../model/testing/rows.ts";
 import { OpenResponses } from "./open-responses.ts";
-import { linkMs, SignIns, sessionMs } from "./sign-in.ts";
+import { linkLifetimeMs, SignIns, sessionLifetimeMs } from "./sign-in.ts";
 import { fakeSignInStore } from "./testing/sign-in-store.ts";
 
 function setUp() {
@@ -38,7 +38,7 @@ test("a link works once, only on the manager it was issued for, and only until i
   await expect(signIns.redeemLink(link, "m2")).rejects.toMatchObject(refused);
   await signIns.redeemLink(link, "m1");
   await expect(new SignIns(store, clock).redeemLink(link, "m1")).rejects.toMatchObject(refused);
-  advance(linkMs);
+  advance(linkLifetimeMs);
   await expect(signIns.redeemLink(late, "m1")).rejects.toMatchObject(refused);
 });
 
@@ -63,7 +63,7 @@ test("an expired session closes its streams, and a renewed session stays valid",
     destroy: () => Object.assign(stream, { destroyed: true }),
   });
   new OpenResponses(store, signIns, clock).add(stream as unknown as ServerResponse, session);
-  advance(sessionMs - 1);
+  advance(sessionLifetimeMs - 1);
   const renewed = await signIns.renew(session);
   expect(stream.destroyed).toBe(false);
   advance(1);

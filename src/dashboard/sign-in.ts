@@ -18,9 +18,9 @@ import {
 } from "../model/sign-ins.ts";
 
 /** The lifetime of a link that `shoal dashboard` prints. */
-export const linkMs: number = 10 * 60_000;
+export const linkLifetimeMs: number = 10 * 60_000;
 /** How long a session lasts unless the page renews it. */
-export const sessionMs: number = 12 * 3_600_000;
+export const sessionLifetimeMs: number = 12 * 3_600_000;
 /**
  * The extra time for which used links and sign-outs are remembered, to allow for clock skew between
  * managers.
@@ -37,11 +37,12 @@ export interface SignInStore {
    */
   read(): Promise<Cluster>;
   /**
-   * Commits the record that `decide` returns. `decide` is called again after a conflicting write.
+   * Commits the record that `computeRecord` returns. After a conflicting write, `computeRecord` is
+   * called again.
    */
-  update(decide: (cluster: Cluster) => SignInRecord): Promise<void>;
-  /** Calls `observe` whenever current() changes. Returns a function that unsubscribes. */
-  watch(observe: () => void): () => void;
+  update(computeRecord: (cluster: Cluster) => SignInRecord): Promise<void>;
+  /** Calls `listener` whenever current() changes. Returns a function that unsubscribes. */
+  watch(listener: () => void): () => void;
 }
 
 export interface Credentials {
@@ -70,7 +71,7 @@ export class SignIns {
    * session on that manager.
    */
   link(cluster: Cluster, nodeId: string, sessionId: string = randomId()): string {
-    const fields = ["link", this.#clock.now() + linkMs, randomId(), sessionId];
+    const fields = ["link", this.#clock.now() + linkLifetimeMs, randomId(), sessionId];
     return signFields(`${signingKey(cluster)} ${nodeId}`, fields);
   }
 
@@ -135,12 +136,12 @@ export class SignIns {
   async signOut({ id }: Session): Promise<void> {
     await this.#store.update(({ signIns = noSignIns }) => {
       const now = this.#clock.now();
-      return withSignedOut(signIns, { id, until: now + sessionMs + clockMarginMs }, now);
+      return withSignedOut(signIns, { id, until: now + sessionLifetimeMs + clockMarginMs }, now);
     });
   }
 
   #issue(cluster: Cluster, id: string): Session {
-    const until = this.#clock.now() + sessionMs;
+    const until = this.#clock.now() + sessionLifetimeMs;
     const cookie = signFields(signingKey(cluster), ["cookie", until, id]);
     return { id, until, cookie, token: sessionToken(cluster, id) };
   }

@@ -45,7 +45,9 @@ export function parseStackRequest(body: string, converters: StackConverters): st
   return JSON.stringify(parseStack(source, converters));
 }
 
-/** Reads the page's request. Without pasted text, one of the uploads is the stack file. */
+/**
+ * Parses the page's request. If the user pasted no text, the stack file is taken from the uploads.
+ */
 export function readSource(body: string): StackSource {
   try {
     const request = parseLimitedJson(body, "the request");
@@ -116,7 +118,10 @@ export function parseStack(
   };
 }
 
-/** Many secrets can refer to one file, so the size is checked before the whole JSON text is built. */
+/**
+ * Throws if the stack is too large as JSON. Many secrets can refer to one file, so the size is
+ * checked before the whole JSON text is built.
+ */
 function checkLength({ networks, files, services }: DesiredStack): void {
   let length = 0;
   for (const object of [...networks, ...files, ...services]) {
@@ -140,10 +145,10 @@ function createUploadReader(files: StackSource["files"]) {
   return (path: string, definition: YamlNode): string => {
     const normalized = path.replace(/^(\.\/)+/, "");
     const name = normalized.split("/").at(-1) ?? "";
-    const other = pathsByName.get(name) ?? normalized;
-    if (other !== normalized) {
+    const firstPath = pathsByName.get(name) ?? normalized;
+    if (firstPath !== normalized) {
       throw definition.invalid(
-        `: a browser cannot distinguish ${normalized} from ${other}, because they have the same file name; rename one, or deploy with \`docker stack deploy\``,
+        `: a browser cannot distinguish ${normalized} from ${firstPath}, because they have the same file name; rename one, or deploy with \`docker stack deploy\``,
       );
     }
     pathsByName.set(name, normalized);

@@ -5,7 +5,7 @@
 import type { Platform, ServiceJson, ServiceSpecJson, Version } from "../specs/engine-types.ts";
 import type { DesiredStack } from "../specs/stack/desired-stack.ts";
 
-/** The values of `--resolve-image`, which says when an image's digest is looked up. */
+/** The values of `--resolve-image`, which controls when an image's digest is looked up. */
 export const resolveModes = ["always", "changed", "never"] as const;
 
 export interface DeployOptions {
@@ -40,7 +40,10 @@ export interface ClusterState {
 export type DeployStep =
   | { readonly kind: "remove-service"; readonly name: string; readonly id: string }
   | { readonly kind: "create-network"; readonly name: string; readonly body: object }
-  /** The manager decides whether new content for an existing file is renewed or refused. */
+  /**
+   * Creates or updates a secret or config. If its content has changed, the manager either renews it
+   * or rejects the update.
+   */
   | {
       readonly kind: "write-file";
       readonly file: FileKind;
@@ -100,7 +103,7 @@ export function listImagesToResolve(
 ): readonly string[] {
   if (options.resolveImage === "never") return [];
   const images = stack.services
-    .filter((spec) => !keepsImage(spec, findService(services, spec), options))
+    .filter((spec) => !keepsPinnedImage(spec, findService(services, spec), options))
     .map(getImage);
   return [...new Set(images)].filter((image) => !image.includes("@"));
 }
@@ -131,7 +134,10 @@ function findNetworkProblems(stack: DesiredStack, state: ClusterState): string[]
   });
 }
 
-/** Adds what the stack file does not say: the pinned image, and the IDs of secrets and configs. */
+/**
+ * Adds the values that are not in the stack file: the pinned image, and the IDs of secrets and
+ * configs.
+ */
 function completeSpec(
   spec: ServiceSpecJson,
   existing: ServiceJson | null,
@@ -141,7 +147,7 @@ function completeSpec(
   const template = spec.TaskTemplate;
   const { Secrets: secrets, Configs: configs } = template.ContainerSpec ?? {};
   const { image, platforms } =
-    existing !== null && keepsImage(spec, existing, options)
+    existing !== null && keepsPinnedImage(spec, existing, options)
       ? {
           image: getImage(existing.Spec),
           platforms: existing.Spec.TaskTemplate.Placement?.Platforms ?? [],
@@ -156,10 +162,16 @@ function completeSpec(
         ...template.ContainerSpec,
         Image: image,
         ...(secrets && {
-          Secrets: secrets.map((use) => ({ ...use, SecretID: findId("secret", use.SecretName) })),
+          Secrets: secrets.map((reference) => ({
+            ...reference,
+            SecretID: findId("secret", reference.SecretName),
+          })),
         }),
         ...(configs && {
-          Configs: configs.map((use) => ({ ...use, ConfigID: findId("config", use.ConfigName) })),
+          Configs: configs.map((reference) => ({
+            ...reference,
+            ConfigID: findId("config", reference.ConfigName),
+          })),
         }),
       },
       Placement: {
@@ -172,8 +184,11 @@ function completeSpec(
   };
 }
 
-/** Returns true if the service keeps its pinned image, because the file still names the same one. */
-function keepsImage(
+/**
+ * Returns true if the service keeps its pinned image because the image in the stack file has not
+ * changed.
+ */
+function keepsPinnedImage(
   spec: ServiceSpecJson,
   existing: ServiceJson | null,
   { resolveImage }: DeployOptions,

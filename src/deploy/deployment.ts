@@ -45,12 +45,18 @@ export class Deployment {
     this.#options = options;
   }
 
-  /** Reads the state and plans the deployment, without changing anything. Throws on a problem. */
+  /**
+   * Reads the state and plans the deployment, without changing anything. Throws if the stack cannot
+   * be deployed.
+   */
   async prepare(): Promise<{
     readonly state: ClusterState;
     readonly steps: readonly DeployStep[];
   }> {
-    const objects = { ...(await this.#readVersioned()), networks: await this.#readNetworks() };
+    const objects = {
+      ...(await this.#readServicesAndFiles()),
+      networks: await this.#readNetworks(),
+    };
     // Problems are reported before the registry lookups, which can be slow.
     this.#plan({ ...objects, images: new Map() });
     const images = listImagesToResolve(this.#stack, objects.services, this.#options);
@@ -63,8 +69,9 @@ export class Deployment {
     for (const step of this.#plan(state)) {
       if (step.kind !== "write-service") await this.#executeStep(step);
     }
-    // New secrets and configs have IDs now, and renewing one has updated the services that use it.
-    for (const step of this.#plan({ ...state, ...(await this.#readVersioned()) })) {
+    // Read the state again. New secrets and configs now have IDs, and renewing a secret or config
+    // has updated the services that use it.
+    for (const step of this.#plan({ ...state, ...(await this.#readServicesAndFiles()) })) {
       if (step.kind === "write-service") await this.#executeStep(step);
     }
   }
@@ -97,26 +104,30 @@ export class Deployment {
 
   /** Creates an object, or updates it if it exists. */
   async #write(
-    noun: FileKind | "network" | "service",
+    objectType: FileKind | "network" | "service",
     name: string,
     existing: Pick<ExistingFile, "ID" | "Version"> | null,
     request: DeployRequest,
   ): Promise<void> {
     const client = this.#client;
-    if (existing === null) client.progress(`Creating ${noun} ${name}`);
+    if (existing === null) client.progress(`Creating ${objectType} ${name}`);
     const verb = existing === null ? "create" : "update";
-    const path = existing === null ? `/${noun}s/create` : `/${noun}s/${existing.ID}/update`;
+    const path =
+      existing === null ? `/${objectType}s/create` : `/${objectType}s/${existing.ID}/update`;
     const query = existing === null ? {} : { version: String(existing.Version.Index) };
     const response = await client
       .request<{ Warnings?: readonly string[] | null } | null>("POST", path, { ...request, query })
       .catch((error: Error) => {
-        throw client.createError(`failed to ${verb} ${noun} ${name}: ${error.message}`, error);
+        throw client.createError(
+          `failed to ${verb} ${objectType} ${name}: ${error.message}`,
+          error,
+        );
       });
     for (const warning of response?.Warnings ?? []) client.warn(warning);
   }
 
   /** Reads the objects whose IDs and versions change during a deployment. */
-  async #readVersioned(): Promise<Pick<ClusterState, "services" | "files">> {
+  async #readServicesAndFiles(): Promise<Pick<ClusterState, "services" | "files">> {
     const list = async (kind: FileKind) =>
       this.#stack.usedFileKinds.includes(kind)
         ? await this.#client.request<ExistingFile[]>("GET", `/${kind}s`)
@@ -128,8 +139,8 @@ export class Deployment {
   }
 
   async #readNetworks(): Promise<ClusterState["networks"]> {
-    const own = await this.#listByStack<NetworkJson>("/networks");
-    const networks = new Map(own.map((network) => [network.Name, network]));
+    const stackNetworks = await this.#listByStack<NetworkJson>("/networks");
+    const networks = new Map(stackNetworks.map((network) => [network.Name, network]));
     for (const name of this.#stack.externalNetworks) {
       try {
         networks.set(
@@ -154,10 +165,10 @@ export class Deployment {
     const resolved = new Map<string, PinnedImage>();
     // The workers share one iterator, so each image is looked up once.
     const queue = images.values();
-    const work = async () => {
+    const runWorker = async () => {
       for (const image of queue) resolved.set(image, await this.#resolveImage(image));
     };
-    await Promise.all(Array.from({ length: lookupsMax }, work));
+    await Promise.all(Array.from({ length: lookupsMax }, runWorker));
     return resolved;
   }
 

@@ -66,7 +66,7 @@ export function formatAddress(value: number): string {
 }
 
 /** Returns true if two subnets share an address. */
-export function overlap(a: Subnet, b: Subnet): boolean {
+export function subnetsOverlap(a: Subnet, b: Subnet): boolean {
   const size = 2 ** (32 - Math.min(a.prefixLength, b.prefixLength));
   return Math.floor(a.base / size) === Math.floor(b.base / size);
 }
@@ -85,13 +85,13 @@ export function getGatewayAddress(subnet: Subnet): string {
 }
 
 /**
- * Returns the address for a new machine: `requested` if it is set, or else the lowest one that is
- * not in `taken`. Throws `invalid` if it is outside the machine range, and `conflict` if it is in
- * use or none is free.
+ * Returns the address for a new machine: `requested` if it is set, or else the lowest free address.
+ * Throws `invalid` if `requested` is outside the machine range. Throws `conflict` if `requested` is
+ * in use or no address is free.
  */
 export function chooseAddress(
   subnet: Subnet,
-  taken: ReadonlySet<string>,
+  usedAddresses: ReadonlySet<string>,
   requested: string | null,
 ): string {
   const first = subnet.base + 2;
@@ -105,14 +105,14 @@ export function chooseAddress(
         `address ${requested} is outside the range for machines: choose one from ${range}`,
       );
     }
-    if (taken.has(formatAddress(value))) {
+    if (usedAddresses.has(formatAddress(value))) {
       throw failure("conflict", `address ${requested} belongs to another machine; choose another`);
     }
     return formatAddress(value);
   }
   for (let value = first; value <= last; value += 1) {
     const address = formatAddress(value);
-    if (!taken.has(address)) return address;
+    if (!usedAddresses.has(address)) return address;
   }
   throw failure("conflict", `every address from ${range} belongs to a machine; remove one first`);
 }

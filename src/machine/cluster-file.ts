@@ -20,7 +20,7 @@ export interface ClusterPlan {
   readonly name: string;
   readonly driver: string;
   readonly subnet: string | null;
-  readonly load: readonly string[];
+  readonly imageArchives: readonly string[];
   readonly engineOptions: readonly string[];
   readonly engineEnvironment: readonly string[];
   readonly sshUser: string;
@@ -34,39 +34,39 @@ const groupCountMax = 99;
 
 /** Validates the document. `file` is the file name for error messages. Throws `invalid`. */
 export function readClusterPlan(document: Located, file: string): ClusterPlan {
-  const reader = new Reader(file);
-  const top = reader.map(document, "the file", [
+  const reader = new ClusterFileReader(file);
+  const rootEntries = reader.map(document, "the file", [
     ...["name", "driver", "subnet", "load", "engine-opt", "engine-env", "ssh-user", "ssh-key"],
     ...["managers", "workers"],
   ]);
-  const name = reader.text(top, "name");
+  const name = reader.text(rootEntries, "name");
   if (name === null) throw reader.error(document, "name", "is missing: the cluster needs a name");
-  reader.check(top, "name", () => checkMachineName(name));
-  const driver = reader.text(top, "driver") ?? "netns";
+  reader.withErrorLocation(rootEntries, "name", () => checkMachineName(name));
+  const driver = reader.text(rootEntries, "driver") ?? "netns";
   if (!drivers.includes(driver)) {
     throw reader.error(
-      top.get("driver"),
+      rootEntries.get("driver"),
       "driver",
       `is ${driver}: the supported drivers are ${drivers.join(", ")}`,
     );
   }
-  const subnet = reader.text(top, "subnet");
-  if (subnet !== null) reader.check(top, "subnet", () => parseSubnet(subnet));
-  const managers = readGroup(reader, top, "managers", 3, driver);
+  const subnet = reader.text(rootEntries, "subnet");
+  if (subnet !== null) reader.withErrorLocation(rootEntries, "subnet", () => parseSubnet(subnet));
+  const managers = readGroup(reader, rootEntries, "managers", 3, driver);
   if (managers.count < 1) {
-    throw reader.error(top.get("managers"), "managers", "is 0: a cluster needs at least 1");
+    throw reader.error(rootEntries.get("managers"), "managers", "is 0: a cluster needs at least 1");
   }
   return {
     name,
     driver,
     subnet,
-    load: reader.list(top, "load"),
-    engineOptions: reader.list(top, "engine-opt"),
-    engineEnvironment: reader.list(top, "engine-env", /^[A-Za-z_]\w*=/, "NAME=VALUE"),
-    sshUser: reader.text(top, "ssh-user") ?? "root",
-    sshKey: reader.text(top, "ssh-key"),
+    imageArchives: reader.list(rootEntries, "load"),
+    engineOptions: reader.list(rootEntries, "engine-opt"),
+    engineEnvironment: reader.list(rootEntries, "engine-env", /^[A-Za-z_]\w*=/, "NAME=VALUE"),
+    sshUser: reader.text(rootEntries, "ssh-user") ?? "root",
+    sshKey: reader.text(rootEntries, "ssh-key"),
     managers,
-    workers: readGroup(reader, top, "workers", 0, driver),
+    workers: readGroup(reader, rootEntries, "workers", 0, driver),
   };
 }
 
@@ -89,7 +89,7 @@ export function toClusterRequest(plan: ClusterPlan, directory: string): ClusterR
     managers: plan.managers.count,
     workers: plan.workers.count,
     subnet: plan.subnet,
-    images: plan.load.map((file) => resolve(directory, file)),
+    images: plan.imageArchives.map((file) => resolve(directory, file)),
     daemonArguments: plan.engineOptions.map((option) => `--${option.replace(/^--/, "")}`),
     daemonEnvironment: plan.engineEnvironment,
     roles: { manager: settings(plan.managers), worker: settings(plan.workers) },
@@ -98,13 +98,13 @@ export function toClusterRequest(plan: ClusterPlan, directory: string): ClusterR
 
 /** Reads the machines of one role, which are specified as a count or as a mapping with details. */
 function readGroup(
-  reader: Reader,
-  top: ReadonlyMap<string, Located>,
+  reader: ClusterFileReader,
+  rootEntries: ReadonlyMap<string, Located>,
   key: string,
   defaultCount: number,
   driver: string,
 ): GroupPlan {
-  const entry = top.get(key);
+  const entry = rootEntries.get(key);
   const defaults = { labels: [], size: null, hosts: [] };
   if (entry === undefined) {
     if (driver === "ssh") return { ...defaults, count: 0 };
@@ -153,13 +153,15 @@ function readGroup(
         : reader.count(countEntry, qualifiedKey("count")),
     labels: reader.list(group, "labels", /^[^=\s]+=/, "NAME=VALUE", key),
     size:
-      sizeEntry === undefined ? null : reader.check(group, memory ? "memory" : "cpus", size, key),
+      sizeEntry === undefined
+        ? null
+        : reader.withErrorLocation(group, memory ? "memory" : "cpus", size, key),
     hosts,
   };
 }
 
 /** Reads typed values from the document, and reports invalid ones with their file and line. */
-class Reader {
+class ClusterFileReader {
   readonly #file: string;
   constructor(file: string) {
     this.#file = file;
@@ -189,7 +191,7 @@ class Reader {
     const node = map.get(key);
     if (node === undefined) return null;
     if (typeof node.value === "string" && node.value !== "") return node.value;
-    throw this.error(node, inGroup(key, group), "must be a non-empty string");
+    throw this.error(node, qualifyKey(key, group), "must be a non-empty string");
   }
 
   count(node: Located, key: string): number {
@@ -219,25 +221,31 @@ class Reader {
   ): readonly string[] {
     const node = map.get(key);
     if (node === undefined) return [];
-    if (!Array.isArray(node.value)) throw this.error(node, inGroup(key, group), "must be a list");
+    if (!Array.isArray(node.value))
+      throw this.error(node, qualifyKey(key, group), "must be a list");
     return (node.value as readonly Located[]).map((item) => {
       const isValid = typeof item.value === "string" && pattern.test(item.value);
       if (isValid) return item.value as string;
-      throw this.error(item, inGroup(key, group), `must contain ${description} in each item`);
+      throw this.error(item, qualifyKey(key, group), `must contain ${description} in each item`);
     });
   }
 
   /** Runs `work` and adds the file, line and key to any error that it throws. */
-  check<T>(map: ReadonlyMap<string, Located>, key: string, work: () => T, group?: string): T {
+  withErrorLocation<T>(
+    map: ReadonlyMap<string, Located>,
+    key: string,
+    work: () => T,
+    group?: string,
+  ): T {
     try {
       return work();
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
-      throw this.error(map.get(key), `${inGroup(key, group)}:`, reason);
+      throw this.error(map.get(key), `${qualifyKey(key, group)}:`, reason);
     }
   }
 }
 
-function inGroup(key: string, group: string | undefined): string {
+function qualifyKey(key: string, group: string | undefined): string {
   return group === undefined ? key : `${group}.${key}`;
 }

@@ -6,7 +6,7 @@ import { errorMessage, failure } from "../lib/errors.ts";
 import { defaultClusterSpec } from "../model/defaults.ts";
 import { listMembers } from "./cluster.ts";
 import type { SwarmNode } from "./engine-api.ts";
-import { nodeReadyMs, pollMs, upgradeHeartbeatNs } from "./limits.ts";
+import { nodeReadyMs, pollIntervalMs, upgradeHeartbeatNs } from "./limits.ts";
 import { withLock } from "./lock.ts";
 import { pause } from "./process.ts";
 import type { Machines } from "./provision.ts";
@@ -51,9 +51,9 @@ export async function upgradeCluster(
   report: (line: string) => void,
 ): Promise<void> {
   const { path } = machines.store;
-  await withLock(upgradeLock(path, name), async () => {
-    const before = await clusterStatus(machines, name);
-    const unhealthy = before.find((member) => !isHealthy(member));
+  await withLock(upgradeLockName(path, name), async () => {
+    const initialMembers = await clusterStatus(machines, name);
+    const unhealthy = initialMembers.find((member) => !isHealthy(member));
     if (unhealthy !== undefined) {
       throw failure(
         "failed-precondition",
@@ -61,7 +61,7 @@ export async function upgradeCluster(
       );
     }
     try {
-      await upgradeAll(machines, before, name, report);
+      await upgradeAll(machines, initialMembers, name, report);
     } catch (error) {
       // If no manager responds, the saved period is kept and the next command restores it.
       await restoreHeartbeat(machines, name).catch(() => {});
@@ -73,25 +73,30 @@ export async function upgradeCluster(
 
 async function upgradeAll(
   machines: Machines,
-  before: readonly MemberView[],
+  initialMembers: readonly MemberView[],
   name: string,
   report: (line: string) => void,
 ): Promise<void> {
-  const done = new Set<string>();
+  const upgradedNames = new Set<string>();
   // An interrupted upgrade may have left a mix of old and new managers.
   const wasInterrupted = (await new SavedHeartbeat(machines.store, name).read()) !== null;
-  const isExtended = await extendHeartbeat(machines, name, done);
+  const isExtended = await extendHeartbeat(machines, name, upgradedNames);
   const hasShortTimeouts = wasInterrupted || !isExtended;
-  let remaining = before;
+  let remaining = initialMembers;
   for (let next = nextToUpgrade(remaining, hasShortTimeouts); next !== undefined; ) {
     const startedAt = Date.now();
     await machines.upgrade(next.name);
-    done.add(next.name);
+    upgradedNames.add(next.name);
     await waitUntilHealthy(machines, name, next);
     const seconds = ((Date.now() - startedAt) / 1000).toFixed(1);
-    report(`${next.name} is upgraded (${done.size} of ${before.length}, ${seconds} s)`);
-    if (done.size === 1 && !isExtended) await extendHeartbeat(machines, name, done);
-    remaining = (await clusterStatus(machines, name)).filter((member) => !done.has(member.name));
+    report(
+      `${next.name} is upgraded (${upgradedNames.size} of ${initialMembers.length}, ${seconds} s)`,
+    );
+    if (upgradedNames.size === 1 && !isExtended)
+      await extendHeartbeat(machines, name, upgradedNames);
+    remaining = (await clusterStatus(machines, name)).filter(
+      (member) => !upgradedNames.has(member.name),
+    );
     next = nextToUpgrade(remaining, hasShortTimeouts);
   }
 }
@@ -116,9 +121,11 @@ export function nextToUpgrade(
 
 /**
  * Extends the heartbeat period, so that nodes can be down longer before their tasks move, and saves
- * the original period. Returns false without changes if the manager may be from the earliest
- * builds, which do not report whether 5 s was set explicitly. The caller then retries with the
- * first upgraded manager.
+ * the original period.
+ *
+ * Managers from the earliest builds do not report whether the default of 5 s was set explicitly. If
+ * the manager may be such a build, this function changes nothing and returns false. The caller then
+ * retries with the first upgraded manager.
  */
 async function extendHeartbeat(
   machines: Machines,
@@ -162,13 +169,13 @@ async function restoreHeartbeat(machines: Machines, name: string): Promise<boole
 export async function cleanUpUpgrade(machines: Machines, name: string): Promise<boolean> {
   if ((await new SavedHeartbeat(machines.store, name).read()) === null) return false;
   return await withLock(
-    upgradeLock(machines.store.path, name),
+    upgradeLockName(machines.store.path, name),
     async () => await restoreHeartbeat(machines, name),
     0,
   ).catch(() => false);
 }
 
-function upgradeLock(path: string, name: string): string {
+function upgradeLockName(path: string, name: string): string {
   return `the upgrade of cluster ${name} in ${path}`;
 }
 
@@ -186,15 +193,15 @@ async function waitUntilHealthy(
   const record = await machines.store.get(upgraded.name);
   for (;;) {
     const unhealthy = (await clusterStatus(machines, name)).find((member) => !isHealthy(member));
-    const isBack = upgraded.role === "worker" || (await knowsLeader(machines, record));
-    if (unhealthy === undefined && isBack) return;
+    const hasRejoined = upgraded.role === "worker" || (await knowsLeader(machines, record));
+    if (unhealthy === undefined && hasRejoined) return;
     if (Date.now() > deadline) {
       throw failure(
         "unavailable",
         `the upgrade of cluster ${name} stopped: ${unhealthy === undefined ? `manager ${upgraded.name} cannot find a leader` : describeProblem(unhealthy)}, ${nodeReadyMs / 1000} s after the upgrade of ${upgraded.name}; the remaining machines were not changed`,
       );
     }
-    await pause(pollMs * 10);
+    await pause(pollIntervalMs * 10);
   }
 }
 
@@ -207,8 +214,9 @@ async function knowsLeader(machines: Machines, record: MachineRecord): Promise<b
 }
 
 function isHealthy({ role, state, node }: MemberView): boolean {
-  const isManaging = role === "worker" || ["leader", "reachable"].includes(node?.manager ?? "");
-  return state === "Running" && node?.state === "ready" && isManaging;
+  const hasHealthyManagerStatus =
+    role === "worker" || ["leader", "reachable"].includes(node?.manager ?? "");
+  return state === "Running" && node?.state === "ready" && hasHealthyManagerStatus;
 }
 
 function describeProblem({ name, state, node }: MemberView): string {

@@ -67,12 +67,12 @@ function clusterMachines(
     }
   }
   if (managers < 1) throw failure("invalid", "a cluster needs at least 1 manager");
-  const all = [
-    ...oneTo(managers).map((n) => ({ name: `${name}-m${n}`, role: "manager" as const })),
-    ...oneTo(workers).map((n) => ({ name: `${name}-w${n}`, role: "worker" as const })),
+  const members = [
+    ...rangeFromOne(managers).map((n) => ({ name: `${name}-m${n}`, role: "manager" as const })),
+    ...rangeFromOne(workers).map((n) => ({ name: `${name}-w${n}`, role: "worker" as const })),
   ];
-  for (const machine of all) checkMachineName(machine.name);
-  return all;
+  for (const machine of members) checkMachineName(machine.name);
+  return members;
 }
 
 /**
@@ -118,9 +118,9 @@ export async function createCluster(
   const [first, ...others] = records;
   if (first === undefined) return records;
 
-  const joinedAt = Date.now();
+  const initStartedAt = Date.now();
   await addToSwarm(machines, first, createOptions, async () => ({ kind: "init" }));
-  options.say(`${first.name} leads a new swarm (${formatElapsed(joinedAt)})`);
+  options.say(`${first.name} leads a new swarm (${formatElapsed(initStartedAt)})`);
   const driver = machines.driver(first.driver);
   const tokens = await machines.api.joinTokens(driver.url(first));
   const remote = `${driver.address(first)}:${swarmPort}`;
@@ -253,7 +253,7 @@ export async function listMembers(machines: Machines, name: string): Promise<Mac
   return members;
 }
 
-function oneTo(count: number): number[] {
+function rangeFromOne(count: number): number[] {
   return Array.from({ length: count }, (_, index) => index + 1);
 }
 

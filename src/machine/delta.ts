@@ -13,7 +13,7 @@ export interface DeltaOptions {
   /** Whether to hide the progress output. */
   readonly quiet: boolean;
   /** The remote shell command. rsync appends the machine name and the command to run. */
-  readonly enter: readonly string[];
+  readonly remoteShell: readonly string[];
 }
 
 /** Returns the rsync command line. */
@@ -27,7 +27,7 @@ export function deltaCommand(
     ...(options.recursive ? ["--recursive"] : []),
     ...(options.quiet ? [] : ["--progress"]),
     // rsync splits this string at spaces and honors quotes.
-    ...["--rsh", options.enter.map(shellQuote).join(" "), "--"],
+    ...["--rsh", options.remoteShell.map(shellQuote).join(" "), "--"],
     ...[from, to].map(({ machine, path }) => (machine === null ? path : `${machine}:${path}`)),
   ];
 }

@@ -13,9 +13,9 @@ export const daemonAbsentMs = 6_000;
 /** A machine has failed if its shoald starts more than this many times without responding. */
 export const daemonStartsMax = 5;
 /** The polling interval of steps that wait for a condition. */
-export const pollMs = 20;
+export const pollIntervalMs = 20;
 /** The timeout of one `GET /_ping`. */
-export const pingMs = 2_000;
+export const pingTimeoutMs = 2_000;
 /** How long `ls` waits for a machine before it reports Timeout, as in docker-machine. */
 export const listTimeoutMs = 10_000;
 /** How long the daemon has to exit after SIGTERM. */
@@ -27,7 +27,7 @@ export const killWaitMs = 15_000;
 /** How long a command waits for a lock that another command holds. */
 export const lockWaitMs = 120_000;
 /** How long PID 1 may take to write its identity file. */
-export const bootMs = 15_000;
+export const bootTimeoutMs = 15_000;
 /**
  * The maximum length of a Unix socket path. sockaddr_un has 108 bytes, including the terminator.
  */
@@ -38,7 +38,7 @@ export const machineNameLengthMax = 63;
  * The maximum number of join attempts while the cluster has no leader or is changing its
  * membership.
  */
-export const joinTriesMax = 60;
+export const joinAttemptsMax = 60;
 /** The delay between join attempts. */
 export const joinRetryMs = 250;
 /** The maximum amount of a machine's log that is included in an error message. */
@@ -48,7 +48,7 @@ export const concurrentStartsMax = 5;
 /** How long a fault injection tool may take to confirm that it is active. */
 export const faultInjectionTimeoutMs = 15_000;
 /** How long QEMU may take to respond to a command. */
-export const controlMs = 10_000;
+export const qemuCommandTimeoutMs = 10_000;
 /** How long a command waits for another command that is building the virtual machine image. */
 export const imageLockWaitMs = 1_800_000;
 /**
@@ -58,17 +58,17 @@ export const imageLockWaitMs = 1_800_000;
 export const guestIdleMs = 180_000;
 /**
  * The CPU time thresholds of a starting guest. An idle guest needs longer than guestIdleMs to use
- * `stepSeconds`, and an emulated boot uses one to two minutes.
+ * `stepSeconds` of CPU time. An emulated boot uses one to two minutes of CPU time.
  */
-export const guestWork = { stepSeconds: 5, maxSeconds: 900 } as const;
+export const guestCpuThresholds = { stepSeconds: 5, maxSeconds: 900 } as const;
 /**
- * Like guestWork, for machines that share the host's kernel. Their daemon starts in about one
- * second.
+ * Like guestCpuThresholds, for machines that share the host's kernel. Their daemon starts in about
+ * one second.
  */
-export const netnsWork = { stepSeconds: 0.1, maxSeconds: 60 } as const;
+export const netnsCpuThresholds = { stepSeconds: 0.1, maxSeconds: 60 } as const;
 /**
- * The equivalents of pollMs, pingMs and joinRetryMs for machines with a possibly emulated CPU,
- * where each attempt slows the machine down.
+ * The equivalents of pollIntervalMs, pingTimeoutMs and joinRetryMs for machines with a possibly
+ * emulated CPU, where each attempt slows the machine down.
  */
 export const slowPollMs = 500;
 export const slowPingMs = 30_000;
@@ -80,7 +80,7 @@ export const stockBootMs = 1_200_000;
 /** How long a stock guest may take to stop its containers and services. */
 export const stockStopMs = 300_000;
 /** How long a test kernel may take to boot and power off with a working accelerator. */
-export const probeMs = 10_000;
+export const acceleratorProbeTimeoutMs = 10_000;
 /** The minimum disk size of a netns machine that has its own disk. */
 export const diskMbMin = 64;
 /** The minimum memory of a virtual machine. */

@@ -8,7 +8,7 @@
 import { createHash } from "node:crypto";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { failure } from "../lib/errors.ts";
-import { lockWaitMs, pollMs } from "./limits.ts";
+import { lockWaitMs, pollIntervalMs } from "./limits.ts";
 
 /**
  * Runs `work` while holding the lock `name`, which may be any string. Throws `unavailable` if the
@@ -41,7 +41,7 @@ async function acquire(name: string, waitMs: number): Promise<() => Promise<void
         `waiting for ${name}: another shoal command has held the lock for more than ${waitMs / 1000} s; try again when it has finished`,
       );
     }
-    await untilReleased(address, remainingMs);
+    await waitForRelease(address, remainingMs);
   }
 }
 
@@ -49,11 +49,11 @@ async function acquire(name: string, waitMs: number): Promise<() => Promise<void
  * Binds the address and returns a function that releases it. Returns null if the address is in use.
  */
 function bind(address: string): Promise<(() => Promise<void>) | null> {
-  const waiting = new Set<Socket>();
+  const waiters = new Set<Socket>();
   const server: Server = createServer((socket) => {
-    waiting.add(socket);
-    socket.on("close", () => waiting.delete(socket));
-    socket.on("error", () => waiting.delete(socket));
+    waiters.add(socket);
+    socket.on("close", () => waiters.delete(socket));
+    socket.on("error", () => waiters.delete(socket));
   });
   return new Promise((resolve, reject) => {
     server.once("error", (error: NodeJS.ErrnoException) => {
@@ -65,7 +65,7 @@ function bind(address: string): Promise<(() => Promise<void>) | null> {
         () =>
           new Promise((done) => {
             server.close(() => done());
-            for (const socket of waiting) socket.destroy();
+            for (const socket of waiters) socket.destroy();
           }),
       );
     });
@@ -73,14 +73,14 @@ function bind(address: string): Promise<(() => Promise<void>) | null> {
 }
 
 /** Resolves when the lock has been released, or after `waitMs`. */
-function untilReleased(address: string, waitMs: number): Promise<void> {
+function waitForRelease(address: string, waitMs: number): Promise<void> {
   return new Promise((resolve) => {
     const socket = connect(address);
     const timer = setTimeout(() => socket.destroy(), waitMs);
     const finish = (): void => {
       clearTimeout(timer);
       // Pause briefly, so that several waiters do not retry in a tight loop.
-      setTimeout(resolve, Math.min(pollMs, Math.max(0, waitMs)));
+      setTimeout(resolve, Math.min(pollIntervalMs, Math.max(0, waitMs)));
     };
     socket.resume();
     socket.once("error", () => socket.destroy());

@@ -17,11 +17,11 @@ import { Faults } from "./faults/faults.ts";
 import {
   daemonAbsentMs,
   daemonStartsMax,
+  joinAttemptsMax,
   joinRetryMs,
-  joinTriesMax,
   listTimeoutMs,
-  pingMs,
-  pollMs,
+  pingTimeoutMs,
+  pollIntervalMs,
   slowJoinRetryMs,
   slowPingMs,
   slowPollMs,
@@ -200,7 +200,7 @@ export class Machines {
         await this.store.save(managed);
         return await this.#waitUntilReady(managed);
       }
-      if (await this.api.ping(driver.url(record), pingMs)) return;
+      if (await this.api.ping(driver.url(record), pingTimeoutMs)) return;
       if ((await driver.daemonPid(record)) === null) await driver.startDaemon(record);
       await this.#waitUntilReady(record);
     });
@@ -459,7 +459,7 @@ export class Machines {
         await this.api.joinSwarm(url, request);
         return;
       } catch (error) {
-        if (tries >= joinTriesMax || !isTransient(error)) throw error;
+        if (tries >= joinAttemptsMax || !isTransient(error)) throw error;
         await pause(driver.features.slow ? slowJoinRetryMs : joinRetryMs);
         // The join may have succeeded even though its response was lost.
         if (await this.api.inSwarm(url)) return;
@@ -483,7 +483,7 @@ export class Machines {
     const daemonPids = new Set<number>();
     let lastSeen = Date.now();
     for (;;) {
-      if (await this.api.ping(driver.url(record), isSlow ? slowPingMs : pingMs)) return;
+      if (await this.api.ping(driver.url(record), isSlow ? slowPingMs : pingTimeoutMs)) return;
       const pid = await driver.daemonPid(record);
       if (pid !== null) {
         daemonPids.add(pid);
@@ -511,7 +511,7 @@ export class Machines {
         );
       }
       // Each poll slows down an emulated machine, so poll less often over time.
-      await pause(isSlow ? Math.max(slowPollMs, (Date.now() - startedAt) / 20) : pollMs);
+      await pause(isSlow ? Math.max(slowPollMs, (Date.now() - startedAt) / 20) : pollIntervalMs);
     }
   }
 

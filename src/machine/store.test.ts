@@ -10,9 +10,9 @@ import {
   chooseAddress,
   getGatewayAddress,
   getHostAddress,
-  overlap,
   parseAddress,
   parseSubnet,
+  subnetsOverlap,
 } from "./address-pool.ts";
 import { envText, shellName, unsetText } from "./env.ts";
 import { withLock } from "./lock.ts";
@@ -104,8 +104,8 @@ it("waiting for a lock times out with an error that names the lock", async () =>
 
 it("allocates the lowest free address and validates fixed addresses", () => {
   expect(getHostAddress(parseSubnet("10.77.0.0/29"))).toBe("10.77.0.6");
-  expect(overlap(parseSubnet("10.77.0.0/24"), parseSubnet("10.0.0.0/8"))).toBe(true);
-  expect(overlap(parseSubnet("10.77.0.0/24"), parseSubnet("10.77.1.0/24"))).toBe(false);
+  expect(subnetsOverlap(parseSubnet("10.77.0.0/24"), parseSubnet("10.0.0.0/8"))).toBe(true);
+  expect(subnetsOverlap(parseSubnet("10.77.0.0/24"), parseSubnet("10.77.1.0/24"))).toBe(false);
   const subnet = parseSubnet("10.77.0.0/29");
   expect(getGatewayAddress(subnet)).toBe("10.77.0.1");
   expect(chooseAddress(subnet, new Set(["10.77.0.2"]), null)).toBe("10.77.0.3");

@@ -155,7 +155,7 @@ const scpCommand: CommandSpec = {
       return await copyDelta(from, to, {
         recursive,
         quiet: flags.isEnabled("quiet"),
-        enter: sshArgs,
+        remoteShell: sshArgs,
       });
     }
     await scp(machines, from, to, recursive);

@@ -17,18 +17,21 @@ export interface ServiceProgress {
  */
 export function computeProgress(service: ServiceJson, tasks: readonly TaskJson[]): ServiceProgress {
   const name = service.Spec.Name ?? service.ID;
-  const { State: update = "", Message: message = "" } = service.UpdateStatus ?? {};
-  if (update === "paused" || update.startsWith("rollback_")) {
-    return { name, state: "failed", text: message || update };
+  const { State: updateState = "", Message: message = "" } = service.UpdateStatus ?? {};
+  if (updateState === "paused" || updateState.startsWith("rollback_")) {
+    return { name, state: "failed", text: message || updateState };
   }
   const { Mode: mode, TaskTemplate: template } = service.Spec;
   const isJob = service.JobStatus !== undefined;
   const mayComplete =
     isJob || ["none", "on-failure"].includes(template.RestartPolicy?.Condition ?? "");
   const newest = newestTasks(service, tasks);
-  const isConverged = ({ Status: { State: state }, DesiredState: desired }: TaskJson): boolean =>
+  const isConverged = ({
+    Status: { State: state },
+    DesiredState: desiredState,
+  }: TaskJson): boolean =>
     (state === "complete" && mayComplete) ||
-    (state === "running" && desired === "running" && !isJob);
+    (state === "running" && desiredState === "running" && !isJob);
   const converged = newest.filter(isConverged);
   const desiredCount =
     mode.Replicated === undefined && mode.ReplicatedJob === undefined
@@ -38,14 +41,14 @@ export function computeProgress(service: ServiceJson, tasks: readonly TaskJson[]
   const reason = unconverged.find(({ Status: { Err: error } }) => error)?.Status.Err ?? "";
   const count = `${converged.length} of ${desiredCount} ${isJob ? "completed" : "running"}`;
   const text = reason === "" ? count : `${count}: ${reason}`;
-  // A task that will be restarted is replaced as soon as it is marked for shutdown. If such a task
-  // is still the newest, the restart policy has given up.
+  // If a task will be restarted, its replacement is created as soon as it is marked for shutdown.
+  // So if the newest task is marked for shutdown, the restart policy has given up.
   const hasGivenUp = unconverged.some(
-    ({ Status: { State: state }, DesiredState: desired }) =>
-      ["failed", "rejected", "complete"].includes(state) && desired === "shutdown",
+    ({ Status: { State: state }, DesiredState: desiredState }) =>
+      ["failed", "rejected", "complete"].includes(state) && desiredState === "shutdown",
   );
   if (hasGivenUp) return { name, state: "failed", text };
-  const isDone = converged.length >= desiredCount && update !== "updating";
+  const isDone = converged.length >= desiredCount && updateState !== "updating";
   return { name, state: isDone ? "done" : "open", text };
 }
 

@@ -140,7 +140,7 @@ describe.skipIf(!hasDocker)("compared with Docker CLI 28 (skipped if it is not o
     });
     expect(await new Promise((resolve) => theirs.once("exit", resolve))).toBe(0);
     const asked = recordedWrites(engine);
-    const before = engine.asked.length;
+    const before = engine.requests.length;
     const ours = await engine.run("stack", "deploy", ...files, "st");
     expect(ours).toMatchObject({ code: 0 });
     expect(recordedWrites(engine, before)).toEqual(asked);
@@ -176,7 +176,7 @@ test("depends_on becomes the label that the managers read", async () => {
     code: 0,
     err: expect.stringMatching(/^image a:latest could not be accessed on a registry.*\n$/),
   });
-  const labels = engine.asked
+  const labels = engine.requests
     .filter(({ path: asked }) => asked === "/services/create")
     .map(({ body }) => (body as { Labels: Record<string, string> }).Labels["shoal.depends_on"]);
   // A service is created after its dependencies.

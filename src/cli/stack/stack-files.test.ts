@@ -247,13 +247,13 @@ function commandOf({ files, envFile: variables = "", flags = [] }: Input) {
 
 async function shoal(input: Input) {
   const { words, env } = commandOf(input);
-  const from = engine.asked.length;
+  const from = engine.requests.length;
   return { ...(await runCli(words, env)), writes: recordedWrites(engine, from) };
 }
 
 async function docker(input: Input) {
   const { words, env } = commandOf(input);
-  const from = engine.asked.length;
+  const from = engine.requests.length;
   const child = spawn("docker", words, { env, stdio: ["ignore", "ignore", "pipe"] });
   const [err, code] = await Promise.all([
     text(child.stderr),
@@ -272,7 +272,7 @@ const refusals = refused.map(([input, message]) => [message, input] as const);
 test.each(refusals)("refuses with %j and changes nothing", async (message, input) => {
   const { code, err } = await shoal({ ...input, flags: [...(input.flags ?? []), "--prune"] });
   expect({ code, err }).toEqual({ code: 1, err: expect.stringContaining(message) });
-  expect(engine.asked.filter(({ method }) => method !== "GET")).toEqual([]);
+  expect(engine.requests.filter(({ method }) => method !== "GET")).toEqual([]);
 });
 
 describe.skipIf(!hasDocker)("Docker CLI 28 (skipped if it is not on the PATH)", () => {

@@ -28,14 +28,14 @@ export type Routes = Readonly<
 export class FixtureEngine {
   readonly host: string;
   /** All requests except pings, in order. */
-  readonly asked: readonly RecordedRequest[];
+  readonly requests: readonly RecordedRequest[];
   /** The path and the decoded `X-Registry-Auth` header of each request that had one. */
   readonly registryAuth: [string, unknown][] = [];
   readonly #directory: string;
   readonly #server: Server;
 
   private constructor(directory: string, server: Server, requests: readonly RecordedRequest[]) {
-    this.asked = requests;
+    this.requests = requests;
     this.#directory = directory;
     this.#server = server;
     this.host = `unix://${join(directory, "engine.sock")}`;

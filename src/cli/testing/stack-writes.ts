@@ -1,8 +1,14 @@
 /** Normalizes the requests of a stack deployment, so that two commands can be compared. */
 import type { FixtureEngine } from "./fixture-engine.ts";
 
-/** Returns the body of each POST request since request number `from`, by path and name, without empty fields. */
-export function recordedWrites({ asked }: FixtureEngine, from = 0): Record<string, unknown> {
+/**
+ * Returns the bodies of the POST requests, starting at `startIndex`. They are keyed by path and
+ * object name, and empty fields are removed.
+ */
+export function recordedWrites(
+  { requests: asked }: FixtureEngine,
+  from = 0,
+): Record<string, unknown> {
   const writes = asked.slice(from).filter(({ method }) => method === "POST");
   return Object.fromEntries(
     writes.map(({ path, body }) => [

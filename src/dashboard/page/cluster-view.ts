@@ -1,8 +1,8 @@
 /** The cluster view, which shows each node with its tasks, colored by service. */
 import { Component, type ComponentChild, createRef, h } from "preact";
 import {
-  byServiceText,
   compareNames,
+  formatCountsByService,
   gibibytes,
   percent,
   plural,
@@ -10,13 +10,13 @@ import {
   taskCounts,
 } from "./format.ts";
 import type { LoadRow, NodeRow, Overview, TaskRow } from "./overview.ts";
-import { Squares } from "./squares.ts";
+import { TaskGrid } from "./squares.ts";
 import { type ClusterState, unassignedKey } from "./state.ts";
 
 /** The maximum number of services listed with pending tasks. */
-const waitingMax = 20;
+const pendingServicesMax = 20;
 /** The utilization above which a node's usage bar shows a warning. */
-const nearlyFull = 0.9;
+const usageWarningThreshold = 0.9;
 /** The number of node cards in the first render. The rest are added after the first paint. */
 const initialCardCount = 40;
 
@@ -35,7 +35,7 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
     { isWhole: showsAllNodes }: { isWhole: boolean },
   ): ComponentChild {
     const { services } = overview;
-    const waiting = state.byNode.get(unassignedKey) ?? [];
+    const unassignedTasks = state.byNode.get(unassignedKey) ?? [];
     return h("div", { class: "cluster" }, [
       h(
         "ul",
@@ -50,7 +50,7 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
           h("a", { href: "#/services/stack" }, "deploy a stack file"),
           ".",
         ]),
-      waiting.length > 0 && pendingSection(waiting, services),
+      unassignedTasks.length > 0 && pendingSection(unassignedTasks, services),
       h(
         "div",
         { class: "nodes", key: "nodes" },
@@ -94,7 +94,7 @@ function pendingSection(tasks: readonly TaskRow[], services: Overview["services"
       "ul",
       null,
       [...taskByService.values()]
-        .slice(0, waitingMax)
+        .slice(0, pendingServicesMax)
         .map(({ serviceId, error }) =>
           h("li", { key: serviceId }, [
             h("a", { href: `#/services/${serviceId}` }, [
@@ -117,7 +117,10 @@ function legend(state: ClusterState, overview: Overview): ComponentChild[] {
   return Object.values(overview.services)
     .sort((a, b) => compareNames(a.name, b.name))
     .map((service) => {
-      const { running, wanted } = taskCounts(service, state.byService.get(service.id) ?? []);
+      const { running, desired: wanted } = taskCounts(
+        service,
+        state.byService.get(service.id) ?? [],
+      );
       return h(
         "li",
         { key: service.id },
@@ -198,9 +201,9 @@ class NodeCard extends Component<CardProps, { isNear: boolean }> {
         { class: "unseen" },
         tasks.length === 0
           ? "no tasks"
-          : `${plural(tasks.length, "task")}: ${byServiceText(services, tasks)}`,
+          : `${plural(tasks.length, "task")}: ${formatCountsByService(services, tasks)}`,
       ),
-      isNearViewport && tasks.length > 0 && h(Squares, { tasks, services }),
+      isNearViewport && tasks.length > 0 && h(TaskGrid, { tasks, services }),
       isNearViewport &&
         node.state === "ready" &&
         h("footer", null, [
@@ -225,13 +228,13 @@ export function reservedCpus(tasks: readonly TaskRow[]): string {
 
 /** Renders a bar for a node's total resource usage. `reserved` appears in the tooltip. */
 function usageBar(label: string, fraction: number | undefined, reserved: string): ComponentChild {
-  const used = fraction === undefined ? "usage not known yet" : `${percent(fraction)} in use`;
-  const title = `${label}: ${used}, ${reserved}`;
+  const usageText = fraction === undefined ? "usage not known yet" : `${percent(fraction)} in use`;
+  const title = `${label}: ${usageText}, ${reserved}`;
   return h("span", { class: "use", title, role: "img", "aria-label": title }, [
     label,
     h(
       "span",
-      { class: fraction !== undefined && fraction > nearlyFull ? "bar full" : "bar" },
+      { class: fraction !== undefined && fraction > usageWarningThreshold ? "bar full" : "bar" },
       h("i", { style: `width:${percent(fraction ?? 0)}` }),
     ),
   ]);

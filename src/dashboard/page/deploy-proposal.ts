@@ -85,7 +85,7 @@ function describeStep(step: DeployStep, state: ClusterState): ComponentChild {
   }
 }
 
-/** A stored spec refers to its networks by ID. */
+/** Replaces network names with IDs, because a stored spec refers to its networks by ID. */
 function withNetworkIds(spec: ServiceSpecJson, { networks }: ClusterState): ServiceSpecJson {
   const Networks = (spec.TaskTemplate.Networks ?? []).map(({ Target = "", ...attachment }) => ({
     ...attachment,

@@ -72,7 +72,7 @@ export interface LogLine {
 }
 
 /** Yields the last 100 log lines of a service's tasks, and then follows new lines. */
-export async function* logs(serviceId: string, signal: AbortSignal): AsyncGenerator<LogLine> {
+export async function* followLogs(serviceId: string, signal: AbortSignal): AsyncGenerator<LogLine> {
   const query = "stdout=1&stderr=1&follow=1&tail=100&details=1";
   const response = await request(`/api/services/${serviceId}/logs?${query}`, { signal });
   if (!response.ok || response.body === null) throw new Error(await response.text());

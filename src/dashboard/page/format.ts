@@ -37,7 +37,7 @@ export function compareNames(a: string, b: string): number {
   return first < second ? -1 : first > second ? 1 : 0;
 }
 
-export function ago(since: number | string, now: number = Date.now()): string {
+export function formatAge(since: number | string, now: number = Date.now()): string {
   const seconds = Math.max(0, Math.round((now - new Date(since).getTime()) / 1000));
   const [count, unit] =
     seconds < 60
@@ -68,7 +68,7 @@ export function shortId(id: string): string {
 
 const runningCountCache = new WeakMap<readonly TaskRow[], number>();
 /** Counts the running tasks. The result is cached per list. */
-export function running(tasks: readonly TaskRow[]): number {
+export function countRunning(tasks: readonly TaskRow[]): number {
   let count = runningCountCache.get(tasks);
   if (count === undefined) {
     count = tasks.filter((task) => taskPhase(task) === "running").length;
@@ -81,13 +81,16 @@ export function running(tasks: readonly TaskRow[]): number {
 export function taskCounts(
   service: ServiceRow,
   tasks: readonly TaskRow[],
-): { running: number; wanted: number } {
-  const wanted = service.replicas ?? tasks.filter((task) => taskPhase(task) !== "stopping").length;
-  return { running: running(tasks), wanted };
+): { running: number; desired: number } {
+  const desired = service.replicas ?? tasks.filter((task) => taskPhase(task) !== "stopping").length;
+  return { running: countRunning(tasks), desired };
 }
 
 /** Formats task counts by service, such as `web 4, db 1`. */
-export function byServiceText(services: Overview["services"], tasks: readonly TaskRow[]): string {
+export function formatCountsByService(
+  services: Overview["services"],
+  tasks: readonly TaskRow[],
+): string {
   const countByService = new Map<string, number>();
   for (const { serviceId } of tasks)
     countByService.set(serviceId, (countByService.get(serviceId) ?? 0) + 1);

@@ -1,7 +1,15 @@
 /** The list views for services, nodes, networks, storage and events. */
 
 import { Component, type ComponentChild, h } from "preact";
-import { ago, compareNames, gibibytes, percent, plural, shortId, taskCounts } from "./format.ts";
+import {
+  compareNames,
+  formatAge,
+  gibibytes,
+  percent,
+  plural,
+  shortId,
+  taskCounts,
+} from "./format.ts";
 import type { Overview, ServiceRow } from "./overview.ts";
 import { request } from "./session.ts";
 import type { ClusterState } from "./state.ts";
@@ -44,12 +52,15 @@ const byName = (a: { readonly name: string }, b: { readonly name: string }) =>
 export function servicesView(
   state: ClusterState,
   overview: Overview,
-  open: (id: "new" | "stack") => void,
+  openForm: (id: "new" | "stack") => void,
 ): ComponentChild {
   const rows = Object.values(overview.services)
     .sort(byName)
     .map((service) => {
-      const { running, wanted } = taskCounts(service, state.byService.get(service.id) ?? []);
+      const { running, desired: wanted } = taskCounts(
+        service,
+        state.byService.get(service.id) ?? [],
+      );
       return {
         key: service.id,
         cells: [
@@ -59,14 +70,14 @@ export function servicesView(
           h("code", null, service.image),
           service.ports.join(", "),
           service.update === null ? "" : service.update.state.replace("_", " "),
-          `${ago(service.updatedAt)} ago`,
+          `${formatAge(service.updatedAt)} ago`,
         ],
       };
     });
   return h("div", null, [
     h("p", { class: "controls" }, [
-      h("button", { onClick: () => open("new"), class: "main" }, "New service"),
-      h("button", { onClick: () => open("stack") }, "Deploy a stack"),
+      h("button", { onClick: () => openForm("new"), class: "main" }, "New service"),
+      h("button", { onClick: () => openForm("stack") }, "Deploy a stack"),
     ]),
     rows.length === 0
       ? h("p", { class: "empty" }, "There are no services yet.")
@@ -104,10 +115,13 @@ function formatUsage(capacity: string, fraction: number | undefined): string {
   return fraction === undefined ? capacity : `${percent(fraction)} of ${capacity}`;
 }
 
-/** Renders links to the services that match `uses`. */
-function serviceLinks(overview: Overview, uses: (service: ServiceRow) => boolean): ComponentChild {
+/** Renders links to the services for which `usesResource` returns true. */
+function serviceLinks(
+  overview: Overview,
+  usesResource: (service: ServiceRow) => boolean,
+): ComponentChild {
   return Object.values(overview.services)
-    .filter(uses)
+    .filter(usesResource)
     .sort(byName)
     .map((service) => h("a", { class: "chip", href: `#/services/${service.id}` }, service.name));
 }
@@ -145,7 +159,7 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
     const names = tasks.map(({ nodeId }) => overview.nodes[nodeId ?? ""]?.name ?? "");
     return [...new Set(names)].filter((name) => name !== "").sort();
   };
-  const files = (kind: "secrets" | "configs") =>
+  const fileRows = (kind: "secrets" | "configs") =>
     Object.values(overview[kind])
       .sort(byName)
       .map(({ id, name, updatedAt }) => ({
@@ -153,7 +167,7 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
         cells: [
           name,
           serviceLinks(overview, (service) => service[kind].includes(name)),
-          `${ago(updatedAt)} ago`,
+          `${formatAge(updatedAt)} ago`,
         ],
       }));
   const section = (
@@ -177,8 +191,8 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
         ],
       })),
     ),
-    section("Secrets", ["Name", "Used by", "Last updated"], files("secrets")),
-    section("Configs", ["Name", "Used by", "Last updated"], files("configs")),
+    section("Secrets", ["Name", "Used by", "Last updated"], fileRows("secrets")),
+    section("Configs", ["Name", "Used by", "Last updated"], fileRows("configs")),
   ]);
 }
 
@@ -236,7 +250,7 @@ export class Events extends Component<object, { events: readonly EventJson[]; er
         events.map((event) => ({
           key: `${event.timeNano} ${event.Actor.ID} ${event.Action}`,
           cells: [
-            h("span", { class: "when" }, `${ago(event.timeNano / 1e6)} ago`),
+            h("span", { class: "when" }, `${formatAge(event.timeNano / 1e6)} ago`),
             `${event.Type} ${event.Action}`,
             event.Actor.Attributes?.["name"] ?? event.Actor.ID.slice(0, 12),
             Object.entries(event.Actor.Attributes ?? {})

@@ -8,7 +8,7 @@
 import { Component, type ComponentChild, h, render } from "preact";
 import { ClusterView } from "./cluster-view.ts";
 import { Dialog, type Proposal } from "./dialog.ts";
-import { plural, running } from "./format.ts";
+import { countRunning, plural } from "./format.ts";
 import { Events, networksView, nodesView, servicesView, storageView } from "./lists.ts";
 import { NewService } from "./new-service.ts";
 import { NodeView } from "./node-view.ts";
@@ -117,7 +117,7 @@ class Page extends Component<object, State> {
     let [tasks, runningTasks] = [0, 0];
     for (const list of this.#cluster.byService.values()) {
       tasks += list.length;
-      runningTasks += running(list);
+      runningTasks += countRunning(list);
     }
     return `${ready}/${plural(nodes.length, "node")} · ${runningTasks}/${plural(tasks, "task")}`;
   }

@@ -1,7 +1,7 @@
 /** The node page, which shows a node's details, tasks and availability controls. */
 import { type ComponentChild, h } from "preact";
 import type { Proposal } from "./dialog.ts";
-import { ago, gibibytes, percent } from "./format.ts";
+import { formatAge, gibibytes, percent } from "./format.ts";
 import { table } from "./lists.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
 import { proposeAvailability } from "./proposals.ts";
@@ -69,7 +69,7 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
               task.place === node.id ? "" : task.place,
               task.state,
               task.error,
-              ago(task.since),
+              formatAge(task.since),
             ],
           })),
         ),

@@ -88,7 +88,7 @@ export interface Overview {
 export type OverviewChange = {
   readonly [Kind in keyof Overview]?: Readonly<Record<string, Overview[Kind][string] | null>>;
 };
-export const kinds: readonly (keyof Overview)[] = [
+export const overviewKinds: readonly (keyof Overview)[] = [
   "nodes",
   "loads",
   "services",
@@ -105,7 +105,7 @@ export const kinds: readonly (keyof Overview)[] = [
  */
 export function applyChange(overview: Overview, change: OverviewChange): Overview {
   const next: Record<string, Record<string, unknown>> = { ...overview };
-  for (const kind of kinds) {
+  for (const kind of overviewKinds) {
     const changes = change[kind];
     if (changes === undefined) continue;
     const rows: Record<string, unknown> = kind === "tasks" ? overview.tasks : { ...overview[kind] };

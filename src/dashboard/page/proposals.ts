@@ -5,7 +5,7 @@ import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
 import type { Proposal } from "./dialog.ts";
 import { differences } from "./differences.ts";
 import { apiRequest, getService, type NodeJson, updateService } from "./engine.ts";
-import { byServiceText, plural } from "./format.ts";
+import { formatCountsByService, plural } from "./format.ts";
 import type { NodeRow, Overview, ServiceRow, TaskRow } from "./overview.ts";
 
 export function proposeScale(
@@ -103,9 +103,9 @@ export function proposeAvailability(
   const globalTasks = tasks.filter(
     ({ serviceId }) => overview.services[serviceId]?.replicas === null,
   );
-  const moving = tasks.filter((task) => !globalTasks.includes(task));
+  const rescheduledTasks = tasks.filter((task) => !globalTasks.includes(task));
   const previews: Readonly<Record<string, string>> = {
-    drain: `Stops ${plural(tasks.length, "task")} on this node${tasks.length === 0 ? "." : `: ${byServiceText(overview.services, tasks)}. ${plural(moving.length, "task")} will be rescheduled on other nodes that have enough resources. Tasks of global services are not rescheduled.`}`,
+    drain: `Stops ${plural(tasks.length, "task")} on this node${tasks.length === 0 ? "." : `: ${formatCountsByService(overview.services, tasks)}. ${plural(rescheduledTasks.length, "task")} will be rescheduled on other nodes that have enough resources. Tasks of global services are not rescheduled.`}`,
     pause: "Existing tasks keep running, but no new tasks are scheduled on this node.",
     active: "New tasks can be scheduled on this node. Tasks on other nodes are not moved.",
   };

@@ -6,12 +6,12 @@ import type { Proposal } from "./dialog.ts";
 import {
   apiRequest,
   type ExplanationJson,
+  followLogs,
   getService,
   type LogLine,
-  logs,
   type TaskJson,
 } from "./engine.ts";
-import { ago, compareNames, plural, shortId, taskCounts, taskPhase } from "./format.ts";
+import { compareNames, formatAge, plural, shortId, taskCounts, taskPhase } from "./format.ts";
 import { table } from "./lists.ts";
 import type { Overview, ServiceRow, TaskRow } from "./overview.ts";
 import {
@@ -30,14 +30,14 @@ interface Props {
 }
 interface State {
   explanations: readonly ExplanationJson[];
-  past: readonly TaskJson[];
+  taskHistory: readonly TaskJson[];
   error: string;
 }
 const historyMax = 30;
 const terminalStates = new Set(["complete", "failed", "rejected", "shutdown", "orphaned"]);
 
 export class ServiceView extends Component<Props, State> {
-  override state: State = { explanations: [], past: [], error: "" };
+  override state: State = { explanations: [], taskHistory: [], error: "" };
   readonly #replicas = createRef<HTMLInputElement>();
   readonly #image = createRef<HTMLInputElement>();
 
@@ -56,14 +56,14 @@ export class ServiceView extends Component<Props, State> {
       apiRequest<TaskJson[]>("GET", `/tasks?filters=${filters}`),
     ]).then(
       ([{ Tasks }, tasks]) => {
-        const past = tasks
+        const taskHistory = tasks
           .filter(({ Status }) => terminalStates.has(Status.State))
           .sort((a, b) => (a.Status.Timestamp < b.Status.Timestamp ? 1 : -1));
         this.setState({
           explanations: Tasks.filter(({ State }) => !terminalStates.has(State)).sort((a, b) =>
             compareNames(a.TaskName, b.TaskName),
           ),
-          past: past.slice(0, historyMax),
+          taskHistory: taskHistory.slice(0, historyMax),
           error: "",
         });
       },
@@ -81,9 +81,9 @@ export class ServiceView extends Component<Props, State> {
 
   override render(
     { service, tasks, overview, propose }: Props,
-    { explanations, past, error }: State,
+    { explanations, taskHistory: past, error }: State,
   ): ComponentChild {
-    const { running, wanted } = taskCounts(service, tasks);
+    const { running, desired: wanted } = taskCounts(service, tasks);
     const fraction = wanted === 0 ? 1 : Math.min(1, running / wanted);
     return h("article", { class: "service" }, [
       h("h1", null, service.name),
@@ -183,7 +183,7 @@ export class ServiceView extends Component<Props, State> {
                 task.State,
                 task.NodeName ?? "-",
                 [task.Reason, task.NodeName === null && rejectedNodes(task)],
-                ago(task.Since),
+                formatAge(task.Since),
               ],
             })),
           ),
@@ -200,7 +200,7 @@ export class ServiceView extends Component<Props, State> {
               task.Status.State,
               overview.nodes[task.NodeID ?? ""]?.name ?? shortId(task.NodeID ?? "-"),
               task.Status.Err ?? task.Status.Message ?? "",
-              `${ago(task.Status.Timestamp)} ago`,
+              `${formatAge(task.Status.Timestamp)} ago`,
             ],
           })),
         ),
@@ -248,7 +248,7 @@ class Logs extends Component<
 > {
   override state: { lines: readonly LogLine[]; error: string } = { lines: [], error: "" };
   readonly #abortController = new AbortController();
-  readonly #box = createRef<HTMLPreElement>();
+  readonly #logElement = createRef<HTMLPreElement>();
   #buffered: LogLine[] = [];
   #timer = 0;
 
@@ -263,17 +263,19 @@ class Logs extends Component<
     clearInterval(this.#timer);
   }
   async #read(): Promise<void> {
-    for await (const line of logs(this.props.serviceId, this.#abortController.signal))
+    for await (const line of followLogs(this.props.serviceId, this.#abortController.signal))
       this.#buffered.push(line);
   }
   /** Renders buffered lines in one batch, because thousands can arrive per second. */
   #flush(): void {
     if (this.#buffered.length === 0) return;
     const lines = [...this.state.lines, ...this.#buffered.splice(0)].slice(-linesMax);
-    const box = this.#box.current;
-    const isAtEnd = box === null || box.scrollHeight - box.scrollTop - box.clientHeight < 40;
+    const logElement = this.#logElement.current;
+    const isAtEnd =
+      logElement === null ||
+      logElement.scrollHeight - logElement.scrollTop - logElement.clientHeight < 40;
     this.setState({ lines }, () => {
-      const current = this.#box.current;
+      const current = this.#logElement.current;
       if (isAtEnd && current !== null) current.scrollTop = current.scrollHeight;
     });
   }
@@ -283,7 +285,7 @@ class Logs extends Component<
     if (error !== "") return h("p", { class: "error" }, error);
     return h(
       "pre",
-      { class: "logs", tabIndex: 0, ref: this.#box, "aria-label": "Logs" },
+      { class: "logs", tabIndex: 0, ref: this.#logElement, "aria-label": "Logs" },
       lines.length === 0
         ? "No log output yet."
         : lines.map((line) =>

@@ -17,7 +17,7 @@ interface Props {
  * service instead, and keyboard users reach the same pages through the legend, without thousands of
  * tab stops.
  */
-export class Squares extends Component<Props> {
+export class TaskGrid extends Component<Props> {
   override shouldComponentUpdate({ tasks, services }: Props): boolean {
     return tasks !== this.props.tasks || services !== this.props.services;
   }

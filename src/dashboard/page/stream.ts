@@ -10,10 +10,10 @@ export type Connection = "connecting" | "open" | "lost" | "signed-out";
 
 /** The idle timeout. The server sends data at least every 3 seconds. */
 const idleTimeoutMs = 10_000;
-const retryMs = 1_000;
+const retryDelayMs = 1_000;
 /** The number of consecutive failures after which the page tries another manager. */
 const failuresMax = 3;
-const renewMs = 3_600_000;
+const sessionRenewalIntervalMs = 3_600_000;
 
 /**
  * Reads messages until the session ends. `onConnection` is called whenever the connection state
@@ -44,7 +44,7 @@ export async function subscribe(
         const message = JSON.parse(text) as Message;
         if (message.kind === "managers") links = message.links;
         else onMessage(message);
-        if (Date.now() - renewedAt > renewMs) {
+        if (Date.now() - renewedAt > sessionRenewalIntervalMs) {
           renewedAt = Date.now();
           await signIn("");
         }
@@ -57,7 +57,7 @@ export async function subscribe(
     clearTimeout(idleTimer);
     onConnection("lost");
     if (failures >= failuresMax) await failOver(links);
-    await new Promise((resolve) => setTimeout(resolve, retryMs));
+    await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
   }
 }
 

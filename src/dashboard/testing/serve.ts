@@ -41,17 +41,17 @@ export async function serveDashboard(
     readonly folders?: readonly string[];
   } = {},
 ): Promise<ServedDashboard> {
-  const { host = "127.0.0.1", port = await freePort(), world = aFakeState() } = options;
-  const { folders = findProgramPaths().page } = options;
-  const backend: Backend = fakeBackend(world);
+  const { host = "127.0.0.1", port = await freePort(), world: state = aFakeState() } = options;
+  const { folders: pageDirectories = findProgramPaths().page } = options;
+  const backend: Backend = fakeBackend(state);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
-  const signIns = fakeSignInStore(world);
+  const signIns = fakeSignInStore(state);
   const dashboard = await openDashboard({
     host,
     port,
     tls: null,
     backend,
-    folders,
+    folders: pageDirectories,
     signIns,
     limitConnections: () => {},
     engineApi: api,
@@ -60,7 +60,7 @@ export async function serveDashboard(
     log: silentLog,
   });
   return {
-    world,
+    world: state,
     origin: `http://${host}:${port}`,
     signIns,
     link: () => dashboard.link(),

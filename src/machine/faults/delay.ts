@@ -30,8 +30,8 @@ export async function startDelay(
   delayMs: number,
   jitterMs: number,
 ): Promise<void> {
-  const found = await run(["sh", "-c", "command -v vde_switch && command -v wirefilter"]);
-  if (found.code !== 0) {
+  const toolLookup = await run(["sh", "-c", "command -v vde_switch && command -v wirefilter"]);
+  if (toolLookup.code !== 0) {
     throw failure(
       "failed-precondition",
       "fault delay needs vde_switch and wirefilter; install vde-switch and vde-wirefilter",

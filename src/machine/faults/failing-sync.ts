@@ -7,7 +7,7 @@ import { spawn } from "node:child_process";
 import { closeSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { failure } from "../../lib/errors.ts";
-import { faultInjectionTimeoutMs, pollMs } from "../limits.ts";
+import { faultInjectionTimeoutMs, pollIntervalMs } from "../limits.ts";
 import { pause, run } from "../process.ts";
 import { isMissing } from "../store.ts";
 
@@ -22,11 +22,11 @@ export async function failSyncs(file: string, pid: number | null): Promise<void>
   }
   await endFailingSyncs(file);
   const log = openSync(`${file}.log`, "w");
-  const calls = "fsync,fdatasync";
-  const traceArgs = ["-f", "-o", "/dev/null", "-e", `trace=${calls}`];
+  const syscalls = "fsync,fdatasync";
+  const traceArgs = ["-f", "-o", "/dev/null", "-e", `trace=${syscalls}`];
   const child = spawn(
     "strace",
-    [...traceArgs, "-e", `inject=${calls}:error=EIO`, "-p", String(pid)],
+    [...traceArgs, "-e", `inject=${syscalls}:error=EIO`, "-p", String(pid)],
     {
       stdio: ["ignore", "ignore", log],
       detached: true,
@@ -46,7 +46,7 @@ export async function failSyncs(file: string, pid: number | null): Promise<void>
         `making syncs of process ${pid} fail: strace reported: ${output.trim()}`,
       );
     }
-    await pause(pollMs);
+    await pause(pollIntervalMs);
   }
 }
 
@@ -55,8 +55,8 @@ export async function endFailingSyncs(file: string): Promise<void> {
   let pid: number;
   try {
     pid = Number(readFileSync(file, "utf8"));
-    const isOurs = readFileSync(`/proc/${pid}/cmdline`, "utf8").startsWith("strace\0");
-    if (isOurs) process.kill(pid, "SIGTERM");
+    const isStrace = readFileSync(`/proc/${pid}/cmdline`, "utf8").startsWith("strace\0");
+    if (isStrace) process.kill(pid, "SIGTERM");
   } catch (error) {
     // If the PID file or the process is gone, the fault has already ended.
     const code = (error as NodeJS.ErrnoException).code ?? "";

@@ -2,8 +2,9 @@
 import { failure } from "../../lib/errors.ts";
 
 /**
- * The traffic between `machine` and `other`, or all other machines if `other` is null. The host can
- * always reach a machine, so that it can heal it.
+ * Identifies the traffic between `machine` and `other`. If `other` is null, it covers the traffic
+ * between `machine` and all other machines. Traffic from the host is never affected, so that the
+ * host can heal the fault.
  */
 export interface Link {
   readonly machine: string;
@@ -47,10 +48,10 @@ const delayMsMax = 60_000;
 export function parseFault(link: Link, args: readonly string[]): Fault {
   const [name = "", ...values] = args;
   if (!isKind(name)) {
-    const known = Object.keys(usages).join(", ");
+    const supportedKinds = Object.keys(usages).join(", ");
     throw failure(
       "invalid",
-      `unknown fault ${JSON.stringify(name)}: the supported faults are ${known}`,
+      `unknown fault ${JSON.stringify(name)}: the supported faults are ${supportedKinds}`,
     );
   }
   if (link.other !== null && !linkKinds.includes(name)) {
@@ -139,23 +140,23 @@ export const hostPort = "box";
 const table = "bridge shoal_faults";
 
 /**
- * Returns an nftables script that atomically replaces the switch's rules with those for `faults`.
- * `port` returns a machine's port name. Delays and machine-level faults do not use rules and are
- * skipped.
+ * Returns an nftables script that atomically replaces the switch's rules with the rules for
+ * `faults`. `getPort` returns a machine's port name. Delays and machine-level faults do not use
+ * rules and are skipped.
  */
 export function switchRules(
   faults: readonly Fault[],
-  port: (machine: string) => string | null,
+  getPort: (machine: string) => string | null,
 ): string {
   const rules = faults.flatMap((fault) => {
     const verdict = getVerdict(fault);
-    const machinePort = port(fault.machine);
-    const otherPort = fault.other === null ? null : port(fault.other);
+    const machinePort = getPort(fault.machine);
+    const otherPort = fault.other === null ? null : getPort(fault.other);
     if (verdict === null || machinePort === null || (fault.other !== null && otherPort === null))
       return [];
-    const others = otherPort === null ? `!= "${hostPort}"` : `"${otherPort}"`;
-    const outbound = `iifname "${machinePort}" oifname ${others} ${verdict}`;
-    const inbound = `iifname ${others} oifname "${machinePort}" ${verdict}`;
+    const peerMatch = otherPort === null ? `!= "${hostPort}"` : `"${otherPort}"`;
+    const outbound = `iifname "${machinePort}" oifname ${peerMatch} ${verdict}`;
+    const inbound = `iifname ${peerMatch} oifname "${machinePort}" ${verdict}`;
     if (fault.kind !== "one-way") return [outbound, inbound];
     return [otherPort === null ? inbound : outbound];
   });

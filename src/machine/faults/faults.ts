@@ -53,7 +53,7 @@ export class Faults {
       const injector = this.#driver(record.driver).faults[fault.kind];
       if (injector === undefined) throw unsupportedFault(record, fault.kind);
       // Save the fault first, so that a partially injected fault can be healed.
-      await this.#change((faults) => addFault(faults, fault));
+      await this.#updateFaults((faults) => addFault(faults, fault));
       await injector.inject(record, fault);
       return;
     }
@@ -62,9 +62,9 @@ export class Faults {
         throw unsupportedFault(entry, fault.kind);
     }
     if (fault.kind === "delay") {
-      await startDelay(this.#link(record), fault.delayMs, fault.jitterMs);
+      await startDelay(this.#delayedPort(record), fault.delayMs, fault.jitterMs);
     }
-    await this.#change((faults) => addFault(faults, fault));
+    await this.#updateFaults((faults) => addFault(faults, fault));
   }
 
   /**
@@ -91,15 +91,15 @@ export class Faults {
     for (const fault of healed) {
       const record = await this.#store.find(fault.machine);
       if (record === null) continue;
-      if (fault.kind === "delay") await stopDelay(this.#link(record));
+      if (fault.kind === "delay") await stopDelay(this.#delayedPort(record));
       await this.#driver(record.driver).faults[fault.kind]?.heal(record);
     }
     if (healed.length > 0)
-      await this.#change((faults) => faults.filter((entry) => !matches(entry)));
+      await this.#updateFaults((faults) => faults.filter((entry) => !matches(entry)));
     return healed;
   }
 
-  async #change(change: (faults: readonly Fault[]) => readonly Fault[]): Promise<void> {
+  async #updateFaults(change: (faults: readonly Fault[]) => readonly Fault[]): Promise<void> {
     await this.#store.networkLocked(async () => {
       const faults = change(await this.list());
       const records = new Map(
@@ -115,11 +115,11 @@ export class Faults {
       });
       const namespace = switchName(this.#store.hash);
       if (isPinned(namespace)) {
-        const loaded = await runInNamespace(namespace, ["nft", "-f", "-"], rules);
-        if (loaded.code !== 0) {
+        const nftResult = await runInNamespace(namespace, ["nft", "-f", "-"], rules);
+        if (nftResult.code !== 0) {
           throw failure(
             "internal",
-            `changing the rules of the machines' switch: ${loaded.stderr.trim()}; it needs the package nftables`,
+            `changing the rules of the machines' switch: ${nftResult.stderr.trim()}; it needs the package nftables`,
           );
         }
       }
@@ -140,7 +140,7 @@ export class Faults {
     return record;
   }
 
-  #link(record: MachineRecord): DelayedPort {
+  #delayedPort(record: MachineRecord): DelayedPort {
     return {
       switchName: switchName(this.#store.hash),
       port: this.#driver(record.driver).port(record) ?? "",

@@ -12,7 +12,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { killWaitMs, pollMs } from "../limits.ts";
+import { killWaitMs, pollIntervalMs } from "../limits.ts";
 import { pause } from "../process.ts";
 
 export interface Hierarchy {
@@ -24,16 +24,16 @@ export interface Hierarchy {
 export function hierarchies(
   mountinfo: string = readFileSync("/proc/self/mountinfo", "utf8"),
 ): Hierarchy[] {
-  const found = new Map<string, Hierarchy>();
+  const byMountPoint = new Map<string, Hierarchy>();
   for (const line of mountinfo.split("\n")) {
     const [left, right] = line.split(" - ");
     const mountPoint = left?.split(" ")[4];
     const type = right?.split(" ")[0];
     if (mountPoint === undefined || left?.split(" ")[3] !== "/") continue;
-    if (type === "cgroup") found.set(mountPoint, { mountPoint, version: 1 });
-    if (type === "cgroup2") found.set(mountPoint, { mountPoint, version: 2 });
+    if (type === "cgroup") byMountPoint.set(mountPoint, { mountPoint, version: 1 });
+    if (type === "cgroup2") byMountPoint.set(mountPoint, { mountPoint, version: 2 });
   }
-  return [...found.values()];
+  return [...byMountPoint.values()];
 }
 
 /**
@@ -65,10 +65,10 @@ export function createCgroup(path: string): void {
  */
 export function updateCpuWeights(path: string): void {
   for (const { mountPoint, version } of hierarchies()) {
-    const top = join(mountPoint, path);
+    const rootCgroup = join(mountPoint, path);
     const file = version === 1 ? "cpu.shares" : "cpu.weight";
     const [defaultWeight, maxWeight] = version === 1 ? [1024, 262_144] : [100, 10_000];
-    if (!existsSync(join(top, file))) continue;
+    if (!existsSync(join(rootCgroup, file))) continue;
     const setWeight = (directory: string, machines: number): void => {
       try {
         writeFileSync(
@@ -82,12 +82,12 @@ export function updateCpuWeights(path: string): void {
       }
     };
     let totalMachines = 0;
-    for (const storage of childCgroups(top)) {
+    for (const storage of childCgroups(rootCgroup)) {
       const machines = childCgroups(storage).length;
       setWeight(storage, machines);
       totalMachines += machines;
     }
-    setWeight(top, totalMachines);
+    setWeight(rootCgroup, totalMachines);
   }
 }
 
@@ -101,7 +101,7 @@ export function processesIn(path: string): Set<number> {
   const pids = new Set<number>();
   for (const { mountPoint } of hierarchies()) {
     for (const directory of listTree(join(mountPoint, path))) {
-      for (const line of readOr(join(directory, "cgroup.procs"), "").split("\n")) {
+      for (const line of readFileOrDefault(join(directory, "cgroup.procs"), "").split("\n")) {
         if (/^[1-9]\d*$/.test(line)) pids.add(Number(line));
       }
     }
@@ -115,8 +115,8 @@ export function cgroupCpuSeconds(path: string): number {
     const cgroup = join(mountPoint, path);
     const text =
       version === 1
-        ? readOr(join(cgroup, "cpuacct.usage"), "")
-        : (/^usage_usec (\d+)$/m.exec(readOr(join(cgroup, "cpu.stat"), ""))?.[1] ?? "");
+        ? readFileOrDefault(join(cgroup, "cpuacct.usage"), "")
+        : (/^usage_usec (\d+)$/m.exec(readFileOrDefault(join(cgroup, "cpu.stat"), ""))?.[1] ?? "");
     if (text !== "") return Number(text) / (version === 1 ? 1e9 : 1e6);
   }
   return 0;
@@ -145,21 +145,21 @@ export async function killAll(path: string): Promise<void> {
         if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
       }
     }
-    await pause(pollMs);
+    await pause(pollIntervalMs);
   }
 }
 
 /** Freezes or thaws all processes in `path` and its descendants. */
 export function freezeCgroup(path: string, frozen: boolean): void {
-  const found = freezerFiles(path);
-  if (found.length === 0) {
+  const files = freezerFiles(path);
+  if (files.length === 0) {
     throw failure("failed-precondition", "this host has no cgroup freezer mounted");
   }
-  for (const { file, on, off } of found) writeFileSync(file, frozen ? on : off);
+  for (const { file, on, off } of files) writeFileSync(file, frozen ? on : off);
 }
 
 export function isFrozen(path: string): boolean {
-  return freezerFiles(path).some(({ file, on }) => readOr(file, "").trim() === on);
+  return freezerFiles(path).some(({ file, on }) => readFileOrDefault(file, "").trim() === on);
 }
 
 function freezerFiles(path: string): { file: string; on: string; off: string }[] {
@@ -179,14 +179,14 @@ function freezerFiles(path: string): { file: string; on: string; off: string }[]
 export async function removeCgroup(path: string): Promise<void> {
   const deadline = Date.now() + killWaitMs;
   for (const { mountPoint } of hierarchies()) {
-    const top = join(mountPoint, path);
-    for (const directory of listTree(top).reverse()) {
+    const rootCgroup = join(mountPoint, path);
+    for (const directory of listTree(rootCgroup).reverse()) {
       // A cgroup stays busy for a moment after its last process exits.
       while (!tryRemoveCgroup(directory)) {
         if (Date.now() > deadline) {
           throw failure("internal", `removing cgroup ${directory}: it is still in use`);
         }
-        await pause(pollMs);
+        await pause(pollIntervalMs);
       }
     }
     let parent = dirname(path);
@@ -236,7 +236,7 @@ function childCgroups(directory: string): string[] {
 }
 
 function enableControllers(directory: string): void {
-  const available = readOr(join(directory, "cgroup.controllers"), "").split(/\s+/);
+  const available = readFileOrDefault(join(directory, "cgroup.controllers"), "").split(/\s+/);
   for (const controller of available.filter((name) => name !== "")) {
     try {
       writeFileSync(join(directory, "cgroup.subtree_control"), `+${controller}`);
@@ -251,14 +251,14 @@ function enableControllers(directory: string): void {
 
 function inheritCpuset(directory: string): void {
   for (const file of ["cpuset.cpus", "cpuset.mems"]) {
-    const current = readOr(join(directory, file), null);
+    const current = readFileOrDefault(join(directory, file), null);
     if (current === null || current.trim() !== "") continue;
-    writeFileSync(join(directory, file), readOr(join(dirname(directory), file), ""));
+    writeFileSync(join(directory, file), readFileOrDefault(join(dirname(directory), file), ""));
   }
 }
 
 /** Reads a file. Returns `fallback` if the file or its cgroup does not exist. */
-function readOr<T>(file: string, fallback: T): string | T {
+function readFileOrDefault<T>(file: string, fallback: T): string | T {
   try {
     return readFileSync(file, "utf8");
   } catch (error) {

@@ -13,12 +13,12 @@ import { endFailingSyncs, failSyncs } from "../faults/failing-sync.ts";
 import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
 import {
   apiReadyMs,
-  bootMs,
+  bootTimeoutMs,
   concurrentStartsMax,
   initGraceMs,
   killWaitMs,
-  netnsWork,
-  pollMs,
+  netnsCpuThresholds,
+  pollIntervalMs,
   stopGraceMs,
 } from "../limits.ts";
 import { logTail } from "../log-tail.ts";
@@ -47,18 +47,18 @@ import {
 } from "./cgroups.ts";
 import {
   connectHost,
+  connectMachine,
   createSwitch,
   disablePort,
   disconnectHost,
+  disconnectMachine,
   hostInterface,
   machineMac,
   machineNetnsName,
   netnsFile,
-  plugIn,
   portName,
   switchName,
-  unpin,
-  unplug,
+  unpinNamespace,
 } from "./network.ts";
 
 export interface NetnsPrograms {
@@ -78,7 +78,7 @@ const logBytesMax = 16 * 1024 * 1024;
  * each machine.
  */
 const machinesCgroup = "/shoal-machines";
-const neededTools = ["nsenter", "unshare", "ip", "mount", "umount", "hostname"];
+const requiredTools = ["nsenter", "unshare", "ip", "mount", "umount", "hostname"];
 
 export class NetnsDriver implements Driver {
   readonly name = "netns";
@@ -88,7 +88,7 @@ export class NetnsDriver implements Driver {
     root: true,
     system: false,
     readyMs: apiReadyMs,
-    startWork: netnsWork,
+    startWork: netnsCpuThresholds,
     slow: false,
     concurrentStarts: concurrentStartsMax,
   };
@@ -140,17 +140,17 @@ export class NetnsDriver implements Driver {
     }
     this.#store.checkSocketPath(machine.name);
     // Each machine mounts over these directories, which would hide a storage path below them.
-    for (const hidden of ["/run", "/var/run", "/proc", "/dev/shm"]) {
-      if (`${this.#store.path}/`.startsWith(`${hidden}/`)) {
+    for (const privateDirectory of ["/run", "/var/run", "/proc", "/dev/shm"]) {
+      if (`${this.#store.path}/`.startsWith(`${privateDirectory}/`)) {
         throw failure(
           "failed-precondition",
-          `storage path ${this.#store.path} is below ${hidden}, which is private to each machine; choose another --storage-path`,
+          `storage path ${this.#store.path} is below ${privateDirectory}, which is private to each machine; choose another --storage-path`,
         );
       }
     }
-    for (const tool of neededTools) {
-      const found = await run(["sh", "-c", `command -v ${tool}`]);
-      if (found.code !== 0) {
+    for (const tool of requiredTools) {
+      const toolLookup = await run(["sh", "-c", `command -v ${tool}`]);
+      if (toolLookup.code !== 0) {
         throw failure(
           "failed-precondition",
           `the netns driver needs the program ${tool}; install util-linux, iproute2, mount and hostname`,
@@ -190,7 +190,7 @@ export class NetnsDriver implements Driver {
     await this.#removeRuntimeState(machine);
     await this.create(machine);
     await this.#store.networkLocked(() =>
-      plugIn({
+      connectMachine({
         switchName: switchName(this.#store.hash),
         netns: this.#netns(machine),
         index: machine.index,
@@ -214,7 +214,7 @@ export class NetnsDriver implements Driver {
       // exited.
       const isReady = await waitUntil(initGraceMs, async () => handlesSigterm(init));
       if (isReady) {
-        signal(init, "SIGTERM");
+        signalInit(init, "SIGTERM");
         await waitUntil(stopGraceMs, async () => !isAlive(init));
       }
     }
@@ -227,7 +227,7 @@ export class NetnsDriver implements Driver {
       // Disconnect the machine first. The shared kernel closes its sockets, which peers must not
       // see after a simulated power loss.
       await disablePort(switchName(this.#store.hash), portName(machine.index));
-      signal(init, "SIGKILL");
+      signalInit(init, "SIGKILL");
       if (!(await waitUntil(killWaitMs, async () => !isAlive(init)))) {
         throw failure(
           "internal",
@@ -250,7 +250,7 @@ export class NetnsDriver implements Driver {
 
   async removeShared(): Promise<void> {
     await disconnectHost(hostInterface(this.#store.hash));
-    await unpin(switchName(this.#store.hash));
+    await unpinNamespace(switchName(this.#store.hash));
   }
 
   async state(machine: MachineRecord): Promise<MachineState> {
@@ -305,8 +305,8 @@ export class NetnsDriver implements Driver {
     const pid = await this.daemonPid(machine);
     if (pid === null) return await this.startDaemon(machine);
     process.kill(pid, "SIGTERM");
-    const isGone = await waitUntil(stopGraceMs, async () => !existsSync(`/proc/${pid}`));
-    if (!isGone) {
+    const hasExited = await waitUntil(stopGraceMs, async () => !existsSync(`/proc/${pid}`));
+    if (!hasExited) {
       throw failure("internal", `upgrading machine ${machine.name}: its shoald did not exit`);
     }
   }
@@ -437,12 +437,13 @@ export class NetnsDriver implements Driver {
       exitDescription = error.message;
     });
     const hasBooted = await waitUntil(
-      bootMs,
+      bootTimeoutMs,
       async () => exitDescription !== null || this.#findRunningInit(machine) !== null,
     );
     child.unref();
     if (exitDescription !== null || !hasBooted) {
-      const reason = exitDescription ?? `did not write its identity file within ${bootMs / 1000} s`;
+      const reason =
+        exitDescription ?? `did not write its identity file within ${bootTimeoutMs / 1000} s`;
       throw failure(
         "internal",
         `starting machine ${machine.name}: its first process ${reason}: ${await this.logTail(machine)}`,
@@ -469,7 +470,7 @@ export class NetnsDriver implements Driver {
     await removeCgroup(this.#cgroup(machine));
     updateCpuWeights(machinesCgroup);
     await this.#store.networkLocked(() =>
-      unplug(switchName(this.#store.hash), this.#netns(machine), machine.index),
+      disconnectMachine(switchName(this.#store.hash), this.#netns(machine), machine.index),
     );
     await rm(this.#file(machine, "init.identity"), { force: true });
     await rm(this.#store.socket(machine.name), { force: true });
@@ -500,7 +501,9 @@ export class NetnsDriver implements Driver {
   }
 
   #environment(machine: MachineRecord): string[] {
-    const passed = Object.entries(process.env).filter(([name]) => name.startsWith("SHOAL_"));
+    const inheritedVariables = Object.entries(process.env).filter(([name]) =>
+      name.startsWith("SHOAL_"),
+    );
     const path =
       process.env["PATH"] ?? "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
     return [
@@ -508,7 +511,7 @@ export class NetnsDriver implements Driver {
       "HOME=/root",
       `LANG=${process.env["LANG"] ?? "C.UTF-8"}`,
       `HOSTNAME=${machine.name}`,
-      ...passed.map(([name, value]) => `${name}=${value ?? ""}`),
+      ...inheritedVariables.map(([name, value]) => `${name}=${value ?? ""}`),
       `SHOAL_MACHINE=${machine.name}`,
       ...machine.daemonEnvironment,
     ];
@@ -533,7 +536,7 @@ export class NetnsDriver implements Driver {
   }
 }
 
-function signal(init: InitIdentity, name: NodeJS.Signals): void {
+function signalInit(init: InitIdentity, name: NodeJS.Signals): void {
   if (!isAlive(init)) return;
   try {
     process.kill(init.pid, name);
@@ -549,6 +552,6 @@ async function waitUntil(ms: number, done: () => Promise<boolean>): Promise<bool
   for (;;) {
     if (await done()) return true;
     if (Date.now() > deadline) return false;
-    await pause(pollMs);
+    await pause(pollIntervalMs);
   }
 }

@@ -13,7 +13,7 @@ import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmdirSync } f
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import { getHostAddress, overlap, parseAddress, type Subnet } from "../address-pool.ts";
+import { getHostAddress, parseAddress, type Subnet, subnetsOverlap } from "../address-pool.ts";
 import { run, runOrThrow } from "../process.ts";
 
 const pinDirectory = "/run/netns";
@@ -71,7 +71,7 @@ export async function createSwitch(
   gateway: string,
   prefixLength: number,
 ): Promise<void> {
-  await pin(name);
+  await pinNamespace(name);
   const links = await runInNamespace(name, ["ip", "-o", "link", "show", "dev", bridgeName]);
   if (links.code === 0) return;
   await runIpBatch(name, `creating switch ${name}`, [
@@ -103,15 +103,15 @@ export async function connectHost(
 ): Promise<void> {
   const operation = `connecting this host to ${switchNetns}`;
   const routes = await runOrThrow(operation, ["ip", "-4", "-o", "route", "show", "table", "all"]);
-  const isUsed = routes.split("\n").some((line) => {
+  const overlapsHostRoute = routes.split("\n").some((line) => {
     const target = /^(?:local |broadcast |unreachable )?([\d.]+)(?:\/(\d+))?/.exec(line);
     if (target?.[1] === undefined) return false;
-    return overlap(subnet, {
+    return subnetsOverlap(subnet, {
       base: parseAddress(target[1]),
       prefixLength: Number(target[2] ?? 32),
     });
   });
-  if (isUsed) return;
+  if (overlapsHostRoute) return;
   await runOrThrow(operation, [
     ...["ip", "link", "add", "name", device, "type", "veth"],
     ...["peer", "name", hostPort, "netns", netnsFile(switchNetns)],
@@ -130,9 +130,9 @@ export async function connectHost(
 
 /** Removes the host's link, if it exists. */
 export async function disconnectHost(device: string): Promise<void> {
-  const removed = await run(["ip", "link", "del", device]);
-  if (removed.code !== 0 && !removed.stderr.includes("Cannot find device")) {
-    throw failure("internal", `removing ${device}: ${removed.stderr.trim()}`);
+  const result = await run(["ip", "link", "del", device]);
+  if (result.code !== 0 && !result.stderr.includes("Cannot find device")) {
+    throw failure("internal", `removing ${device}: ${result.stderr.trim()}`);
   }
 }
 
@@ -150,13 +150,13 @@ export interface MachinePort {
  * Creates a machine's namespace, connects it to the switch and assigns its address. Any previous
  * namespace and port are removed first.
  */
-export async function plugIn(port: MachinePort): Promise<void> {
-  await unplug(port.switchName, port.netns, port.index);
-  await pin(port.netns);
-  const outer = portName(port.index);
+export async function connectMachine(port: MachinePort): Promise<void> {
+  await disconnectMachine(port.switchName, port.netns, port.index);
+  await pinNamespace(port.netns);
+  const switchPort = portName(port.index);
   await runIpBatch(port.switchName, `connecting ${port.netns} to ${port.switchName}`, [
-    `link add name ${outer} type veth peer name ${machineInterface} address ${port.mac} netns ${netnsFile(port.netns)}`,
-    `link set ${outer} master ${bridgeName} up`,
+    `link add name ${switchPort} type veth peer name ${machineInterface} address ${port.mac} netns ${netnsFile(port.netns)}`,
+    `link set ${switchPort} master ${bridgeName} up`,
   ]);
   await runIpBatch(port.netns, `assigning the address of ${port.netns}`, [
     "link set lo up",
@@ -167,8 +167,8 @@ export async function plugIn(port: MachinePort): Promise<void> {
 }
 
 /** Creates a tap port for a virtual machine, which QEMU opens by name. */
-export async function plugInTap(switchNetns: string, port: string): Promise<void> {
-  await unplugPort(switchNetns, port);
+export async function createTapPort(switchNetns: string, port: string): Promise<void> {
+  await removePort(switchNetns, port);
   await runIpBatch(switchNetns, `creating port ${port} of ${switchNetns}`, [
     `tuntap add dev ${port} mode tap`,
     `link set ${port} master ${bridgeName} up`,
@@ -176,9 +176,13 @@ export async function plugInTap(switchNetns: string, port: string): Promise<void
 }
 
 /** Removes a machine's port and namespace, if they exist. */
-export async function unplug(switchNetns: string, netns: string, index: number): Promise<void> {
-  await unplugPort(switchNetns, portName(index));
-  await unpin(netns);
+export async function disconnectMachine(
+  switchNetns: string,
+  netns: string,
+  index: number,
+): Promise<void> {
+  await removePort(switchNetns, portName(index));
+  await unpinNamespace(netns);
 }
 
 /**
@@ -193,16 +197,16 @@ export async function disablePort(switchNetns: string, port: string): Promise<vo
 }
 
 /** Removes a port, if it exists. */
-export async function unplugPort(switchNetns: string, port: string): Promise<void> {
+export async function removePort(switchNetns: string, port: string): Promise<void> {
   if (!isPinned(switchNetns)) return;
-  const removed = await runInNamespace(switchNetns, ["ip", "link", "del", port]);
-  if (removed.code !== 0 && !removed.stderr.includes("Cannot find device")) {
-    throw failure("internal", `removing ${port} from ${switchNetns}: ${removed.stderr.trim()}`);
+  const result = await runInNamespace(switchNetns, ["ip", "link", "del", port]);
+  if (result.code !== 0 && !result.stderr.includes("Cannot find device")) {
+    throw failure("internal", `removing ${port} from ${switchNetns}: ${result.stderr.trim()}`);
   }
 }
 
 /** Removes a pinned namespace, if it exists. */
-export async function unpin(name: string): Promise<void> {
+export async function unpinNamespace(name: string): Promise<void> {
   const file = netnsFile(name);
   if (!existsSync(file)) return;
   if (isPinned(name)) await run(["umount", "--lazy", file]);
@@ -263,7 +267,7 @@ async function runIpBatch(
   );
 }
 
-async function pin(name: string): Promise<void> {
+async function pinNamespace(name: string): Promise<void> {
   if (isPinned(name)) return;
   mkdirSync(pinDirectory, { recursive: true, mode: 0o755 });
   closeSync(openSync(netnsFile(name), "a", 0o444));

@@ -2,7 +2,7 @@
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { failure } from "../../lib/errors.ts";
-import { controlMs } from "../limits.ts";
+import { qemuCommandTimeoutMs } from "../limits.ts";
 
 /**
  * Runs a command without arguments and returns its result. Throws `unavailable` if QEMU does not
@@ -13,7 +13,7 @@ export async function runQmpCommand(
   command: "stop" | "cont" | "quit" | "query-status",
 ): Promise<{ readonly status?: string }> {
   const socket = connect(socketPath);
-  socket.setTimeout(controlMs, () => socket.destroy(new Error("it did not respond")));
+  socket.setTimeout(qemuCommandTimeoutMs, () => socket.destroy(new Error("it did not respond")));
   try {
     const failed = new Promise<never>((_, reject) => socket.once("error", reject));
     const response = exchange(

@@ -12,12 +12,12 @@ import { parseAddress } from "../address-pool.ts";
 import type { Driver, DriverDependencies, DriverFeatures, SpawnOptions } from "../driver.ts";
 import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
 import {
+  acceleratorProbeTimeoutMs,
+  guestCpuThresholds,
   guestIdleMs,
   guestStopMs,
-  guestWork,
   killWaitMs,
-  pollMs,
-  probeMs,
+  pollIntervalMs,
   stockStopMs,
 } from "../limits.ts";
 import { logTail } from "../log-tail.ts";
@@ -25,16 +25,16 @@ import { type InitIdentity, isAlive, parseIdentity, processCpuSeconds } from "..
 import {
   connectHost,
   createSwitch,
+  createTapPort,
   disablePort,
   disconnectHost,
   hostInterface,
   machineMac,
   netnsFile,
-  plugInTap,
   portName,
+  removePort,
   switchName,
-  unpin,
-  unplugPort,
+  unpinNamespace,
 } from "../netns/network.ts";
 import { pause, run, runOrThrow } from "../process.ts";
 import { isProvisioned, type MachineRecord, type MachineState } from "../record.ts";
@@ -72,7 +72,7 @@ export class QemuDriver implements Driver {
     root: true,
     system: true,
     readyMs: guestIdleMs,
-    startWork: guestWork,
+    startWork: guestCpuThresholds,
     slow: true,
     // Starting more machines than there are CPUs would only slow each one down.
     concurrentStarts: availableParallelism(),
@@ -203,7 +203,7 @@ export class QemuDriver implements Driver {
     await this.#writeMachineArchive(machine);
     const port = portName(machine.index);
     const namespace = switchName(this.#store.hash);
-    await this.#store.networkLocked(() => plugInTap(namespace, port));
+    await this.#store.networkLocked(() => createTapPort(namespace, port));
     const image = getImagePaths(await this.#imageDirectory(machine));
     const pidFile = this.#file(machine, "qemu.pid");
     await rm(pidFile, { force: true });
@@ -266,7 +266,7 @@ export class QemuDriver implements Driver {
       }
     }
     await this.#store.networkLocked(() =>
-      unplugPort(switchName(this.#store.hash), portName(machine.index)),
+      removePort(switchName(this.#store.hash), portName(machine.index)),
     );
     for (const file of ["init.identity", "qemu.pid", "qemu.sock"]) {
       await rm(this.#file(machine, file), { force: true });
@@ -282,7 +282,7 @@ export class QemuDriver implements Driver {
 
   async removeShared(): Promise<void> {
     await disconnectHost(hostInterface(this.#store.hash));
-    await unpin(switchName(this.#store.hash));
+    await unpinNamespace(switchName(this.#store.hash));
   }
 
   async state(machine: MachineRecord): Promise<MachineState> {
@@ -480,7 +480,7 @@ export class QemuDriver implements Driver {
 export async function canBootKernel(
   accelerator: Accelerator,
   image: { readonly kernel: string; readonly ramdisk: string },
-  waitMs: number = probeMs,
+  waitMs: number = acceleratorProbeTimeoutMs,
 ): Promise<boolean> {
   const probe = probeCommand(accelerator, image.kernel, image.ramdisk);
   const result = await run(["timeout", "--signal=KILL", String(waitMs / 1000), ...probe]);
@@ -491,7 +491,7 @@ async function waitForExit(guest: InitIdentity, ms: number): Promise<boolean> {
   const deadline = Date.now() + ms;
   while (isAlive(guest)) {
     if (Date.now() > deadline) return false;
-    await pause(pollMs);
+    await pause(pollIntervalMs);
   }
   return true;
 }
