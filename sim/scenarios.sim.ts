@@ -6,14 +6,13 @@ import { type RunResult, runSeed } from "./simulation.ts";
 const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "leader-crash": ({ faults }) => faults.crashes,
   "task-exits": ({ faults }) => faults.clockJumps,
-  silence: ({ resumedTasks: resumedTasks, placementsOnDataNode: placementsOnDataNode }) =>
-    resumedTasks + placementsOnDataNode,
+  silence: ({ resumedTasks, placementsOnDataNode }) => resumedTasks + placementsOnDataNode,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,
   bridge: ({ faults }) => faults.partitions,
   "worker-power-off": ({ faults }) => faults.powerOffs,
   moves: ({ faults }) => faults.powerOffs,
-  priorities: ({ preemptedTasks: preemptedTasks }) => preemptedTasks,
+  priorities: ({ preemptedTasks }) => preemptedTasks,
   "promote-demote": ({ faults }) => faults.crashes + faults.powerOffs + faults.partitions,
 };
 

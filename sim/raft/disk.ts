@@ -421,10 +421,7 @@ function applyNameChange(names: Map<string, File>, { removed, added }: NameChang
   if (added !== null) names.set(added[0], added[1]);
 }
 
-function affectedPages(
-  { offset, previousBytes: previousBytes }: Undo,
-  pageBytes: number,
-): number[] {
+function affectedPages({ offset, previousBytes }: Undo, pageBytes: number): number[] {
   const pages: number[] = [];
   const last = Math.floor((offset + Math.max(1, previousBytes.length) - 1) / pageBytes);
   for (let page = Math.floor(offset / pageBytes); page <= last; page += 1) pages.push(page);
@@ -432,12 +429,7 @@ function affectedPages(
 }
 
 /** Reverts the part of a write that lies between two offsets. */
-function revertWrite(
-  file: File,
-  { offset, previousBytes: previousBytes }: Undo,
-  from: number,
-  to: number,
-): void {
+function revertWrite(file: File, { offset, previousBytes }: Undo, from: number, to: number): void {
   const start = Math.max(offset, from);
   const end = Math.min(offset + previousBytes.length, to, file.bytes.length);
   if (start < end) file.bytes.set(previousBytes.subarray(start - offset, end - offset), start);

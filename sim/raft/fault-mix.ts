@@ -150,7 +150,7 @@ export function generateFaultMix(random: SimRandom): FaultMix {
       disk: { latencyMsMax, pageBytes: random.pick([512, 4096]), lostPagesLookClean },
       clockRate: skewed ? random.between(1000 - drift, 1000 + drift) / 1000 : 1,
       segmentBytes: random.pick([1024, 4096, 4096, 16384]),
-      snapshotInterval: snapshotInterval,
+      snapshotInterval,
       snapshotKeep: random.pick([0, 0, 3, 20]),
       appendBytesMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 1024 * 1024,
       inflightMessagesMax: hasSmallLimits ? random.between(1, 4) : 256,

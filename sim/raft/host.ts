@@ -524,7 +524,7 @@ export class Host implements Endpoint {
       let command: Command | null = null;
       if (entry.kind === "normal") {
         command = decodeCommand(entry.data);
-        const { isNew: isNew, result } = registers.apply(command);
+        const { isNew, result } = registers.apply(command);
         if (isNew) checker.onEffect(entry.index, command.client, command.sequence, result);
       }
       checker.onApply(watch, entry, registers.hash);

@@ -185,7 +185,7 @@ class Simulation {
   }
 
   #startBackgroundWrites(): void {
-    const { backgroundWritePerMille: backgroundWritePerMille } = this.#mix;
+    const { backgroundWritePerMille } = this.#mix;
     if (backgroundWritePerMille === 0) return;
     const writeRandom = this.#random.fork("noise");
     const tick = (): void => {

@@ -154,7 +154,7 @@ test("a snapshot is returned once, blocks applying, and takes effect when it is 
 
 test("vote requests wait for the local save, because a granted vote can outlive a crash that loses log entries", () => {
   for (const requestVotesBeforeSave of [false, true]) {
-    const core = asyncCore("a", { requestVotesBeforeSave: requestVotesBeforeSave });
+    const core = asyncCore("a", { requestVotesBeforeSave });
     core.campaign();
     finish(core, core.ready());
     core.step({ kind: "prevote-reply", from: "b", to: "a", term: 2, granted: true });

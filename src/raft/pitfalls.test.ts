@@ -258,7 +258,7 @@ describe("a granted vote that arrives after the candidate has crashed", () => {
     const options = { asyncStorageWrites: true, preVote: false, checkQuorum: false };
     const cluster = Cluster.of(ABC, 1, {
       ...options,
-      requestVotesBeforeSave: requestVotesBeforeSave,
+      requestVotesBeforeSave,
     });
     cluster.elect("b");
     cluster.propose("b", "committed by b and c");

@@ -273,7 +273,7 @@ describe("ranking", () => {
       [at("orphaned", "running"), 0, 4e9],
     ];
     for (const [task, active, free] of cases) {
-      const { activeTasks, tasksByService: tasksByService, free: left } = view(aNode("n"), [task]);
+      const { activeTasks, tasksByService, free: left } = view(aNode("n"), [task]);
       expect([activeTasks, tasksByService.get("service") ?? 0, left.nanoCpus]).toEqual([
         active,
         active,
@@ -508,7 +508,7 @@ describe("generic resources", () => {
   const spec = aTaskSpec({ genericReservations: [{ kind: "gpu", value: 1 }] });
   const given = (genericResources: readonly GenericResource[], tasks: readonly Task[]) => {
     const node = aNode("n", { description: aDescription({ genericResources }) });
-    return schedule(many(3, { spec: spec }), [view(node, tasks)]);
+    return schedule(many(3, { spec }), [view(node, tasks)]);
   };
 
   test("each named resource is assigned to one task", () => {

@@ -35,7 +35,7 @@ function plainScan(tasks: readonly Task[], views: readonly NodeView[]): Map<stri
       const { serviceTasks, ...loaded } = withTask(best, requirements);
       const view = nodes.get(best.node.id) ?? expect.fail("the node is there");
       const tasksByService = new Map(view.tasksByService).set(task.serviceId, serviceTasks);
-      nodes.set(best.node.id, { ...view, ...loaded, tasksByService: tasksByService });
+      nodes.set(best.node.id, { ...view, ...loaded, tasksByService });
     }
   }
   return placed;

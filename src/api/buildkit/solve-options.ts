@@ -108,7 +108,7 @@ export function readSolveOptions(
       .map(({ Type = "" }) => Type)
       .filter((type) => type !== "registry" && type !== "local"),
     embedsCache,
-    alwaysPull: alwaysPull,
+    alwaysPull,
     credentials: new Map(),
     // "scratch" is a placeholder; each build step supplies its own image.
     container: readCreateRequest(config, capabilities).request,

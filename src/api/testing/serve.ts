@@ -46,7 +46,7 @@ export async function serve(
   await server.listen({ path: socketPath, mode: 0o660 });
   const raw = (request: string) => exchange(socketPath, request);
   return {
-    state: state,
+    state,
     socketPath,
     directory,
     raw,

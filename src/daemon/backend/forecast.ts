@@ -25,7 +25,7 @@ export async function forecastLoss(
   const slices = new TimeSlices(options.signal);
   const tasks = await simulateNodeLoss({
     rows: await runInSlices(saveInSteps(store)),
-    lostNodeIds: lostNodeIds,
+    lostNodeIds,
     losesLeader: nodes.some(({ id, manager }) => lostNodeIds.has(id) && manager?.raftId === leader),
     now: options.clock.now(),
     random: options.random,
