@@ -1,6 +1,6 @@
 /** Docker-style flags: value types, parsing and validation errors. */
 import { failure } from "../lib/errors.ts";
-import { goDurationNs, ramBytes } from "../specs/values.ts";
+import { goDurationNs, parseByteSize } from "../specs/values.ts";
 
 /** The type of a flag's value. As in pflag, the type name appears in the help. */
 export type FlagKind =
@@ -76,7 +76,7 @@ export class Flags {
   /** Returns a size such as `512m` in bytes, or null if the flag is not set. */
   bytes(name: string): number | null {
     const text = this.text(name);
-    return text === null ? null : ramBytes(text);
+    return text === null ? null : parseByteSize(text);
   }
 }
 
@@ -103,7 +103,7 @@ function validateValue(kind: FlagKind, value: string): string | null {
         ? `time: invalid duration ${JSON.stringify(value)}`
         : null;
     case "bytes":
-      return ramBytes(value) === null ? `invalid size: '${value}'` : null;
+      return parseByteSize(value) === null ? `invalid size: '${value}'` : null;
     case "filter":
       return value.includes("=") ? null : "bad format of filter (expected name=value)";
     case "map":

@@ -12,17 +12,17 @@ import type {
   UpdateConfigJson,
 } from "../specs/engine-types.ts";
 import {
-  capabilities,
-  compact,
-  hostLine,
+  normalizeCapabilities,
+  normalizeImageReference,
+  omitEmpty,
   parseMount,
   parsePort,
   parsePreference,
   parseUlimit,
   portJson,
-  taggedImage,
+  toHostsLine,
 } from "../specs/service-values.ts";
-import { labelMap, nanoCpus, shellWords } from "../specs/values.ts";
+import { nanoCpus, parseKeyValuePairs, splitShellWords } from "../specs/values.ts";
 import type { Flags } from "./flag.ts";
 
 /** The inputs for a spec that do not come directly from flags. */
@@ -45,16 +45,16 @@ export function createSpec(
   const name = flags.text("name") ?? "";
   const spec: ServiceSpecJson = {
     ...(name === "" ? {} : { Name: name }),
-    Labels: labelMap(flags.list("label")),
+    Labels: parseKeyValuePairs(flags.list("label")),
     TaskTemplate: {
       ContainerSpec: containerSpec(image, args, flags, context),
       Resources: {
-        Limits: compact({
+        Limits: omitEmpty({
           NanoCPUs: readNanoCpus(flags, "limit-cpu"),
           MemoryBytes: flags.bytes("limit-memory") ?? 0,
           Pids: flags.number("limit-pids") ?? 0,
         }),
-        Reservations: compact({
+        Reservations: omitEmpty({
           NanoCPUs: readNanoCpus(flags, "reserve-cpu"),
           MemoryBytes: flags.bytes("reserve-memory") ?? 0,
         }),
@@ -185,7 +185,7 @@ export function logDriver(flags: Flags): TaskTemplateJson["LogDriver"] {
   const name = flags.text("log-driver");
   if (name === null || name === "") return undefined;
   const options = flags.list("log-opt");
-  return { Name: name, ...(options.length > 0 ? { Options: labelMap(options) } : {}) };
+  return { Name: name, ...(options.length > 0 ? { Options: parseKeyValuePairs(options) } : {}) };
 }
 
 /** Returns the value of a CPU flag in nano-CPUs, or 0 if it is not set. */
@@ -223,10 +223,10 @@ function containerSpec(
   const entrypoint = flags.text("entrypoint");
   const health = healthcheck(flags, undefined);
   return {
-    Image: taggedImage(image),
-    ...compact({
-      Labels: labelMap(flags.list("container-label")),
-      Command: entrypoint === null ? [] : shellWords(entrypoint),
+    Image: normalizeImageReference(image),
+    ...omitEmpty({
+      Labels: parseKeyValuePairs(flags.list("container-label")),
+      Command: entrypoint === null ? [] : splitShellWords(entrypoint),
       Args: [...args],
       Hostname: flags.text("hostname") ?? "",
       Env: resolveEnvironment([...context.fileEnv, ...flags.list("env")], context.env),
@@ -237,18 +237,18 @@ function containerSpec(
       TTY: flags.isEnabled("tty"),
       ReadOnly: flags.isEnabled("read-only"),
       Mounts: flags.list("mount").map(parseMount),
-      Hosts: flags.list("host").map(hostLine),
+      Hosts: flags.list("host").map(toHostsLine),
       Isolation: flags.text("isolation") ?? "",
-      Sysctls: labelMap(flags.list("sysctl")),
-      CapabilityAdd: capabilities(flags.list("cap-add")),
-      CapabilityDrop: capabilities(flags.list("cap-drop")),
+      Sysctls: parseKeyValuePairs(flags.list("sysctl")),
+      CapabilityAdd: normalizeCapabilities(flags.list("cap-add")),
+      CapabilityDrop: normalizeCapabilities(flags.list("cap-drop")),
       Ulimits: flags.list("ulimit").map(parseUlimit),
       OomScoreAdj: flags.number("oom-score-adj") ?? 0,
     }),
     ...(gracePeriodNs === null ? {} : { StopGracePeriod: gracePeriodNs }),
     ...(health === undefined ? {} : { Healthcheck: health }),
     Init: flags.isEnabled("init"),
-    DNSConfig: compact({
+    DNSConfig: omitEmpty({
       Nameservers: [...flags.list("dns")],
       Search: [...flags.list("dns-search")],
       Options: [...flags.list("dns-option")],
@@ -257,7 +257,7 @@ function containerSpec(
 }
 
 function placement(flags: Flags): PlacementJson {
-  return compact({
+  return omitEmpty({
     Constraints: [...flags.list("constraint")],
     Preferences: flags.list("placement-pref").map(parsePreference),
     MaxReplicas: flags.number("replicas-max-per-node") ?? 0,

@@ -6,16 +6,16 @@ import type {
   TaskTemplateJson,
 } from "../specs/engine-types.ts";
 import {
-  capabilities,
-  hostLine,
+  normalizeCapabilities,
+  normalizeImageReference,
   parseMount,
   parsePort,
   parsePreference,
   parseUlimit,
   portJson,
-  taggedImage,
+  toHostsLine,
 } from "../specs/service-values.ts";
-import { labelMap, shellWords } from "../specs/values.ts";
+import { parseKeyValuePairs, splitShellWords } from "../specs/values.ts";
 import type { Flags } from "./flag.ts";
 import {
   healthcheck,
@@ -92,12 +92,12 @@ function updateContainer(container: ContainerSpecJson, flags: Flags, context: Up
   } as const;
   for (const [flag, field] of Object.entries(stringFields)) {
     const text = flags.text(flag);
-    if (text !== null) container[field] = flag === "image" ? taggedImage(text) : text;
+    if (text !== null) container[field] = flag === "image" ? normalizeImageReference(text) : text;
   }
   const args = flags.text("args");
-  if (args !== null) setOrDelete(container, "Args", shellWords(args));
+  if (args !== null) setOrDelete(container, "Args", splitShellWords(args));
   const entrypoint = flags.text("entrypoint");
-  if (entrypoint !== null) setOrDelete(container, "Command", shellWords(entrypoint));
+  if (entrypoint !== null) setOrDelete(container, "Command", splitShellWords(entrypoint));
   if (flags.has("init")) container.Init = flags.isEnabled("init");
   if (flags.has("tty")) container.TTY = flags.isEnabled("tty");
   if (flags.has("read-only")) container.ReadOnly = flags.isEnabled("read-only");
@@ -144,7 +144,7 @@ function updateLists(container: ContainerSpecJson, flags: Flags): void {
     (text) => text,
     (entry, text) => entry === text,
   );
-  applyListFlags("Hosts", "host", hostLine, (entry, text) => {
+  applyListFlags("Hosts", "host", toHostsLine, (entry, text) => {
     const [address = "", ...names] = entry.split(/\s+/);
     const separatorIndex = text.indexOf(":");
     const name = separatorIndex < 0 ? text : text.slice(0, separatorIndex);
@@ -188,8 +188,8 @@ function updateLists(container: ContainerSpecJson, flags: Flags): void {
     setOrDelete(container, "Ulimits", [...kept, ...limitsAdded]);
   }
   const [capsToAdd, capsToDrop] = [
-    capabilities(flags.list("cap-add")),
-    capabilities(flags.list("cap-drop")),
+    normalizeCapabilities(flags.list("cap-add")),
+    normalizeCapabilities(flags.list("cap-drop")),
   ];
   if (capsToAdd.length > 0 || capsToDrop.length > 0) {
     // Adding a capability removes it from the drop list, and vice versa.
@@ -283,7 +283,7 @@ function applyMapFlags(
 ): Record<string, string> {
   const removed = new Set(flags.list(`${flag}-rm`));
   const kept = Object.entries(current).filter(([key]) => !removed.has(key));
-  return { ...Object.fromEntries(kept), ...labelMap(flags.list(`${flag}-add`)) };
+  return { ...Object.fromEntries(kept), ...parseKeyValuePairs(flags.list(`${flag}-add`)) };
 }
 
 /** Sets a field, or deletes it if the value is an empty list, like Go's omitempty. */

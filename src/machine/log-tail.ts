@@ -1,7 +1,7 @@
 /** Reads the end of a machine's log for error messages. */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { logTailBytesMax } from "./limits.ts";
-import { isMissing } from "./store.ts";
+import { isNotFoundError } from "./store.ts";
 
 /** Returns the last logTailBytesMax bytes of a file, or "" if it does not exist. */
 export function logTail(path: string): string {
@@ -16,7 +16,7 @@ export function logTail(path: string): string {
       closeSync(file);
     }
   } catch (error) {
-    if (isMissing(error)) return "";
+    if (isNotFoundError(error)) return "";
     throw error;
   }
 }

@@ -116,7 +116,7 @@ export class Machines {
   async create(request: CreateRequest, options: CreateOptions): Promise<MachineRecord> {
     checkMachineName(request.name);
     this.driver(request.driver);
-    return await this.store.locked(request.name, async () => {
+    return await this.store.withMachineLock(request.name, async () => {
       const record = await this.#reserve(request);
       try {
         await this.driver(record.driver).preCreateCheck(record);
@@ -133,7 +133,7 @@ export class Machines {
    * Resumes a create that failed or was interrupted. Throws `conflict` if it is already complete.
    */
   async resume(name: string, options: CreateOptions): Promise<MachineRecord> {
-    return await this.store.locked(name, async () => {
+    return await this.store.withMachineLock(name, async () => {
       const record = await this.store.get(name);
       if (record.step === null) {
         throw failure("conflict", `machine ${name} has been created completely; nothing to resume`);
@@ -147,7 +147,7 @@ export class Machines {
    * running.
    */
   async start(name: string): Promise<void> {
-    await this.store.locked(name, async () => {
+    await this.store.withMachineLock(name, async () => {
       const record = await this.store.get(name);
       await this.#rejectIfInState(record, "Running");
       if ((await this.driver(record.driver).state(record)) === "Paused") {
@@ -158,7 +158,7 @@ export class Machines {
   }
   /** Throws `conflict` if the machine is already stopped. */
   async stop(name: string): Promise<void> {
-    await this.store.locked(name, async () => {
+    await this.store.withMachineLock(name, async () => {
       const record = await this.store.get(name);
       await this.#rejectIfInState(record, "Stopped");
       await this.faults.beforePowerOff(name);
@@ -167,7 +167,7 @@ export class Machines {
   }
   /** Throws `conflict` if the machine is already stopped. */
   async kill(name: string): Promise<void> {
-    await this.store.locked(name, async () => {
+    await this.store.withMachineLock(name, async () => {
       const record = await this.store.get(name);
       await this.#rejectIfInState(record, "Stopped");
       await this.faults.beforePowerOff(name);
@@ -176,7 +176,7 @@ export class Machines {
   }
   /** Stops the machine if it is running, then starts it. */
   async restart(name: string): Promise<void> {
-    await this.store.locked(name, async () => {
+    await this.store.withMachineLock(name, async () => {
       const record = await this.store.get(name);
       await this.faults.beforePowerOff(name);
       await this.driver(record.driver).stop(record);
@@ -188,17 +188,17 @@ export class Machines {
    * shoald if the API does not respond.
    */
   async provision(name: string): Promise<void> {
-    await this.store.locked(name, async () => {
+    await this.store.withMachineLock(name, async () => {
       const record = await this.store.get(name);
       await this.#rejectIfInState(record, "Stopped");
       const driver = this.driver(record.driver);
       if (driver.features.system) {
         await driver.upgrade(record);
-        const managed = record.stock
+        const provisionedRecord = record.stock
           ? { ...record, stock: { ...record.stock, provision: true } }
           : record;
-        await this.store.save(managed);
-        return await this.#waitUntilReady(managed);
+        await this.store.save(provisionedRecord);
+        return await this.#waitUntilReady(provisionedRecord);
       }
       if (await this.api.ping(driver.url(record), pingTimeoutMs)) return;
       if ((await driver.daemonPid(record)) === null) await driver.startDaemon(record);
@@ -208,7 +208,7 @@ export class Machines {
 
   /** Upgrades a running machine to this host's build of Shoal. Its containers keep running. */
   async upgrade(name: string): Promise<void> {
-    await this.store.locked(name, async () => {
+    await this.store.withMachineLock(name, async () => {
       const record = await this.store.get(name);
       await this.#rejectIfInState(record, "Stopped");
       requireProvisioned(record);
@@ -222,7 +222,7 @@ export class Machines {
    * does not use TLS.
    */
   async renewCertificates(name: string): Promise<void> {
-    await this.store.locked(name, async () => {
+    await this.store.withMachineLock(name, async () => {
       const record = await this.store.get(name);
       await this.#rejectIfInState(record, "Stopped");
       const driver = this.driver(record.driver);
@@ -244,7 +244,7 @@ export class Machines {
    */
   async remove(name: string, force: boolean): Promise<void> {
     checkMachineName(name);
-    await this.store.locked(name, async () => {
+    await this.store.withMachineLock(name, async () => {
       let record: MachineRecord | null = null;
       try {
         record = await this.store.find(name);
@@ -262,7 +262,7 @@ export class Machines {
           if (!force) throw error;
         }
       }
-      await this.store.networkLocked(async () => {
+      await this.store.withNetworkLock(async () => {
         await this.store.remove(name);
         if ((await this.store.names()).length > 0) return;
         for (const driver of this.#drivers) await driver.removeShared();
@@ -281,21 +281,21 @@ export class Machines {
   async view(record: MachineRecord, timeoutMs: number = listTimeoutMs): Promise<MachineView> {
     const driver = this.driver(record.driver);
     const startedAt = Date.now();
-    const power = await driver.state(record);
-    const unfinished =
+    const powerState = await driver.state(record);
+    const creationError =
       record.step === null
         ? ""
         : `create stopped at step ${record.step}: ${record.error ?? "interrupted"}`;
-    const hasApi = power === "Running" && isProvisioned(record);
+    const hasApi = powerState === "Running" && isProvisioned(record);
     const base = {
       name: record.name,
       driver: record.driver,
-      state: record.error === null ? power : ("Error" as const),
+      state: record.error === null ? powerState : ("Error" as const),
       url: hasApi ? driver.url(record) : "",
       swarm: "",
       version: "",
       labels: getEngineLabels(record),
-      errors: unfinished,
+      errors: creationError,
     };
     if (!hasApi) return { ...base, responseMs: Date.now() - startedAt };
     try {
@@ -304,7 +304,7 @@ export class Machines {
       if (summary === null) return { ...base, state: "Timeout", responseMs };
       return { ...base, swarm: summary.swarm, version: summary.version, responseMs };
     } catch (error) {
-      const errors = [unfinished, errorMessage(error)].filter((text) => text !== "").join("; ");
+      const errors = [creationError, errorMessage(error)].filter((text) => text !== "").join("; ");
       return { ...base, errors, responseMs: Date.now() - startedAt };
     }
   }
@@ -324,7 +324,7 @@ export class Machines {
 
   /** Reserves the name and an address by saving the machine's record. */
   async #reserve(request: CreateRequest): Promise<MachineRecord> {
-    return await this.store.networkLocked(async () => {
+    return await this.store.withNetworkLock(async () => {
       if ((await this.store.names()).includes(request.name)) {
         throw failure(
           "conflict",
@@ -340,13 +340,13 @@ export class Machines {
         );
       }
       const subnet = parseSubnet(subnetText);
-      const others = await this.store.list();
-      const taken = new Set(
-        others
+      const existingMachines = await this.store.list();
+      const usedAddresses = new Set(
+        existingMachines
           .filter(({ host }) => host === undefined || host === null)
           .map((other) => formatAddress(parseAddress(other.address))),
       );
-      const indexes = new Set(others.map((other) => other.index));
+      const indexes = new Set(existingMachines.map((other) => other.index));
       let index = 1;
       while (indexes.has(index)) index += 1;
       const record: MachineRecord = {
@@ -359,7 +359,7 @@ export class Machines {
         index,
         address: request.host
           ? (request.address ?? "")
-          : chooseAddress(subnet, taken, request.address),
+          : chooseAddress(subnet, usedAddresses, request.address),
         prefixLength: subnet.prefixLength,
         gateway: getGatewayAddress(subnet),
         cluster: request.cluster,
@@ -379,7 +379,7 @@ export class Machines {
   }
 
   async #removeRecord(record: MachineRecord): Promise<void> {
-    await this.store.networkLocked(async () => {
+    await this.store.withNetworkLock(async () => {
       await this.store.remove(record.name);
       if ((await this.store.names()).length === 0) await this.store.removeNetwork();
     });
@@ -392,7 +392,7 @@ export class Machines {
       if (step === null) return record;
       options.progress(record.name, step);
       try {
-        record = { ...record, ...(await this.#doStep(record, step)) };
+        record = { ...record, ...(await this.#runStep(record, step)) };
       } catch (error) {
         const failed: MachineRecord = { ...record, error: errorMessage(error) };
         await this.store.save(failed);
@@ -413,7 +413,7 @@ export class Machines {
    * Runs one step, which may have been partially completed before. Returns the changes to the
    * record.
    */
-  async #doStep(record: MachineRecord, step: CreateStep): Promise<Partial<MachineRecord>> {
+  async #runStep(record: MachineRecord, step: CreateStep): Promise<Partial<MachineRecord>> {
     const driver = this.driver(record.driver);
     switch (step) {
       case "check":
@@ -433,7 +433,7 @@ export class Machines {
       case "swarm":
         if (record.swarm === null) return {};
         await this.#powerOn(record);
-        await this.#enterSwarm(record, record.swarm);
+        await this.#initOrJoinSwarm(record, record.swarm);
         // Remove the join token from the record, because it is a secret and no longer needed.
         return { swarm: null };
       default:
@@ -441,7 +441,7 @@ export class Machines {
     }
   }
 
-  async #enterSwarm(record: MachineRecord, plan: SwarmPlan): Promise<void> {
+  async #initOrJoinSwarm(record: MachineRecord, plan: SwarmPlan): Promise<void> {
     const driver = this.driver(record.driver);
     const url = driver.url(record);
     if (await this.api.inSwarm(url)) return;
@@ -454,12 +454,12 @@ export class Machines {
       remote: plan.remote,
       token: plan.token,
     };
-    for (let tries = 1; ; tries += 1) {
+    for (let attempt = 1; ; attempt += 1) {
       try {
         await this.api.joinSwarm(url, request);
         return;
       } catch (error) {
-        if (tries >= joinAttemptsMax || !isTransient(error)) throw error;
+        if (attempt >= joinAttemptsMax || !isTransient(error)) throw error;
         await pause(driver.features.slow ? slowJoinRetryMs : joinRetryMs);
         // The join may have succeeded even though its response was lost.
         if (await this.api.inSwarm(url)) return;
@@ -481,13 +481,13 @@ export class Machines {
     const initialCpuSeconds = await driver.cpuSeconds(record);
     let cpuAtLastProgress = 0;
     const daemonPids = new Set<number>();
-    let lastSeen = Date.now();
+    let daemonLastSeenAt = Date.now();
     for (;;) {
       if (await this.api.ping(driver.url(record), isSlow ? slowPingMs : pingTimeoutMs)) return;
       const pid = await driver.daemonPid(record);
       if (pid !== null) {
         daemonPids.add(pid);
-        lastSeen = Date.now();
+        daemonLastSeenAt = Date.now();
       }
       const cpuUsed = (await driver.cpuSeconds(record)) - initialCpuSeconds;
       if (startWork !== null && cpuUsed - cpuAtLastProgress >= startWork.stepSeconds) {
@@ -499,7 +499,7 @@ export class Machines {
           ? "the machine stopped"
           : daemonPids.size > daemonStartsMax
             ? `shoald has exited ${daemonPids.size - 1} times`
-            : Date.now() - lastSeen > daemonAbsentMs
+            : Date.now() - daemonLastSeenAt > daemonAbsentMs
               ? "shoald has exited"
               : Date.now() > deadline
                 ? `the API at ${driver.url(record)} did not respond within ${readyMs / 1000} s`
@@ -552,7 +552,7 @@ export class PreCreateFailure extends Error {
   }
 }
 
-/** An attempt to start a running machine or to stop a stopped one. */
+/** The error for an attempt to start a running machine or to stop a stopped machine. */
 export class AlreadyInState extends Error {
   override readonly name = "AlreadyInState";
   readonly machine: string;

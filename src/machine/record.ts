@@ -126,8 +126,8 @@ export function getEngineLabels({ daemonArguments }: MachineRecord): readonly st
  * Parses a memory size such as `1g` or `768m` and a CPU count. Returns null if neither is
  * specified. Throws `invalid`.
  */
-export function parseSize(memory: string | null, processors: number | null): MachineSize | null {
-  if (memory === null && processors === null) return null;
+export function parseSize(memory: string | null, cpuCount: number | null): MachineSize | null {
+  if (memory === null && cpuCount === null) return null;
   const [, number, unit] = /^(\d{1,7})([mg])b?$/i.exec(memory ?? "512m") ?? [];
   const memoryMb = Number(number) * (unit?.toLowerCase() === "g" ? 1024 : 1);
   if (!(memoryMb >= memoryMbMin)) {
@@ -136,15 +136,15 @@ export function parseSize(memory: string | null, processors: number | null): Mac
       `memory ${memory}: use a size such as 1g or 768m; a kernel and shoald need at least ${memoryMbMin}m`,
     );
   }
-  if (processors !== null && (processors < 1 || processors > 64)) {
-    throw failure("invalid", `${processors} CPUs: use a number from 1 to 64`);
+  if (cpuCount !== null && (cpuCount < 1 || cpuCount > 64)) {
+    throw failure("invalid", `${cpuCount} CPUs: use a number from 1 to 64`);
   }
-  return { memoryMb, processors: processors ?? 1 };
+  return { memoryMb, processors: cpuCount ?? 1 };
 }
 
 /** Throws `invalid` unless `text` names a stock operating system. */
 export function parseStockSystem(text: string): StockSystem {
-  const system = stockSystems.find((known) => known === text);
+  const system = stockSystems.find((candidate) => candidate === text);
   if (system !== undefined) return system;
   throw failure("invalid", `--os ${text} is not supported: use ${stockSystems.join(" or ")}`);
 }
@@ -190,7 +190,7 @@ export function parseRecord(text: string, file: string): MachineRecord {
       throw corruptRecordError(file, `field ${key} is not a number`);
   }
   const step = record.step;
-  if (step !== null && !createSteps.some((known) => known === step)) {
+  if (step !== null && !createSteps.some((candidate) => candidate === step)) {
     throw corruptRecordError(file, `step ${JSON.stringify(step)} is not known`);
   }
   for (const key of ["daemonArguments", "daemonEnvironment"] as const) {

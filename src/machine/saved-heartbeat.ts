@@ -5,7 +5,7 @@
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../lib/errors.ts";
-import { isMissing, type MachineStore, saveAtomically } from "./store.ts";
+import { isNotFoundError, type MachineStore, saveAtomically } from "./store.ts";
 
 export class SavedHeartbeat {
   readonly #file: string;
@@ -22,7 +22,7 @@ export class SavedHeartbeat {
     try {
       text = await readFile(this.#file, "utf8");
     } catch (error) {
-      if (isMissing(error)) return null;
+      if (isNotFoundError(error)) return null;
       throw error;
     }
     const periodNs = /^\{"version":1,"heartbeatNs":(\d+)\}$/.exec(text.trim())?.[1];

@@ -62,12 +62,12 @@ export async function scp(
   recursive: boolean,
 ): Promise<void> {
   const name = from.path.replace(/\/+$/, "").split("/").at(-1) ?? "";
-  const sender = await start(machines, from, [
+  const sender = await startCopyProcess(machines, from, [
     ...["sh", "-c", sendScript, "scp"],
     from.path,
     recursive ? "tree" : "file",
   ]);
-  const receiver = await start(machines, to, [
+  const receiver = await startCopyProcess(machines, to, [
     ...["sh", "-c", receiveScript, "scp"],
     to.path,
     name === "" || name === ".." ? "." : name,
@@ -96,17 +96,20 @@ interface CopyProcess {
   readonly child: ChildProcess;
   /** Buffers stdout from the start, because Node discards unread output when a process exits. */
   readonly output: PassThrough;
-  /** Created at spawn time, because a short-lived process may exit before this is awaited. */
+  /**
+   * Resolves to the exit code. The promise is created at spawn time, because a short-lived process
+   * may exit before it is awaited.
+   */
   readonly exited: Promise<number>;
   readonly stderrText: () => string;
 }
 
-async function start(
+async function startCopyProcess(
   machines: Machines,
   location: CopyLocation,
   argv: readonly string[],
 ): Promise<CopyProcess> {
-  const child = await startProgram(machines, location, argv);
+  const child = await spawnAtLocation(machines, location, argv);
   const chunks: Buffer[] = [];
   child.stderr?.on("data", (chunk: Buffer) => chunks.push(chunk));
   // Ignore errors on stdin, which the sender never reads.
@@ -119,7 +122,7 @@ async function start(
   return { child, output, exited, stderrText: () => Buffer.concat(chunks).toString("utf8").trim() };
 }
 
-async function startProgram(
+async function spawnAtLocation(
   machines: Machines,
   location: CopyLocation,
   argv: readonly string[],

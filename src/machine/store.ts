@@ -75,7 +75,7 @@ export class MachineStore {
       const names = entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name);
       return names.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
     } catch (error) {
-      if (isMissing(error)) return [];
+      if (isNotFoundError(error)) return [];
       throw error;
     }
   }
@@ -86,7 +86,7 @@ export class MachineStore {
     try {
       text = await readFile(file, "utf8");
     } catch (error) {
-      if (isMissing(error)) return null;
+      if (isNotFoundError(error)) return null;
       throw error;
     }
     return parseRecord(text, file);
@@ -157,7 +157,7 @@ export class MachineStore {
     try {
       text = await readFile(file, "utf8");
     } catch (error) {
-      if (isMissing(error)) return null;
+      if (isNotFoundError(error)) return null;
       throw error;
     }
     const value = JSON.parse(text) as Partial<NetworkRecord>;
@@ -174,13 +174,13 @@ export class MachineStore {
   }
 
   /** Runs `work` while holding the machine's lock. */
-  async locked<T>(name: string, work: () => Promise<T>): Promise<T> {
+  async withMachineLock<T>(name: string, work: () => Promise<T>): Promise<T> {
     return await withLock(`machine ${name} in ${this.path}`, work);
   }
   /**
    * Runs `work` while holding the lock for address allocation and the switch of this storage path.
    */
-  async networkLocked<T>(work: () => Promise<T>): Promise<T> {
+  async withNetworkLock<T>(work: () => Promise<T>): Promise<T> {
     return await withLock(`the machine network of ${this.path}`, work);
   }
 }
@@ -205,6 +205,6 @@ export async function saveAtomically(file: string, text: string): Promise<void> 
 }
 
 /** Returns whether the error is ENOENT. */
-export function isMissing(error: unknown): boolean {
+export function isNotFoundError(error: unknown): boolean {
   return error instanceof Error && (error as NodeJS.ErrnoException).code === "ENOENT";
 }

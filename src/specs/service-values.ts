@@ -4,7 +4,7 @@
  */
 import { failure } from "../lib/errors.ts";
 import type { MountJson, PortConfig } from "./engine-types.ts";
-import { labelMap, ramBytes } from "./values.ts";
+import { parseByteSize, parseKeyValuePairs } from "./values.ts";
 
 /**
  * Parses Docker's mount syntax, such as `type=bind,source=/a,target=/b,readonly`. Throws `invalid`
@@ -50,7 +50,7 @@ export function parseMount(text: string): MountJson {
       case "volume-label":
         mount.VolumeOptions = {
           ...mount.VolumeOptions,
-          Labels: { ...mount.VolumeOptions?.Labels, ...labelMap([value]) },
+          Labels: { ...mount.VolumeOptions?.Labels, ...parseKeyValuePairs([value]) },
         };
         break;
       case "volume-driver":
@@ -64,12 +64,15 @@ export function parseMount(text: string): MountJson {
           ...mount.VolumeOptions,
           DriverConfig: {
             ...mount.VolumeOptions?.DriverConfig,
-            Options: { ...mount.VolumeOptions?.DriverConfig?.Options, ...labelMap([value]) },
+            Options: {
+              ...mount.VolumeOptions?.DriverConfig?.Options,
+              ...parseKeyValuePairs([value]),
+            },
           },
         };
         break;
       case "tmpfs-size": {
-        const bytes = ramBytes(value);
+        const bytes = parseByteSize(value);
         if (bytes === null) throw invalidArgument(`invalid value for ${key}: ${value}`);
         mount.TmpfsOptions = { ...mount.TmpfsOptions, SizeBytes: bytes };
         break;
@@ -120,7 +123,7 @@ export function parseNetwork(text: string): NetworkArgument {
     else if (key === "driver-opt") options.push(value);
     else throw failure("invalid", `invalid field key ${key}`);
   }
-  return { name, aliases, driverOptions: labelMap(options) };
+  return { name, aliases, driverOptions: parseKeyValuePairs(options) };
 }
 
 /**
@@ -205,7 +208,7 @@ export function parsePreference(text: string): { Spread: { SpreadDescriptor: str
 }
 
 /** Converts `host:ip` to the /etc/hosts format `ip host`. Throws `invalid`. */
-export function hostLine(text: string): string {
+export function toHostsLine(text: string): string {
   const index = text.search(/[:=]/);
   const address = text.slice(index + 1).replace(/^\[|\]$/g, "");
   if (index <= 0 || address === "")
@@ -234,7 +237,7 @@ export function parseUlimit(text: string): { Name: string; Hard: number; Soft: n
 }
 
 /** Omits fields with zero or empty values, like Go's omitempty. */
-export function compact<T extends object>(value: T): Partial<T> {
+export function omitEmpty<T extends object>(value: T): Partial<T> {
   const kept = Object.entries(value).filter(([, field]) => {
     if (Array.isArray(field)) return field.length > 0;
     if (typeof field === "object" && field !== null) return Object.keys(field).length > 0;
@@ -247,7 +250,7 @@ export function compact<T extends object>(value: T): Partial<T> {
  * Normalizes capability names (`net_admin` becomes `CAP_NET_ADMIN`), sorts them and removes
  * duplicates.
  */
-export function capabilities(names: readonly string[]): string[] {
+export function normalizeCapabilities(names: readonly string[]): string[] {
   const normalized = names.map((name) => {
     const upper = name.trim().toUpperCase();
     return upper === "ALL" || upper.startsWith("CAP_") ? upper : `CAP_${upper}`;
@@ -259,9 +262,10 @@ export function capabilities(names: readonly string[]): string[] {
  * Normalizes an image reference like the Docker CLI. It adds the default tag `latest` and removes
  * the Docker Hub prefix. An image ID is unchanged.
  */
-export function taggedImage(image: string): string {
+export function normalizeImageReference(image: string): string {
   if (/^(sha256:)?[0-9a-f]{64}$/.test(image)) return image;
-  const short = image.replace(/^docker\.io\/(library\/)?/, "");
-  const isTagged = short.includes("@") || short.slice(short.lastIndexOf("/") + 1).includes(":");
-  return isTagged || short === "" ? short : `${short}:latest`;
+  const shortName = image.replace(/^docker\.io\/(library\/)?/, "");
+  const isTagged =
+    shortName.includes("@") || shortName.slice(shortName.lastIndexOf("/") + 1).includes(":");
+  return isTagged || shortName === "" ? shortName : `${shortName}:latest`;
 }

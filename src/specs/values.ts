@@ -13,7 +13,7 @@ export { formatGoDuration, goDurationNs };
  * Parses a size such as `64m` or `1.5GiB` into bytes, in powers of 1024 like Docker's
  * units.RAMInBytes. Returns null if it is malformed.
  */
-export function ramBytes(text: string): number | null {
+export function parseByteSize(text: string): number | null {
   const match = /^(\d+(?:\.\d+)?|\.\d+) ?([kmgtp]?)(?:i?b)?$/i.exec(text);
   if (match === null) return null;
   const power = "kmgtp".indexOf((match[2] ?? "").toLowerCase()) + 1;
@@ -38,7 +38,7 @@ export function nanoCpus(text: string): number {
  * Converts `KEY=VALUE` entries to a map. A bare `KEY` has an empty value, and later entries
  * override earlier ones.
  */
-export function labelMap(entries: readonly string[]): Record<string, string> {
+export function parseKeyValuePairs(entries: readonly string[]): Record<string, string> {
   const map: Record<string, string> = {};
   for (const entry of entries) {
     const index = entry.indexOf("=");
@@ -52,7 +52,9 @@ export function labelMap(entries: readonly string[]): Record<string, string> {
  * Converts `--filter KEY=VALUE` entries to the `filters` parameter, or null if there are none.
  * Throws `invalid` for an entry without `=`.
  */
-export function filterMap(entries: readonly string[]): Record<string, Record<string, true>> | null {
+export function parseFilterFlags(
+  entries: readonly string[],
+): Record<string, Record<string, true>> | null {
   if (entries.length === 0) return null;
   const map: Record<string, Record<string, true>> = {};
   for (const entry of entries) {
@@ -70,9 +72,9 @@ export function filterMap(entries: readonly string[]): Record<string, Record<str
  * Converts a `--since` or `--until` value (a Go duration before now, a date, or Unix seconds) to
  * `SECONDS.NANOS`. Throws `invalid`.
  */
-export function timestamp(text: string, nowMs: number): string {
-  const ago = goDurationNs(text);
-  if (ago !== null && text !== "0") return formatSeconds(nowMs - ago / 1e6);
+export function parseTimestamp(text: string, nowMs: number): string {
+  const durationNs = goDurationNs(text);
+  if (durationNs !== null && text !== "0") return formatSeconds(nowMs - durationNs / 1e6);
   if (/^\d+(\.\d{1,9})?$/.test(text)) return text;
   const match = /^\d{4}-\d\d-\d\d(T\d\d(:\d\d(:\d\d(\.\d{1,9})?)?)?)?(Z|[+-]\d\d:\d\d)?$/.exec(
     text,
@@ -80,9 +82,9 @@ export function timestamp(text: string, nowMs: number): string {
   if (match === null) {
     throw failure("invalid", `failed to parse value as time or duration: ${JSON.stringify(text)}`);
   }
-  const [date = "", clock = ""] = text.replace(/(Z|[+-]\d\d:\d\d)$/, "").split("T");
+  const [date = "", timeOfDay = ""] = text.replace(/(Z|[+-]\d\d:\d\d)$/, "").split("T");
   const zone = match[5] ?? "";
-  const timeFields = clock.split(":").concat("00", "00").slice(0, 3);
+  const timeFields = timeOfDay.split(":").concat("00", "00").slice(0, 3);
   if (timeFields[0] === "") timeFields[0] = "00";
   const parsed = Date.parse(`${date}T${timeFields.join(":")}${zone}`);
   if (Number.isNaN(parsed)) {
@@ -101,7 +103,7 @@ function formatSeconds(ms: number): string {
  * Splits a command line as the Docker CLI does. Unlike in a shell, a backslash within double quotes
  * escapes any character. A word that begins with `#` starts a comment. Throws `invalid`.
  */
-export function shellWords(line: string): string[] {
+export function splitShellWords(line: string): string[] {
   const syntaxError = (problem: string) =>
     failure("invalid", `${JSON.stringify(line)}: ${problem}`);
   const words: string[] = [];

@@ -1,7 +1,7 @@
 /** The container commands `ps`, `logs` and `top`, and the generic `inspect` command. */
 import { failure } from "../../lib/errors.ts";
 import type { ContainerSummaryJson } from "../../specs/engine-types.ts";
-import { filterMap, timestamp } from "../../specs/values.ts";
+import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
 import type { Cli } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
@@ -58,7 +58,7 @@ const ps: CommandSpec = {
         all: flags.isEnabled("all") ? "1" : null,
         size: flags.isEnabled("size") ? "1" : null,
         limit: last > 0 ? String(last) : null,
-        filters: filterQuery(filterMap(flags.list("filter"))),
+        filters: filterQuery(parseFilterFlags(flags.list("filter"))),
       },
     });
     cli.out.write(
@@ -100,8 +100,8 @@ const logs: CommandSpec = {
         follow: flags.isEnabled("follow") ? "1" : null,
         timestamps: flags.isEnabled("timestamps") ? "1" : null,
         details: flags.isEnabled("details") ? "1" : null,
-        since: since === null ? null : timestamp(since, cli.now()),
-        until: until === null ? null : timestamp(until, cli.now()),
+        since: since === null ? null : parseTimestamp(since, cli.now()),
+        until: until === null ? null : parseTimestamp(until, cli.now()),
       },
       signal: cli.signal,
     });

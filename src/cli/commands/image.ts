@@ -3,7 +3,7 @@ import { createReadStream, statSync } from "node:fs";
 import type { Readable } from "node:stream";
 import { failure } from "../../lib/errors.ts";
 import type { ImageSummaryJson } from "../../specs/engine-types.ts";
-import { filterMap } from "../../specs/values.ts";
+import { parseFilterFlags } from "../../specs/values.ts";
 import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
@@ -45,7 +45,7 @@ const list: Omit<CommandSpec, "name"> = {
     quietFlag("Only show image IDs"),
   ],
   run: async ({ cli, args, flags }) => {
-    const filters = { ...filterMap(flags.list("filter")) };
+    const filters = { ...parseFilterFlags(flags.list("filter")) };
     if (args[0] !== undefined) filters["reference"] = { ...filters["reference"], [args[0]]: true };
     const images = await cli.engine().json<ImageSummaryJson[]>("GET", "/images/json", {
       query: {

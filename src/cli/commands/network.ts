@@ -2,7 +2,7 @@
 
 import { failure } from "../../lib/errors.ts";
 import type { NetworkCheckJson, NetworkJson } from "../../specs/engine-types.ts";
-import { filterMap, labelMap } from "../../specs/values.ts";
+import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { printLine } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
@@ -90,7 +90,7 @@ const create: CommandSpec = {
     if (subnets.length < ranges.length || subnets.length < gateways.length) {
       throw failure("invalid", "every ip-range or gateway must have a corresponding subnet");
     }
-    const auxiliary = labelMap(flags.list("aux-address"));
+    const auxiliary = parseKeyValuePairs(flags.list("aux-address"));
     const config = subnets.map((subnet, index) => ({
       Subnet: subnet,
       ...(ranges[index] === undefined ? {} : { IPRange: ranges[index] }),
@@ -108,7 +108,7 @@ const create: CommandSpec = {
       ...(flags.has("ipv6") ? { EnableIPv6: flags.isEnabled("ipv6") } : {}),
       IPAM: {
         Driver: flags.text("ipam-driver") ?? "default",
-        Options: labelMap(flags.list("ipam-opt")),
+        Options: parseKeyValuePairs(flags.list("ipam-opt")),
         Config: config,
       },
       Internal: flags.isEnabled("internal"),
@@ -116,8 +116,8 @@ const create: CommandSpec = {
       Ingress: flags.isEnabled("ingress"),
       ConfigOnly: flags.isEnabled("config-only"),
       ConfigFrom: configFrom === null ? null : { Network: configFrom },
-      Options: labelMap(flags.list("opt")),
-      Labels: labelMap(flags.list("label")),
+      Options: parseKeyValuePairs(flags.list("opt")),
+      Labels: parseKeyValuePairs(flags.list("label")),
     };
     const { Id } = await cli.engine().json<{ Id: string }>("POST", "/networks/create", { body });
     printLine(cli, Id);
@@ -138,7 +138,7 @@ const ls: CommandSpec = {
     quietFlag("Only display network IDs"),
   ],
   run: async ({ cli, flags }) => {
-    const filters = filterQuery(filterMap(flags.list("filter")));
+    const filters = filterQuery(parseFilterFlags(flags.list("filter")));
     const networks = await cli
       .engine()
       .json<NetworkJson[]>("GET", "/networks", { query: { filters } });

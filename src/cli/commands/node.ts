@@ -1,7 +1,7 @@
 /** The `shoal node` commands: ls, ps, inspect, update, drain, promote, demote and rm. */
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
-import { filterMap, labelMap } from "../../specs/values.ts";
+import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
@@ -33,7 +33,7 @@ const ls: CommandSpec = {
   arguments: [0, 0],
   flags: [filterFlag, listFormatFlag, quietFlag("Only display IDs")],
   run: async ({ cli, flags }) => {
-    const filters = filterQuery(filterMap(flags.list("filter")));
+    const filters = filterQuery(parseFilterFlags(flags.list("filter")));
     const nodes = await cli.engine().json<NodeJson[]>("GET", "/nodes", { query: { filters } });
     const isQuiet = flags.isEnabled("quiet");
     const info = isQuiet ? null : await cli.engine().json<InfoJson>("GET", "/info");
@@ -64,7 +64,10 @@ const ps: CommandSpec = {
     const code = await forEach(cli, args.length === 0 ? ["self"] : args, async (reference) => {
       const id = await resolveSelf(cli, reference);
       const node = await cli.engine().json<NodeJson>("GET", `/nodes/${id}`);
-      const filters = { ...filterMap(flags.list("filter")), node: { [node.ID]: true as const } };
+      const filters = {
+        ...parseFilterFlags(flags.list("filter")),
+        node: { [node.ID]: true as const },
+      };
       tasks.push(
         ...(await cli
           .engine()
@@ -122,7 +125,7 @@ const update: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const reference = args[0] ?? "";
     await changeNode(cli, reference, (node) => {
-      const labels = { ...node.Spec.Labels, ...labelMap(flags.list("label-add")) };
+      const labels = { ...node.Spec.Labels, ...parseKeyValuePairs(flags.list("label-add")) };
       for (const key of flags.list("label-rm")) {
         if (!(key in labels)) throw failure("invalid", `key ${key} doesn't exist in node's labels`);
         delete labels[key];

@@ -12,7 +12,7 @@ import type {
   TaskTemplateJson,
 } from "../../specs/engine-types.ts";
 import { parseNetwork } from "../../specs/service-values.ts";
-import { filterMap, timestamp } from "../../specs/values.ts";
+import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
 import { type Cli, printLine, printLines, terminalWidth, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
@@ -87,7 +87,7 @@ const ls: CommandSpec = {
   run: async ({ cli, flags }) => {
     const services = await cli.engine().json<ServiceJson[]>("GET", "/services", {
       query: {
-        filters: filterQuery(filterMap(flags.list("filter"))),
+        filters: filterQuery(parseFilterFlags(flags.list("filter"))),
         status: flags.isEnabled("quiet") ? null : "true",
       },
     });
@@ -119,7 +119,7 @@ const ps: CommandSpec = {
       else ids[id] = true;
     }
     if (Object.keys(ids).length > 0) {
-      const filters = { ...filterMap(flags.list("filter")), service: ids };
+      const filters = { ...parseFilterFlags(flags.list("filter")), service: ids };
       const tasks = await cli
         .engine()
         .json<TaskJson[]>("GET", "/tasks", { query: { filters: filterQuery(filters) } });
@@ -212,7 +212,7 @@ const logs: CommandSpec = {
         tail: flags.text("tail") ?? "all",
         follow: flags.isEnabled("follow") ? "1" : null,
         timestamps: flags.isEnabled("timestamps") ? "1" : null,
-        since: since === null ? null : timestamp(since, cli.now()),
+        since: since === null ? null : parseTimestamp(since, cli.now()),
       },
       signal: cli.signal,
     });

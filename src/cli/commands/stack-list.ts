@@ -2,7 +2,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import { stackLabel } from "../../specs/stack/stack.ts";
-import { filterMap } from "../../specs/values.ts";
+import { parseFilterFlags } from "../../specs/values.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
@@ -58,7 +58,7 @@ export const stackPs: CommandSpec = {
     quietFlag("Only display task IDs"),
   ],
   run: async ({ cli, args: [stack = ""], flags }) => {
-    const filters = filterMap([...flags.list("filter"), `label=${stackLabel}=${stack}`]);
+    const filters = parseFilterFlags([...flags.list("filter"), `label=${stackLabel}=${stack}`]);
     const query = { filters: filterQuery(filters) };
     const tasks = await cli.engine().json<TaskJson[]>("GET", "/tasks", { query });
     if (tasks.length === 0) throw failure("not-found", `nothing found in stack: ${stack}`);

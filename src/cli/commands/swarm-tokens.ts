@@ -4,7 +4,7 @@
  */
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
-import { labelMap } from "../../specs/values.ts";
+import { parseKeyValuePairs } from "../../specs/values.ts";
 import { printLine } from "../cli.ts";
 import { cloudConfig, type PackageSource, parsePackageSource } from "../cloud-init.ts";
 import type { CommandSpec } from "../command.ts";
@@ -80,7 +80,7 @@ const create: CommandSpec = {
         Role: args[0] ?? "",
         ExpiresIn: expires ?? (source === null ? 0 : userDataExpiryNs),
         Uses: flags.number("uses") ?? (source === null ? 0 : 1),
-        Labels: labelMap(flags.list("label")),
+        Labels: parseKeyValuePairs(flags.list("label")),
         Availability: flags.text("availability") ?? "",
       },
     });

@@ -2,7 +2,7 @@
 
 import { errorMessage } from "../../lib/errors.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
-import { filterMap, timestamp } from "../../specs/values.ts";
+import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
 import { printLine, printLines, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
@@ -121,9 +121,9 @@ const events: CommandSpec = {
     const template = format === null || format === "json" ? null : parseTemplate(format);
     const source = await cli.engine().stream("GET", "/events", {
       query: {
-        filters: filterQuery(filterMap(flags.list("filter"))),
-        since: since === null ? null : timestamp(since, cli.now()),
-        until: until === null ? null : timestamp(until, cli.now()),
+        filters: filterQuery(parseFilterFlags(flags.list("filter"))),
+        since: since === null ? null : parseTimestamp(since, cli.now()),
+        until: until === null ? null : parseTimestamp(until, cli.now()),
       },
       signal: cli.signal,
     });

@@ -4,9 +4,9 @@ import {
   formatGoDuration,
   goDurationNs,
   nanoCpus,
-  ramBytes,
-  shellWords,
-  timestamp,
+  parseByteSize,
+  parseTimestamp,
+  splitShellWords,
 } from "../../specs/values.ts";
 import { readJsonLines } from "./json-lines.ts";
 import { readFrames } from "./stdcopy.ts";
@@ -115,17 +115,17 @@ describe("values", () => {
     ]);
   });
   it("parses sizes, CPU counts, shell words and timestamps", () => {
-    expect([ramBytes("64m"), ramBytes("1.5GiB"), ramBytes("10"), ramBytes("x")]).toEqual([
-      67108864,
-      1610612736,
-      10,
-      null,
-    ]);
+    expect([
+      parseByteSize("64m"),
+      parseByteSize("1.5GiB"),
+      parseByteSize("10"),
+      parseByteSize("x"),
+    ]).toEqual([67108864, 1610612736, 10, null]);
     expect([nanoCpus("0.5"), nanoCpus(".25"), nanoCpus("2")]).toEqual([5e8, 2.5e8, 2e9]);
-    expect(shellWords(`a 'b c' "d\\"e" f\\ g ''`)).toEqual(["a", "b c", 'd"e', "f g", ""]);
-    expect(timestamp("10s", 20_000)).toBe("10.000000000");
-    expect(timestamp("2013-01-02T13:23:37Z", 0)).toBe("1357133017.000000000");
-    expect(() => timestamp("noon", 0)).toThrow("failed to parse");
+    expect(splitShellWords(`a 'b c' "d\\"e" f\\ g ''`)).toEqual(["a", "b c", 'd"e', "f g", ""]);
+    expect(parseTimestamp("10s", 20_000)).toBe("10.000000000");
+    expect(parseTimestamp("2013-01-02T13:23:37Z", 0)).toBe("1357133017.000000000");
+    expect(() => parseTimestamp("noon", 0)).toThrow("failed to parse");
   });
 });
 

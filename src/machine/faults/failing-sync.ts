@@ -9,7 +9,7 @@ import { rm } from "node:fs/promises";
 import { failure } from "../../lib/errors.ts";
 import { faultInjectionTimeoutMs, pollIntervalMs } from "../limits.ts";
 import { pause, run } from "../process.ts";
-import { isMissing } from "../store.ts";
+import { isNotFoundError } from "../store.ts";
 
 /**
  * The fault lasts until endFailingSyncs is called or the process exits. The PID of strace is stored
@@ -60,7 +60,7 @@ export async function endFailingSyncs(file: string): Promise<void> {
   } catch (error) {
     // If the PID file or the process is gone, the fault has already ended.
     const code = (error as NodeJS.ErrnoException).code ?? "";
-    if (!isMissing(error) && code !== "ESRCH") throw error;
+    if (!isNotFoundError(error) && code !== "ESRCH") throw error;
   }
   await rm(file, { force: true });
   await rm(`${file}.log`, { force: true });

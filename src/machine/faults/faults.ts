@@ -8,7 +8,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Driver } from "../driver.ts";
 import { isPinned, runInNamespace, switchName } from "../netns/network.ts";
 import type { MachineRecord } from "../record.ts";
-import { isMissing, type MachineStore, saveAtomically } from "../store.ts";
+import { isNotFoundError, type MachineStore, saveAtomically } from "../store.ts";
 import { type DelayedPort, delayedPortName, startDelay, stopDelay } from "./delay.ts";
 import { addFault, type Fault, type FaultKind, switchRules } from "./fault.ts";
 
@@ -29,7 +29,7 @@ export class Faults {
     try {
       text = await readFile(this.#file(), "utf8");
     } catch (error) {
-      if (isMissing(error)) return [];
+      if (isNotFoundError(error)) return [];
       throw error;
     }
     const value = JSON.parse(text) as { version?: unknown; faults?: unknown };
@@ -100,7 +100,7 @@ export class Faults {
   }
 
   async #updateFaults(change: (faults: readonly Fault[]) => readonly Fault[]): Promise<void> {
-    await this.#store.networkLocked(async () => {
+    await this.#store.withNetworkLock(async () => {
       const faults = change(await this.list());
       const records = new Map(
         (await this.#store.list(() => {})).map((entry) => [entry.name, entry]),

@@ -25,7 +25,7 @@ import { logTail } from "../log-tail.ts";
 import { exitCode, pause, run, runOrThrow } from "../process.ts";
 import type { MachineRecord, MachineState } from "../record.ts";
 import { shellQuote } from "../shell-quote.ts";
-import { isMissing, type MachineStore } from "../store.ts";
+import { isNotFoundError, type MachineStore } from "../store.ts";
 import {
   bootScript,
   handlesSigterm,
@@ -175,7 +175,7 @@ export class NetnsDriver implements Driver {
     await mkdir(this.#file(machine, "data"), { recursive: true, mode: 0o711 });
     await mkdir(this.#file(machine, "run"), { recursive: true, mode: 0o711 });
     await this.#createDisk(machine);
-    await this.#store.networkLocked(async () => {
+    await this.#store.withNetworkLock(async () => {
       const { hash } = this.#store;
       await createSwitch(switchName(hash), machine.gateway, machine.prefixLength);
       // The gateway is the first usable address of the subnet.
@@ -189,7 +189,7 @@ export class NetnsDriver implements Driver {
     if (this.#findRunningInit(machine) !== null) return;
     await this.#removeRuntimeState(machine);
     await this.create(machine);
-    await this.#store.networkLocked(() =>
+    await this.#store.withNetworkLock(() =>
       connectMachine({
         switchName: switchName(this.#store.hash),
         netns: this.#netns(machine),
@@ -469,7 +469,7 @@ export class NetnsDriver implements Driver {
     await killAll(this.#cgroup(machine));
     await removeCgroup(this.#cgroup(machine));
     updateCpuWeights(machinesCgroup);
-    await this.#store.networkLocked(() =>
+    await this.#store.withNetworkLock(() =>
       disconnectMachine(switchName(this.#store.hash), this.#netns(machine), machine.index),
     );
     await rm(this.#file(machine, "init.identity"), { force: true });
@@ -482,7 +482,7 @@ export class NetnsDriver implements Driver {
     try {
       text = readFileSync(this.#file(machine, "init.identity"), "utf8");
     } catch (error) {
-      if (isMissing(error)) return null;
+      if (isNotFoundError(error)) return null;
       throw error;
     }
     const identity = parseIdentity(text);
@@ -521,7 +521,7 @@ export class NetnsDriver implements Driver {
     try {
       if ((await stat(file)).size > logBytesMax) await rename(file, `${file}.1`);
     } catch (error) {
-      if (!isMissing(error)) throw error;
+      if (!isNotFoundError(error)) throw error;
     }
   }
 

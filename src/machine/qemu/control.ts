@@ -13,17 +13,17 @@ export async function runQmpCommand(
   command: "stop" | "cont" | "quit" | "query-status",
 ): Promise<{ readonly status?: string }> {
   const socket = connect(socketPath);
-  socket.setTimeout(qemuCommandTimeoutMs, () => socket.destroy(new Error("it did not respond")));
+  socket.setTimeout(qemuCommandTimeoutMs, () => socket.destroy(new Error("QEMU did not respond")));
   try {
-    const failed = new Promise<never>((_, reject) => socket.once("error", reject));
-    const response = exchange(
+    const socketError = new Promise<never>((_, reject) => socket.once("error", reject));
+    const response = negotiateAndExecute(
       createInterface(socket),
       (request) => {
         socket.write(`${JSON.stringify({ execute: request })}\n`);
       },
       command,
     );
-    return await Promise.race([response, failed]);
+    return await Promise.race([response, socketError]);
   } catch (error) {
     throw failure(
       "unavailable",
@@ -35,28 +35,29 @@ export async function runQmpCommand(
   }
 }
 
-async function exchange(
+async function negotiateAndExecute(
   lines: AsyncIterable<string>,
   send: (command: string) => void,
   command: string,
 ): Promise<{ readonly status?: string }> {
-  let isReady = false;
+  let hasNegotiated = false;
   for await (const line of lines) {
     const message = JSON.parse(line) as {
       QMP?: unknown;
       return?: { status?: string };
       error?: { desc?: string };
     };
-    if (message.error !== undefined) throw new Error(message.error.desc ?? "it refused");
+    if (message.error !== undefined)
+      throw new Error(message.error.desc ?? "QEMU rejected the command");
     if (message.QMP !== undefined) send("qmp_capabilities");
     else if (message.return !== undefined) {
-      if (isReady) return message.return;
-      isReady = true;
+      if (hasNegotiated) return message.return;
+      hasNegotiated = true;
       send(command);
     }
     // Other messages are events, which are ignored.
   }
   // QEMU may close the connection before it responds to quit.
   if (command === "quit") return {};
-  throw new Error("it closed the connection");
+  throw new Error("QEMU closed the connection");
 }

@@ -41,7 +41,7 @@ import { isProvisioned, type MachineRecord, type MachineState } from "../record.
 import { defaultApiPort, hostDirectory, writeHostFiles } from "../remote/host-files.ts";
 import { copyTree, installShoal, runOnHost, startShoal } from "../remote/install.ts";
 import { ensureKey, knownHostsLine, type SshTarget, sshCommand } from "../remote/ssh-command.ts";
-import { isMissing, type MachineStore } from "../store.ts";
+import { isNotFoundError, type MachineStore } from "../store.ts";
 import { runQmpCommand } from "./control.ts";
 import { type Accelerator, guestCommand, probeCommand } from "./guest-command.ts";
 import { guestStartScript } from "./guest-scripts.ts";
@@ -49,7 +49,7 @@ import { ensureImage, type GuestImage, getImagePaths, recipeForPackage } from ".
 import { firstBootFiles, type GuestKeys, waitUntilBooted, writeArchive } from "./stock-guest.ts";
 import { stockRecipe } from "./stock-image.ts";
 
-const neededTools: Readonly<Record<string, string>> = {
+const packagesByTool: Readonly<Record<string, string>> = {
   "qemu-system-x86_64": "qemu-system-x86",
   "qemu-img": "qemu-utils",
   "dpkg-deb": "dpkg",
@@ -128,12 +128,13 @@ export class QemuDriver implements Driver {
       throw failure("failed-precondition", "the qemu driver creates a network: run it as root");
     }
     this.#store.checkSocketPath(machine.name);
-    const missing: string[] = [];
-    for (const [tool, packageName] of Object.entries(neededTools)) {
-      if ((await run(["sh", "-c", `command -v ${tool}`])).code !== 0) missing.push(packageName);
+    const missingPackages: string[] = [];
+    for (const [tool, packageName] of Object.entries(packagesByTool)) {
+      if ((await run(["sh", "-c", `command -v ${tool}`])).code !== 0)
+        missingPackages.push(packageName);
     }
-    if (missing.length > 0) {
-      const packages = [...new Set(missing)].join(" ");
+    if (missingPackages.length > 0) {
+      const packages = [...new Set(missingPackages)].join(" ");
       throw failure(
         "failed-precondition",
         `the qemu driver needs more programs; install ${packages}`,
@@ -186,12 +187,14 @@ export class QemuDriver implements Driver {
     const wasRunning = this.#findRunningQemu(machine) !== null;
     if (!wasRunning) await this.#launch(machine);
     if (!machine.stock) return;
-    const failed = await waitUntilBooted(machine.name, this.ssh(machine), {
+    const failedUnits = await waitUntilBooted(machine.name, this.ssh(machine), {
       isRunning: () => this.#findRunningQemu(machine) !== null,
       logTail: () => this.logTail(machine),
     });
-    if (!wasRunning && failed.length > 0) {
-      this.#dependencies.say(`(${machine.name}) These systemd units failed: ${failed.join(", ")}`);
+    if (!wasRunning && failedUnits.length > 0) {
+      this.#dependencies.say(
+        `(${machine.name}) These systemd units failed: ${failedUnits.join(", ")}`,
+      );
     }
     if (isProvisioned(machine) && !existsSync(this.#file(machine, "installed"))) {
       await this.upgrade(machine);
@@ -203,7 +206,7 @@ export class QemuDriver implements Driver {
     await this.#writeMachineArchive(machine);
     const port = portName(machine.index);
     const namespace = switchName(this.#store.hash);
-    await this.#store.networkLocked(() => createTapPort(namespace, port));
+    await this.#store.withNetworkLock(() => createTapPort(namespace, port));
     const image = getImagePaths(await this.#imageDirectory(machine));
     const pidFile = this.#file(machine, "qemu.pid");
     await rm(pidFile, { force: true });
@@ -211,7 +214,7 @@ export class QemuDriver implements Driver {
     const command = guestCommand({
       name: machine.name,
       accelerator,
-      processors: machine.size?.processors ?? 1,
+      cpuCount: machine.size?.processors ?? 1,
       memoryMb: machine.size?.memoryMb ?? defaultMemoryMb,
       kernel: image.kernel,
       ramdisk: image.ramdisk,
@@ -223,16 +226,19 @@ export class QemuDriver implements Driver {
       isStock: Boolean(machine.stock),
       port,
       mac: machineMac(this.#store.hash, machine.index),
-      console: this.#file(machine, "machine.log"),
-      control: this.#file(machine, "qemu.sock"),
+      consoleLog: this.#file(machine, "machine.log"),
+      qmpSocket: this.#file(machine, "qemu.sock"),
       pidFile,
     });
     await runOrThrow(`starting ${machine.name}`, [
       ...["nsenter", `--net=${netnsFile(namespace)}`, "--", ...command],
     ]);
     const pid = (await readFile(pidFile, "utf8")).trim();
-    const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
-    await writeFile(this.#file(machine, "init.identity"), boot + readFileSync(`/proc/${pid}/stat`));
+    const bootId = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
+    await writeFile(
+      this.#file(machine, "init.identity"),
+      bootId + readFileSync(`/proc/${pid}/stat`),
+    );
   }
 
   async stop(machine: MachineRecord): Promise<void> {
@@ -258,14 +264,14 @@ export class QemuDriver implements Driver {
       await disablePort(switchName(this.#store.hash), portName(machine.index));
       process.kill(guest.pid, "SIGKILL");
       if (!(await waitForExit(guest, killWaitMs))) {
-        const waited = `${killWaitMs / 1000} s after SIGKILL`;
+        const elapsedText = `${killWaitMs / 1000} s after SIGKILL`;
         throw failure(
           "internal",
-          `killing machine ${machine.name}: QEMU is still running ${waited}`,
+          `killing machine ${machine.name}: QEMU is still running ${elapsedText}`,
         );
       }
     }
-    await this.#store.networkLocked(() =>
+    await this.#store.withNetworkLock(() =>
       removePort(switchName(this.#store.hash), portName(machine.index)),
     );
     for (const file of ["init.identity", "qemu.pid", "qemu.sock"]) {
@@ -350,7 +356,7 @@ export class QemuDriver implements Driver {
    */
   async #writeMachineArchive(machine: MachineRecord): Promise<void> {
     if (machine.stock) {
-      const files = firstBootFiles(machine, await this.#keys(machine));
+      const files = firstBootFiles(machine, await this.#ensureKeys(machine));
       return await writeArchive(this.#file(machine, "own.tar"), files);
     }
     const root = await this.#stageMachineFiles(machine);
@@ -375,7 +381,7 @@ export class QemuDriver implements Driver {
       addresses: [machine.address, "127.0.0.1"],
     });
     if (machine.stock) return root;
-    const { authorizedKey } = await this.#keys(machine);
+    const { authorizedKey } = await this.#ensureKeys(machine);
     await mkdir(join(root, "root/.ssh"), { recursive: true, mode: 0o700 });
     await writeFile(join(root, "root/.ssh/authorized_keys"), authorizedKey, { mode: 0o600 });
     const settings = {
@@ -391,7 +397,7 @@ export class QemuDriver implements Driver {
   }
 
   /** Creates the SSH keys of the user and the guest unless they exist. */
-  async #keys(machine: MachineRecord): Promise<GuestKeys> {
+  async #ensureKeys(machine: MachineRecord): Promise<GuestKeys> {
     const authorizedKey = await ensureKey(this.#file(machine, "id_ed25519"), "shoal-machine");
     const hostPublicKey = await ensureKey(this.#file(machine, "host_key"), machine.name);
     const knownHost = knownHostsLine(machine.address, 22, hostPublicKey);
@@ -402,7 +408,7 @@ export class QemuDriver implements Driver {
 
   async #connectHost(machine: MachineRecord): Promise<void> {
     const { hash } = this.#store;
-    await this.#store.networkLocked(async () => {
+    await this.#store.withNetworkLock(async () => {
       await createSwitch(switchName(hash), machine.gateway, machine.prefixLength);
       const base = parseAddress(machine.gateway) - 1;
       await connectHost(switchName(hash), hostInterface(hash), {
@@ -466,7 +472,7 @@ export class QemuDriver implements Driver {
       const identity = parseIdentity(text);
       return identity !== null && isAlive(identity) ? identity : null;
     } catch (error) {
-      if (isMissing(error)) return null;
+      if (isNotFoundError(error)) return null;
       throw error;
     }
   }

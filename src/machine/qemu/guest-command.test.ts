@@ -4,7 +4,7 @@ import { type GuestPlan, guestCommand, probeCommand } from "./guest-command.ts";
 const plan: GuestPlan = {
   name: "vm1",
   accelerator: "tcg",
-  processors: 2,
+  cpuCount: 2,
   memoryMb: 512,
   kernel: "/c/kernel",
   ramdisk: "/c/ramdisk",
@@ -12,8 +12,8 @@ const plan: GuestPlan = {
   isStock: false,
   port: "v3",
   mac: "02:53:00:00:00:03",
-  console: "/m/machine.log",
-  control: "/m/qemu.sock",
+  consoleLog: "/m/machine.log",
+  qmpSocket: "/m/qemu.sock",
   pidFile: "/m/qemu.pid",
 };
 const after = (words: readonly string[], flag: string): string[] =>

@@ -6,22 +6,22 @@ export type Accelerator = "kvm" | "tcg";
 export interface GuestPlan {
   readonly name: string;
   readonly accelerator: Accelerator;
-  readonly processors: number;
+  readonly cpuCount: number;
   readonly memoryMb: number;
   readonly kernel: string;
   readonly ramdisk: string;
   /** The disk files for /dev/vda, vdb and vdc. Only the first is writable. */
   readonly disks: readonly [disk: string, ...archives: string[]];
   /**
-   * Whether the guest boots systemd. Such a guest can reboot, whereas QEMU exits when any other
-   * guest reboots.
+   * Whether the guest boots systemd. Such a guest can reboot. For any other guest, a reboot makes
+   * QEMU exit.
    */
   readonly isStock: boolean;
   readonly port: string;
   readonly mac: string;
-  readonly console: string;
+  readonly consoleLog: string;
   /** The path of the QMP socket. */
-  readonly control: string;
+  readonly qmpSocket: string;
   readonly pidFile: string;
 }
 
@@ -38,21 +38,21 @@ export function guestCommand(plan: GuestPlan): readonly string[] {
     ],
     ...["-device", `virtio-blk-pci,drive=disk${index}`],
   ]);
-  const append = [
+  const kernelCommandLine = [
     kernelArguments,
     ...(plan.isStock ? [] : [exitOnPanic]),
     // QEMU reuses translated code only at the same address, so programs start much faster without address randomization.
     ...(plan.accelerator === "tcg" ? ["norandmaps"] : []),
   ];
   return [
-    ...machineArguments(plan.name, plan.accelerator, plan.memoryMb, plan.processors),
-    ...["-kernel", plan.kernel, "-initrd", plan.ramdisk, "-append", append.join(" ")],
+    ...machineArguments(plan.name, plan.accelerator, plan.memoryMb, plan.cpuCount),
+    ...["-kernel", plan.kernel, "-initrd", plan.ramdisk, "-append", kernelCommandLine.join(" ")],
     ...(plan.isStock ? [] : ["-no-reboot"]),
     ...disks,
     ...["-netdev", `tap,id=net0,ifname=${plan.port},script=no,downscript=no`],
     ...["-device", `virtio-net-pci,netdev=net0,mac=${plan.mac},romfile=`],
-    ...["-device", "virtio-rng-pci", "-serial", `file:${plan.console}`],
-    ...["-qmp", `unix:${escapeCommas(plan.control)},server=on,wait=off`],
+    ...["-device", "virtio-rng-pci", "-serial", `file:${plan.consoleLog}`],
+    ...["-qmp", `unix:${escapeCommas(plan.qmpSocket)},server=on,wait=off`],
     ...["-daemonize", "-pidfile", plan.pidFile],
   ];
 }

@@ -14,7 +14,7 @@ import { run, runOrThrow } from "../process.ts";
 import { type ImageRecipe, minimalRecipe, needsDebianNode } from "./image-scripts.ts";
 
 export interface GuestImage {
-  readonly folder: string;
+  readonly directory: string;
   readonly disk: string;
   readonly kernel: string;
   readonly ramdisk: string;
@@ -56,7 +56,7 @@ export async function ensureImage(
 
 export function getImagePaths(directory: string): GuestImage {
   return {
-    folder: directory,
+    directory: directory,
     disk: join(directory, "disk.ext4"),
     kernel: join(directory, "kernel"),
     ramdisk: join(directory, "ramdisk"),
@@ -69,8 +69,8 @@ async function buildImage(
   recipe: ImageRecipe,
   report: (line: string) => void,
 ): Promise<void> {
-  const found = await run(["sh", "-c", "command -v mmdebstrap && command -v mke2fs"]);
-  if (found.code !== 0) {
+  const toolLookup = await run(["sh", "-c", "command -v mmdebstrap && command -v mke2fs"]);
+  if (toolLookup.code !== 0) {
     throw failure(
       "failed-precondition",
       "building the virtual machine image requires mmdebstrap and mke2fs; install mmdebstrap and e2fsprogs",

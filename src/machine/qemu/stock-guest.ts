@@ -28,7 +28,7 @@ export function firstBootFiles(
   const privateFile = (text: string): GuestFile => ({ text, mode: 0o600 });
   const { name, address, prefixLength, gateway } = machine;
   const userData = machine.stock?.userData ?? null;
-  const seed = "var/lib/cloud/seed/nocloud";
+  const seedDirectory = "var/lib/cloud/seed/nocloud";
   return {
     "etc/hostname": publicFile(`${name}\n`),
     "etc/hosts": publicFile(`127.0.0.1 localhost\n127.0.1.1 ${name}\n::1 localhost\n`),
@@ -44,10 +44,10 @@ export function firstBootFiles(
     ...(userData === null
       ? { "etc/cloud/cloud-init.disabled": publicFile("") }
       : {
-          [`${seed}/meta-data`]: publicFile(
+          [`${seedDirectory}/meta-data`]: publicFile(
             `${JSON.stringify({ "instance-id": name, "local-hostname": name })}\n`,
           ),
-          [`${seed}/user-data`]: privateFile(userData),
+          [`${seedDirectory}/user-data`]: privateFile(userData),
         }),
   };
 }
@@ -89,9 +89,9 @@ export async function waitUntilBooted(
     const seconds = Math.max(1, Math.ceil((deadline - Date.now()) / 1000));
     const ssh = sshCommand(target, ["sh", "-c", script], false);
     const { stdout, stderr } = await run(["timeout", String(seconds), ...ssh]);
-    const [state = "", ...failed] = stdout.trim().split("\n");
+    const [state = "", ...failedUnitLines] = stdout.trim().split("\n");
     if (state === "running" || state === "degraded") {
-      return failed.map((line) => line.split(" ")[0] ?? "");
+      return failedUnitLines.map((line) => line.split(" ")[0] ?? "");
     }
     if (!guest.isRunning() || Date.now() > deadline) {
       const reason = guest.isRunning()

@@ -8,8 +8,8 @@ import { join } from "node:path";
 import { withLock } from "../lock.ts";
 import { runOrThrow } from "../process.ts";
 
-const authorityDays = 3650;
-const certificateDays = 1095;
+const caValidityDays = 3650;
+const certificateValidityDays = 1095;
 
 /** The DNS names and IP addresses for which a server certificate is valid. */
 export interface ServerNames {
@@ -48,14 +48,24 @@ export function opensslConfig(
  * Creates ca.pem, cert.pem and key.pem in `directory` unless they exist. These are the file names
  * that Docker clients expect.
  */
-export async function ensureClient(directory: string): Promise<void> {
+export async function ensureClientCertificates(directory: string): Promise<void> {
   await withLock(`certificates in ${directory}`, async () => {
     await mkdir(directory, { recursive: true, mode: 0o700 });
     if (!existsSync(join(directory, "ca.pem"))) {
-      await issue(directory, "ca", opensslConfig("shoal-machine", "authority"), authorityDays);
+      await issueCertificate(
+        directory,
+        "ca",
+        opensslConfig("shoal-machine", "authority"),
+        caValidityDays,
+      );
     }
     if (!existsSync(join(directory, "cert.pem"))) {
-      await issue(directory, "client", opensslConfig("shoal", null), certificateDays);
+      await issueCertificate(
+        directory,
+        "client",
+        opensslConfig("shoal", null),
+        certificateValidityDays,
+      );
       await rename(join(directory, "client-key.pem"), join(directory, "key.pem"));
       await rename(join(directory, "client.pem"), join(directory, "cert.pem"));
     }
@@ -63,39 +73,48 @@ export async function ensureClient(directory: string): Promise<void> {
 }
 
 /** Creates server.pem and server-key.pem in `target`, signed by the CA in `directory`. */
-export async function issueServer(
+export async function issueServerCertificate(
   directory: string,
   target: string,
   server: ServerNames,
 ): Promise<void> {
   const name = server.names[0] ?? "machine";
-  await issue(directory, "server", opensslConfig(name, server), certificateDays, target);
+  await issueCertificate(
+    directory,
+    "server",
+    opensslConfig(name, server),
+    certificateValidityDays,
+    target,
+  );
 }
 
-/** Removes the CA and the client certificate. The next call to ensureClient creates new ones. */
+/**
+ * Removes the CA and the client certificate. The next call to ensureClientCertificates creates new
+ * ones.
+ */
 export async function removeClientCertificates(directory: string): Promise<void> {
   for (const file of ["cert.pem", "key.pem", "ca.pem", "ca-key.pem"]) {
     await rm(join(directory, file), { force: true });
   }
 }
 
-async function issue(
+async function issueCertificate(
   directory: string,
   name: string,
-  request: string,
+  configText: string,
   days: number,
   target: string = directory,
 ): Promise<void> {
-  const signer =
+  const signingArgs =
     name === "ca"
       ? []
       : ["-CA", join(directory, "ca.pem"), "-CAkey", join(directory, "ca-key.pem")];
   const [certificate, key] = [join(target, `${name}.pem`), join(target, `${name}-key.pem`)];
   const configFile = `${certificate}.request`;
-  await writeFile(configFile, request);
+  await writeFile(configFile, configText);
   await runOrThrow(`creating certificate ${certificate}`, [
     ...["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"],
-    ...["-noenc", "-sha256", "-days", String(days), "-config", configFile, ...signer],
+    ...["-noenc", "-sha256", "-days", String(days), "-config", configFile, ...signingArgs],
     ...["-keyout", `${key}.new`, "-out", `${certificate}.new`],
   ]);
   await rm(configFile);

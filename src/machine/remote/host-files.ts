@@ -6,7 +6,11 @@ import { copyFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { MachineRecord } from "../record.ts";
 import { shellQuote } from "../shell-quote.ts";
-import { ensureClient, issueServer, type ServerNames } from "./certificates.ts";
+import {
+  ensureClientCertificates,
+  issueServerCertificate,
+  type ServerNames,
+} from "./certificates.ts";
 
 /** The directory of these files on the machine. */
 export const hostDirectory = "/etc/shoal/machine";
@@ -21,9 +25,9 @@ export async function writeHostFiles(
 ): Promise<void> {
   const directory = join(root, hostDirectory);
   await mkdir(directory, { recursive: true, mode: 0o755 });
-  await ensureClient(certificates);
+  await ensureClientCertificates(certificates);
   await copyFile(join(certificates, "ca.pem"), join(directory, "ca.pem"));
-  await issueServer(certificates, directory, server);
+  await issueServerCertificate(certificates, directory, server);
   await writeFile(join(directory, "daemon"), daemonScript(machine));
 }
 

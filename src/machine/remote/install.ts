@@ -9,9 +9,9 @@ import { type SshTarget, sshCommand } from "./ssh-command.ts";
 const packagePath = "/var/cache/shoal-machine/shoal.deb";
 
 /**
- * Installs any missing dependencies and then the package. Earlier packages do not bundle Node.js
- * and recommend Debian's, which is installed for them. The package does not start the daemon,
- * because it finds the machine's settings on the host.
+ * Installs any missing dependencies and then the package. Earlier packages do not bundle Node.js,
+ * so Debian's nodejs package is installed for them. Installing the package does not start the
+ * daemon, because the package detects the machine's settings on the host.
  */
 const installScript = `set -e
 command -v dpkg > /dev/null || { echo "this is not a Debian system: dpkg is missing" >&2; exit 1; }
@@ -33,8 +33,8 @@ shoal --version
 `;
 
 /**
- * Starts or restarts shoald, with the package's units under systemd and supervised by shoal-core
- * otherwise. Containers keep running during a restart.
+ * Starts or restarts shoald. On a host with systemd, it uses the package's units. On other hosts,
+ * shoal-core supervises the daemon. Containers keep running during a restart.
  */
 const startScript = `set -e
 if [ -d /run/systemd/system ]; then
@@ -66,11 +66,11 @@ export async function installShoal(
   root: string,
   packageFile: string,
 ): Promise<string> {
-  const copied = join(root, packagePath);
-  await mkdir(join(copied, ".."), { recursive: true });
-  await copyFile(packageFile, copied);
+  const stagedPackage = join(root, packagePath);
+  await mkdir(join(stagedPackage, ".."), { recursive: true });
+  await copyFile(packageFile, stagedPackage);
   await copyTree(target, root);
-  await rm(copied);
+  await rm(stagedPackage);
   const version = await runOnHost(target, "installing Shoal", ["sh", "-c", installScript]);
   await startShoal(target);
   return version.trim();

@@ -14,7 +14,7 @@ export interface SshTarget {
 }
 
 /** The SSH connection timeout. */
-const connectSeconds = 30;
+const connectTimeoutSeconds = 30;
 
 /**
  * Returns the ssh command line that runs `argv` on the target, with each argument quoted. The
@@ -36,7 +36,7 @@ export function sshOptions(target: SshTarget): readonly string[] {
   const options = [
     ...["StrictHostKeyChecking=yes", `UserKnownHostsFile=${target.knownHosts}`],
     ...["GlobalKnownHostsFile=/dev/null", "BatchMode=yes", "LogLevel=ERROR"],
-    ...[`ConnectTimeout=${connectSeconds}`, "ServerAliveInterval=15"],
+    ...[`ConnectTimeout=${connectTimeoutSeconds}`, "ServerAliveInterval=15"],
     ...(target.keyFile === null ? [] : ["IdentitiesOnly=yes", `IdentityFile=${target.keyFile}`]),
   ];
   return ["-F", "/dev/null", ...options.flatMap((option) => ["-o", option])];

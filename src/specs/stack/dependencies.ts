@@ -9,31 +9,31 @@ import { type Dict, YamlNode } from "./yaml-node.ts";
  * and dependencies that would form a cycle are removed with a warning.
  */
 export function orderServices(services: Dict, warn: (message: string) => void): Dict {
-  const all = new YamlNode(services, "services");
+  const servicesNode = new YamlNode(services, "services");
   const ordered = new Map<string, Dict>();
   const visiting = new Set<string>();
-  const enter = (name: string) => {
+  const startVisit = (name: string) => {
     visiting.add(name);
-    const pending = all.at(name).at("depends_on").entries().reverse();
+    const pending = servicesNode.child(name).child("depends_on").entries().reverse();
     return { name, pending, kept: [] as [string, unknown][] };
   };
   for (const root of Object.keys(services)) {
-    const path = ordered.has(root) ? [] : [enter(root)];
-    for (let current = path.at(-1); current !== undefined; current = path.at(-1)) {
+    const stack = ordered.has(root) ? [] : [startVisit(root)];
+    for (let current = stack.at(-1); current !== undefined; current = stack.at(-1)) {
       const { name, pending, kept } = current;
       const [dependency, entry] = pending.pop() ?? [];
       const warningPrefix = `Ignoring depends_on of service ${name} on ${dependency}`;
       if (dependency === undefined) {
         ordered.set(name, { ...(services[name] as Dict), depends_on: Object.fromEntries(kept) });
         visiting.delete(name);
-        path.pop();
+        stack.pop();
       } else if (!Object.hasOwn(services, dependency))
         warn(`${warningPrefix}: the service is not defined`);
       else if (visiting.has(dependency))
         warn(`${warningPrefix}: the services would wait for each other`);
       else {
         kept.push([dependency, entry?.value]);
-        if (!ordered.has(dependency)) path.push(enter(dependency));
+        if (!ordered.has(dependency)) stack.push(startVisit(dependency));
       }
     }
   }

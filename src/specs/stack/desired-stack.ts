@@ -21,7 +21,10 @@ type FileKind = (typeof fileKinds)[number];
 /** Every node has these networks, so a stack can use them without a check. */
 const predefinedNetworks = ["host", "bridge", "none"];
 
-/** This type is plain JSON, because the dashboard sends it to its page. */
+/**
+ * The objects that a stack file describes. This type is plain JSON, because the dashboard sends it
+ * to the browser.
+ */
 export interface DesiredStack {
   readonly name: string;
   readonly networks: readonly DesiredObject[];
@@ -48,8 +51,8 @@ export function toDesiredStack(
   const files = fileKinds.flatMap((kind) =>
     new YamlNode(stack.file[`${kind}s`], `${kind}s`).entries().flatMap(([key, definition]) => {
       if (externalName(definition, key) !== null) return [];
-      const path = definition.at("file").text();
-      const hasDriver = definition.at("driver").text() !== "";
+      const path = definition.child("file").text();
+      const hasDriver = definition.child("driver").text() !== "";
       if (path === "" && !hasDriver) {
         throw definition.invalid(": specify a file, or set external to true");
       }
@@ -65,7 +68,7 @@ export function toDesiredStack(
   const externalNetworks: string[] = [];
   const usedNetworks = new Set(serviceEntries.flatMap(([, service]) => networkNames(service)));
   for (const key of [...usedNetworks].sort()) {
-    const definition = new YamlNode(stack.file.networks, "networks").at(key);
+    const definition = new YamlNode(stack.file.networks, "networks").child(key);
     const networkName = swarmName(stack, definition, key);
     if (externalName(definition, key) === null) {
       networks.push({ name: networkName, body: networkBody(stack, definition, networkName) });

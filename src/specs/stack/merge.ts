@@ -1,15 +1,18 @@
 /** Merges the definitions of a service from two stack files. Both are in the long syntax. */
 import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 
-/** Lists in which a later entry replaces the earlier one with the same identity. */
-const identities: Readonly<Record<string, (entry: YamlNode) => string>> = {
-  configs: (entry) => entry.at("source").text(),
-  secrets: (entry) => entry.at("source").text(),
-  volumes: (entry) => entry.at("target").text(),
+/**
+ * Computes the key of a list entry, for each list in which a later entry replaces an earlier entry
+ * with the same key.
+ */
+const entryKeyFunctions: Readonly<Record<string, (entry: YamlNode) => string>> = {
+  configs: (entry) => entry.child("source").text(),
+  secrets: (entry) => entry.child("source").text(),
+  volumes: (entry) => entry.child("target").text(),
   ports(entry) {
-    const published = entry.at("published").numberOrNull() ?? 0;
-    const protocol = entry.at("protocol").text() || "tcp";
-    return `${published}/${protocol}/${published === 0 ? entry.at("target").text() : ""}`;
+    const published = entry.child("published").numberOrNull() ?? 0;
+    const protocol = entry.child("protocol").text() || "tcp";
+    return `${published}/${protocol}/${published === 0 ? entry.child("target").text() : ""}`;
   },
 };
 /** Mappings with user-defined keys. A later value replaces the earlier one even if it is empty. */
@@ -23,8 +26,8 @@ export function mergeService(base: Dict, override: Dict): Dict {
 
 function merge(base: unknown, override: unknown, path: string): unknown {
   if (base === undefined || base === null) return override ?? base;
-  const identity = identities[path];
-  if (identity !== undefined) return mergeEntries([base, override ?? []].flat(), identity);
+  const getEntryKey = entryKeyFunctions[path];
+  if (getEntryKey !== undefined) return mergeEntries([base, override ?? []].flat(), getEntryKey);
   if (override === undefined || override === null || override === "") return base;
   if (Array.isArray(base) && Array.isArray(override)) {
     if (!replacedLists.test(path)) return [...base, ...override];
@@ -39,15 +42,17 @@ function merge(base: unknown, override: unknown, path: string): unknown {
   return Object.fromEntries(
     Object.keys({ ...base, ...override }).map((key) => [
       key,
-      merge(earlier.at(key).value, later.at(key).value, path === "" ? key : `${path}.${key}`),
+      merge(earlier.child(key).value, later.child(key).value, path === "" ? key : `${path}.${key}`),
     ]),
   );
 }
 
 function mergeEntries(
   entries: readonly unknown[],
-  identity: (entry: YamlNode) => string,
+  getEntryKey: (entry: YamlNode) => string,
 ): unknown[] {
-  const byIdentity = new Map(entries.map((entry) => [identity(new YamlNode(entry, "")), entry]));
-  return [...byIdentity].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry);
+  const entriesByKey = new Map(
+    entries.map((entry) => [getEntryKey(new YamlNode(entry, "")), entry]),
+  );
+  return [...entriesByKey].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, entry]) => entry);
 }

@@ -1,7 +1,7 @@
 /** Converts the volumes of a stack's service to mounts. */
 import { failure } from "../../lib/errors.ts";
 import type { MountJson } from "../engine-types.ts";
-import { compact } from "../service-values.ts";
+import { omitEmpty } from "../service-values.ts";
 import { externalName, type Stack } from "./stack.ts";
 import { type Dict, YamlNode } from "./yaml-node.ts";
 
@@ -10,7 +10,7 @@ const propagations = new Set(["private", "rprivate", "shared", "rshared", "slave
  * The known mount types. The last three are passed on so that the engine can reject them
  * explicitly.
  */
-const types = ["volume", "bind", "tmpfs", "image", "npipe", "cluster"];
+const mountTypes = ["volume", "bind", "tmpfs", "image", "npipe", "cluster"];
 
 /** Expands `[SOURCE:]TARGET[:OPTIONS]` to the long syntax. Throws `invalid`. */
 export function expandVolume(volume: YamlNode): Dict {
@@ -41,23 +41,23 @@ export function expandVolume(volume: YamlNode): Dict {
 
 /** Converts a volume in the long syntax. Throws `invalid`. */
 export function toMount(stack: Stack, volume: YamlNode): MountJson {
-  const type = volume.at("type").text() || "volume";
-  const source = volume.at("source").text();
-  if (!types.includes(type)) {
+  const type = volume.child("type").text() || "volume";
+  const source = volume.child("source").text();
+  if (!mountTypes.includes(type)) {
     throw volume.invalid(`: volume type must be volume, bind or tmpfs, not ${type}`);
   }
-  for (const other of ["volume", "bind", "tmpfs"]) {
-    if (other === type || !volume.at(other).isSet) continue;
-    throw volume.invalid(`: ${other} options are incompatible with type ${type}`);
+  for (const optionsType of ["volume", "bind", "tmpfs"]) {
+    if (optionsType === type || !volume.child(optionsType).isSet) continue;
+    throw volume.invalid(`: ${optionsType} options are incompatible with type ${type}`);
   }
-  const common = compact({
+  const common = omitEmpty({
     Type: type,
     Source: source,
-    Target: volume.at("target").text(),
-    ReadOnly: volume.at("read_only").flag(),
-    Consistency: volume.at("consistency").text(),
+    Target: volume.child("target").text(),
+    ReadOnly: volume.child("read_only").boolean(),
+    Consistency: volume.child("consistency").text(),
   });
-  const options = volume.at(type);
+  const options = volume.child(type);
   switch (type) {
     case "volume":
       return source === "" ? common : { ...common, ...namedVolume(stack, volume, source) };
@@ -70,13 +70,15 @@ export function toMount(stack: Stack, volume: YamlNode): MountJson {
       return {
         ...common,
         Source: stack.path(source),
-        ...compact({ BindOptions: compact({ Propagation: options.at("propagation").text() }) }),
+        ...omitEmpty({
+          BindOptions: omitEmpty({ Propagation: options.child("propagation").text() }),
+        }),
       };
     case "tmpfs":
       if (source !== "") throw volume.invalid(": invalid tmpfs source, source must be empty");
       return {
         ...common,
-        ...compact({ TmpfsOptions: compact({ SizeBytes: options.at("size").bytes() }) }),
+        ...omitEmpty({ TmpfsOptions: omitEmpty({ SizeBytes: options.child("size").bytes() }) }),
       };
     default:
       return common;
@@ -87,21 +89,24 @@ function namedVolume(stack: Stack, volume: YamlNode, source: string): MountJson 
   if (!Object.hasOwn(stack.file.volumes, source)) {
     throw failure("invalid", `${volume.keyPath}: undefined volume ${JSON.stringify(source)}`);
   }
-  const definition = new YamlNode(stack.file.volumes, "volumes").at(source);
-  const options = compact({
-    NoCopy: volume.at("volume").at("nocopy").flag(),
-    Subpath: volume.at("volume").at("subpath").text(),
+  const definition = new YamlNode(stack.file.volumes, "volumes").child(source);
+  const options = omitEmpty({
+    NoCopy: volume.child("volume").child("nocopy").boolean(),
+    Subpath: volume.child("volume").child("subpath").text(),
   });
   const external = externalName(definition, source);
   if (external !== null) return { Source: external, VolumeOptions: options };
-  const [driver, driverOptions] = [definition.at("driver").text(), definition.at("driver_opts")];
+  const [driver, driverOptions] = [
+    definition.child("driver").text(),
+    definition.child("driver_opts"),
+  ];
   return {
-    Source: definition.at("name").text() || stack.scoped(source),
+    Source: definition.child("name").text() || stack.scopedName(source),
     VolumeOptions: {
       ...options,
-      Labels: stack.labels(definition.at("labels").map()),
+      Labels: stack.labels(definition.child("labels").map()),
       ...((driver !== "" || driverOptions.isSet) && {
-        DriverConfig: compact({ Name: driver, Options: driverOptions.map() }),
+        DriverConfig: omitEmpty({ Name: driver, Options: driverOptions.map() }),
       }),
     },
   };

@@ -1,37 +1,37 @@
 /** Builds the create requests for the networks, secrets and configs of a stack file. */
-import { compact } from "../service-values.ts";
+import { omitEmpty } from "../service-values.ts";
 import type { Stack } from "./stack.ts";
 import type { YamlNode } from "./yaml-node.ts";
 
 export function networkBody(stack: Stack, network: YamlNode, name: string): object {
-  const ipam = network.at("ipam");
+  const ipam = network.child("ipam");
   const subnets = ipam
-    .at("config")
+    .child("config")
     .list()
-    .map((entry) => ({ Subnet: entry.at("subnet").text() }));
+    .map((entry) => ({ Subnet: entry.child("subnet").text() }));
   return {
     Name: name,
-    Driver: network.at("driver").text() || "overlay",
-    Labels: stack.labels(network.at("labels").map()),
-    ...compact({
-      Options: network.at("driver_opts").map(),
-      Internal: network.at("internal").flag(),
-      Attachable: network.at("attachable").flag(),
-      IPAM: compact({ Driver: ipam.at("driver").text(), Config: subnets }),
+    Driver: network.child("driver").text() || "overlay",
+    Labels: stack.labels(network.child("labels").map()),
+    ...omitEmpty({
+      Options: network.child("driver_opts").map(),
+      Internal: network.child("internal").boolean(),
+      Attachable: network.child("attachable").boolean(),
+      IPAM: omitEmpty({ Driver: ipam.child("driver").text(), Config: subnets }),
     }),
   };
 }
 
 /** Builds the create request for a secret or config. `data` is its content in base64. */
 export function fileBody(stack: Stack, file: YamlNode, name: string, data: string): object {
-  const templateDriver = file.at("template_driver").text();
-  const secretDriver = compact({
-    Name: file.at("driver").text(),
-    Options: file.at("driver_opts").map(),
+  const templateDriver = file.child("template_driver").text();
+  const secretDriver = omitEmpty({
+    Name: file.child("driver").text(),
+    Options: file.child("driver_opts").map(),
   });
   return {
     Name: name,
-    Labels: stack.labels(file.at("labels").map()),
+    Labels: stack.labels(file.child("labels").map()),
     Data: data,
     ...(secretDriver.Name !== undefined && { Driver: secretDriver }),
     ...(templateDriver !== "" && { Templating: { Name: templateDriver } }),

@@ -1,27 +1,27 @@
 /** The keys and value types of a stack file, for Compose file versions 3.0 to 3.13. */
 
-export type Kind = "string" | "number" | "integer" | "boolean" | "null" | "mapping" | "list";
+export type ValueKind = "string" | "number" | "integer" | "boolean" | "null" | "mapping" | "list";
 
 /** The schema for one value in the file. */
-export interface Shape {
-  readonly kinds: readonly Kind[];
+export interface Schema {
+  readonly kinds: readonly ValueKind[];
   /** The minor version that introduced the key. */
   readonly since?: number;
   /** Whether a string that results from interpolation is converted to the first kind. */
-  readonly casts?: true;
+  readonly castsInterpolated?: true;
   /** Whether the value is converted to a string, regardless of its type. */
-  readonly printed?: true;
+  readonly isStringified?: true;
   readonly unsigned?: true;
   readonly duration?: true;
-  readonly choices?: readonly string[];
-  readonly items?: Shape;
+  readonly allowedValues?: readonly string[];
+  readonly items?: Schema;
   readonly unique?: true;
   /** The first minor version in which a list item may be a mapping. */
   readonly mappingSince?: number;
-  readonly keys?: Readonly<Record<string, Shape>>;
+  readonly keys?: Readonly<Record<string, Schema>>;
   readonly required?: readonly string[];
   /** The schema for the values of a mapping with user-defined keys. The keys must match `names`. */
-  readonly values?: Shape;
+  readonly values?: Schema;
   readonly names?: RegExp;
   /**
    * How unknown keys are treated. By default they are rejected. `extensions` permits `x-` keys,
@@ -30,54 +30,58 @@ export interface Shape {
   readonly others?: "extensions" | "ignored" | "free";
 }
 
-const string: Shape = { kinds: ["string"] };
-const boolean: Shape = { kinds: ["boolean"] };
-const flag: Shape = { ...boolean, casts: true };
-const integer: Shape = { kinds: ["integer"], casts: true };
-const count: Shape = { ...integer, unsigned: true };
-const duration: Shape = { ...string, duration: true };
+const string: Schema = { kinds: ["string"] };
+const boolean: Schema = { kinds: ["boolean"] };
+const castableBoolean: Schema = { ...boolean, castsInterpolated: true };
+const integer: Schema = { kinds: ["integer"], castsInterpolated: true };
+const unsignedInteger: Schema = { ...integer, unsigned: true };
+const duration: Schema = { ...string, duration: true };
 
-const since = (minor: number, shape: Shape): Shape => ({ ...shape, since: minor });
-const list = (items: Shape): Shape => ({ kinds: ["list"], items });
-const set = (items: Shape): Shape => ({ ...list(items), unique: true });
-const record = (keys: Record<string, Shape>, overrides: Partial<Shape> = {}): Shape => ({
+const since = (minor: number, schema: Schema): Schema => ({ ...schema, since: minor });
+const list = (items: Schema): Schema => ({ kinds: ["list"], items });
+const uniqueList = (items: Schema): Schema => ({ ...list(items), unique: true });
+const record = (keys: Record<string, Schema>, overrides: Partial<Schema> = {}): Schema => ({
   kinds: ["mapping"],
   keys,
   ...overrides,
 });
-const map = (values: Shape, names = /./s): Shape => ({ kinds: ["mapping"], values, names });
-const named = (values: Shape): Shape => map(values, /^[a-zA-Z0-9._-]+$/);
-const either = (first: Shape, second: Shape): Shape => ({
+const map = (values: Schema, keyPattern = /./s): Schema => ({
+  kinds: ["mapping"],
+  values,
+  names: keyPattern,
+});
+const mapByName = (values: Schema): Schema => map(values, /^[a-zA-Z0-9._-]+$/);
+const either = (first: Schema, second: Schema): Schema => ({
   ...first,
   ...second,
   kinds: [...first.kinds, ...second.kinds],
 });
-const nullable = (shape: Shape): Shape => either(shape, { kinds: ["null"] });
+const nullable = (schema: Schema): Schema => either(schema, { kinds: ["null"] });
 
-const stringified: Shape = { kinds: ["string", "number"], printed: true };
-const strings = set(string);
+const stringified: Schema = { kinds: ["string", "number"], isStringified: true };
+const strings = uniqueList(string);
 const stringOrList = either(string, strings);
 const command = either(string, list(string));
 const listOrMap = either(map(nullable(stringified)), strings);
-const external = either(flag, record({ name: string }));
+const external = either(castableBoolean, record({ name: string }));
 
 const fileReferences = list(
   either(
     string,
     record(
-      { source: string, target: string, uid: string, gid: string, mode: count },
+      { source: string, target: string, uid: string, gid: string, mode: unsignedInteger },
       { others: "ignored" },
     ),
   ),
 );
 
 const updateConfig = record({
-  parallelism: count,
+  parallelism: unsignedInteger,
   delay: duration,
   failure_action: string,
   monitor: duration,
-  max_failure_ratio: { kinds: ["number"], casts: true },
-  order: since(4, { ...string, choices: ["start-first", "stop-first"] }),
+  max_failure_ratio: { kinds: ["number"], castsInterpolated: true },
+  order: since(4, { ...string, allowedValues: ["start-first", "stop-first"] }),
 });
 
 const genericResource = record({
@@ -87,7 +91,7 @@ const genericResource = record({
 const deploy = record({
   mode: string,
   endpoint_mode: since(2, string),
-  replicas: count,
+  replicas: unsignedInteger,
   labels: listOrMap,
   update_config: updateConfig,
   rollback_config: since(7, updateConfig),
@@ -102,13 +106,13 @@ const deploy = record({
   restart_policy: record({
     condition: string,
     delay: duration,
-    max_attempts: count,
+    max_attempts: unsignedInteger,
     window: duration,
   }),
   placement: record({
     constraints: list(string),
     preferences: since(3, list(record({ spread: string }))),
-    max_replicas_per_node: since(8, count),
+    max_replicas_per_node: since(8, unsignedInteger),
   }),
 });
 
@@ -117,10 +121,10 @@ const mount = record(
     type: string,
     source: string,
     target: string,
-    read_only: flag,
+    read_only: castableBoolean,
     consistency: string,
     bind: record({ propagation: string }, { others: "ignored" }),
-    volume: record({ nocopy: flag, subpath: string }, { others: "ignored" }),
+    volume: record({ nocopy: castableBoolean, subpath: string }, { others: "ignored" }),
     tmpfs: since(
       6,
       record({ size: { kinds: ["integer"], unsigned: true } }, { others: "ignored" }),
@@ -130,7 +134,7 @@ const mount = record(
 );
 
 const port = record(
-  { mode: string, target: count, published: count, protocol: string },
+  { mode: string, target: unsignedInteger, published: unsignedInteger, protocol: string },
   { mappingSince: 2 },
 );
 
@@ -142,28 +146,28 @@ const attachment = record({
 });
 
 /** Keys of a service that are valid but have no effect in a swarm. */
-export const unsupportedKeys: Readonly<Record<string, Shape>> = {
+export const unsupportedKeys: Readonly<Record<string, Schema>> = {
   build: either(string, record({}, { others: "free" })),
   cgroup_parent: string,
   cgroupns_mode: since(9, string),
   container_name: string,
   devices: strings,
   domainname: string,
-  expose: set(stringified),
+  expose: uniqueList(stringified),
   external_links: strings,
   ipc: string,
   links: strings,
   mac_address: string,
   network_mode: string,
   pid: nullable(string),
-  privileged: flag,
+  privileged: castableBoolean,
   security_opt: strings,
   shm_size: string,
   tmpfs: stringOrList,
   userns_mode: string,
 };
 
-const serviceKeys: Record<string, Shape> = {
+const serviceKeys: Record<string, Schema> = {
   ...unsupportedKeys,
   cap_add: strings,
   cap_drop: strings,
@@ -173,7 +177,7 @@ const serviceKeys: Record<string, Shape> = {
   // The mapping form is an extension: the Docker CLI accepts only the list.
   depends_on: either(
     strings,
-    named(nullable(record({ condition: string }, { others: "ignored" }))),
+    mapByName(nullable(record({ condition: string }, { others: "ignored" }))),
   ),
   deploy: nullable(deploy),
   dns: stringOrList,
@@ -183,9 +187,9 @@ const serviceKeys: Record<string, Shape> = {
   environment: listOrMap,
   extra_hosts: listOrMap,
   healthcheck: record({
-    disable: flag,
+    disable: castableBoolean,
     interval: duration,
-    retries: count,
+    retries: unsignedInteger,
     test: command,
     timeout: duration,
     start_period: since(4, duration),
@@ -197,17 +201,17 @@ const serviceKeys: Record<string, Shape> = {
   isolation: since(5, string),
   labels: listOrMap,
   logging: record({ driver: string, options: map(nullable(stringified)) }),
-  networks: either(strings, named(nullable(attachment))),
+  networks: either(strings, mapByName(nullable(attachment))),
   oom_score_adj: since(13, integer),
-  ports: set(either({ kinds: ["number", "string"] }, port)),
-  read_only: flag,
+  ports: uniqueList(either({ kinds: ["number", "string"] }, port)),
+  read_only: castableBoolean,
   restart: string,
   secrets: since(1, fileReferences),
-  stdin_open: flag,
+  stdin_open: castableBoolean,
   stop_grace_period: duration,
   stop_signal: string,
   sysctls: listOrMap,
-  tty: flag,
+  tty: castableBoolean,
   ulimits: map(
     either(integer, record({ soft: integer, hard: integer }, { required: ["soft", "hard"] })),
   ),
@@ -216,7 +220,7 @@ const serviceKeys: Record<string, Shape> = {
   working_dir: string,
 };
 
-const extensible = (keys: Record<string, Shape>): Shape => record(keys, { others: "extensions" });
+const extensible = (keys: Record<string, Schema>): Schema => record(keys, { others: "extensions" });
 
 const network = extensible({
   name: since(5, string),
@@ -224,8 +228,8 @@ const network = extensible({
   driver_opts: map(stringified),
   ipam: record({ driver: string, config: list(record({ subnet: string })) }),
   external,
-  internal: flag,
-  attachable: since(2, flag),
+  internal: castableBoolean,
+  attachable: since(2, castableBoolean),
   labels: listOrMap,
 });
 
@@ -237,7 +241,7 @@ const volume = extensible({
   labels: listOrMap,
 });
 
-const configKeys: Record<string, Shape> = {
+const configKeys: Record<string, Schema> = {
   name: since(5, string),
   file: string,
   external: { ...external, others: "ignored" },
@@ -252,11 +256,11 @@ const secretKeys = {
 
 export const newestMinorVersion = 13;
 
-export const stackFileShape: Shape = extensible({
+export const stackFileSchema: Schema = extensible({
   version: string,
-  services: named(extensible(serviceKeys)),
+  services: mapByName(extensible(serviceKeys)),
   networks: map(nullable(network)),
-  volumes: named(nullable(volume)),
-  secrets: since(1, named(extensible(secretKeys))),
-  configs: since(3, named(extensible(configKeys))),
+  volumes: mapByName(nullable(volume)),
+  secrets: since(1, mapByName(extensible(secretKeys))),
+  configs: since(3, mapByName(extensible(configKeys))),
 });

@@ -12,7 +12,7 @@ import type {
   TaskTemplateJson,
   UpdateConfigJson,
 } from "../engine-types.ts";
-import { capabilities, compact, taggedImage } from "../service-values.ts";
+import { normalizeCapabilities, normalizeImageReference, omitEmpty } from "../service-values.ts";
 import { nanoCpus } from "../values.ts";
 import { toMount } from "./mounts.ts";
 import { externalName, imageLabel, type Stack } from "./stack.ts";
@@ -20,37 +20,37 @@ import { YamlNode } from "./yaml-node.ts";
 
 /** Builds the spec for the service `name`. Throws `invalid`. */
 export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
-  const service = new YamlNode(stack.file.services, "services").at(name);
-  const deploy = service.at("deploy");
+  const service = new YamlNode(stack.file.services, "services").child(name);
+  const deploy = service.child("deploy");
   const image = parseImage(service, name);
-  const placement = deploy.at("placement");
-  const logging = service.at("logging");
+  const placement = deploy.child("placement");
+  const logging = service.child("logging");
   const restart = restartPolicy(service);
-  const [update, rollback] = [deploy.at("update_config"), deploy.at("rollback_config")];
+  const [update, rollback] = [deploy.child("update_config"), deploy.child("rollback_config")];
   return {
-    Name: stack.scoped(name),
+    Name: stack.scopedName(name),
     Labels: {
-      ...dependencies(service),
-      ...stack.labels(deploy.at("labels").map()),
+      ...dependencyLabels(service),
+      ...stack.labels(deploy.child("labels").map()),
       [imageLabel]: image,
     },
     TaskTemplate: {
-      ContainerSpec: { Image: taggedImage(image), ...containerSpec(stack, service) },
-      Resources: resources(deploy.at("resources")),
+      ContainerSpec: { Image: normalizeImageReference(image), ...containerSpec(stack, service) },
+      Resources: resources(deploy.child("resources")),
       ...(restart !== null && { RestartPolicy: restart }),
-      Placement: compact({
-        Constraints: placement.at("constraints").texts(),
+      Placement: omitEmpty({
+        Constraints: placement.child("constraints").stringList(),
         Preferences: placement
-          .at("preferences")
+          .child("preferences")
           .list()
-          .map((item) => ({ Spread: { SpreadDescriptor: item.at("spread").text() } })),
-        MaxReplicas: placement.at("max_replicas_per_node").numberOrNull() ?? 0,
+          .map((item) => ({ Spread: { SpreadDescriptor: item.child("spread").text() } })),
+        MaxReplicas: placement.child("max_replicas_per_node").numberOrNull() ?? 0,
       }),
       Networks: networks(stack, service, name),
       ...(logging.isSet && {
-        LogDriver: compact({
-          Name: logging.at("driver").text(),
-          Options: logging.at("options").map(),
+        LogDriver: omitEmpty({
+          Name: logging.child("driver").text(),
+          Options: logging.child("options").map(),
         }),
       }),
       ForceUpdate: 0,
@@ -58,15 +58,15 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
     Mode: parseMode(deploy),
     ...(update.isSet && { UpdateConfig: updateConfig(update) }),
     ...(rollback.isSet && { RollbackConfig: updateConfig(rollback) }),
-    EndpointSpec: compact({
-      Mode: deploy.at("endpoint_mode").text().toLowerCase(),
-      Ports: ports(service.at("ports")),
+    EndpointSpec: omitEmpty({
+      Mode: deploy.child("endpoint_mode").text().toLowerCase(),
+      Ports: ports(service.child("ports")),
     }),
   };
 }
 
 function parseImage(service: YamlNode, name: string): string {
-  const image = service.at("image").text();
+  const image = service.child("image").text();
   const invalidImage = (problem: string) =>
     failure("invalid", `invalid image reference for service ${name}: ${problem}`);
   if (image === "") throw invalidImage("no image specified");
@@ -81,7 +81,7 @@ function parseImage(service: YamlNode, name: string): string {
 /** Returns the keys of the networks that a service is attached to. */
 export function networkNames(service: YamlNode): readonly string[] {
   const names = service
-    .at("networks")
+    .child("networks")
     .entries()
     .map(([name]) => name);
   return names.length === 0 ? ["default"] : names;
@@ -89,19 +89,24 @@ export function networkNames(service: YamlNode): readonly string[] {
 
 /** Returns the name that a network, secret or config from the file has in the swarm. */
 export function swarmName(stack: Stack, definition: YamlNode, key: string): string {
-  return externalName(definition, key) ?? (definition.at("name").text() || stack.scoped(key));
+  return (
+    externalName(definition, key) ?? (definition.child("name").text() || stack.scopedName(key))
+  );
 }
 
 /**
  * Converts `depends_on` to the label that the managers read. A label that the user set explicitly
  * takes precedence.
  */
-function dependencies(service: YamlNode): Record<string, string> {
+function dependencyLabels(service: YamlNode): Record<string, string> {
   const entries = service
-    .at("depends_on")
+    .child("depends_on")
     .entries()
-    .map(([name, item]) => [name, item.at("condition").text()]);
-  const explicitLabel = labelText(shoalLabels.dependsOn, service.at("deploy").at("labels").map());
+    .map(([name, item]) => [name, item.child("condition").text()]);
+  const explicitLabel = labelText(
+    shoalLabels.dependsOn,
+    service.child("deploy").child("labels").map(),
+  );
   if (entries.length === 0 || explicitLabel !== undefined) return {};
   const labelEntries = entries.map(([name, condition]) =>
     condition ? `${name}:${condition}` : name,
@@ -110,68 +115,68 @@ function dependencies(service: YamlNode): Record<string, string> {
 }
 
 function containerSpec(stack: Stack, service: YamlNode): ContainerSpecJson {
-  const grace = service.at("stop_grace_period").duration();
-  const init = service.at("init");
-  const health = healthcheck(service.at("healthcheck"));
-  const dns = compact({
-    Nameservers: service.at("dns").texts(),
-    Search: service.at("dns_search").texts(),
+  const gracePeriodNs = service.child("stop_grace_period").durationNs();
+  const init = service.child("init");
+  const health = healthcheck(service.child("healthcheck"));
+  const dns = omitEmpty({
+    Nameservers: service.child("dns").stringList(),
+    Search: service.child("dns_search").stringList(),
   });
-  const credentialSpec = compact({
-    Config: service.at("credential_spec").at("config").text(),
-    File: service.at("credential_spec").at("file").text(),
-    Registry: service.at("credential_spec").at("registry").text(),
+  const credentialSpec = omitEmpty({
+    Config: service.child("credential_spec").child("config").text(),
+    File: service.child("credential_spec").child("file").text(),
+    Registry: service.child("credential_spec").child("registry").text(),
   });
   const [added = [], dropped = []] = ["cap_add", "cap_drop"].map((key) => {
-    const names = capabilities(service.at(key).texts());
+    const names = normalizeCapabilities(service.child(key).stringList());
     return names.includes("ALL") ? ["ALL"] : names;
   });
   return {
-    ...compact({
-      Labels: stack.labels(service.at("labels").map()),
-      Command: service.at("entrypoint").words(),
-      Args: service.at("command").words(),
-      Hostname: service.at("hostname").text(),
+    ...omitEmpty({
+      Labels: stack.labels(service.child("labels").map()),
+      Command: service.child("entrypoint").commandArgs(),
+      Args: service.child("command").commandArgs(),
+      Hostname: service.child("hostname").text(),
       Env: environment(service),
-      Dir: service.at("working_dir").text(),
-      User: service.at("user").text(),
-      StopSignal: service.at("stop_signal").text(),
-      TTY: service.at("tty").flag(),
-      OpenStdin: service.at("stdin_open").flag(),
-      ReadOnly: service.at("read_only").flag(),
+      Dir: service.child("working_dir").text(),
+      User: service.child("user").text(),
+      StopSignal: service.child("stop_signal").text(),
+      TTY: service.child("tty").boolean(),
+      OpenStdin: service.child("stdin_open").boolean(),
+      ReadOnly: service.child("read_only").boolean(),
       Mounts: service
-        .at("volumes")
+        .child("volumes")
         .list()
         .map((volume) => toMount(stack, volume)),
-      Hosts: service.at("extra_hosts").texts(),
-      Privileges: compact({ CredentialSpec: credentialSpec }),
+      Hosts: service.child("extra_hosts").stringList(),
+      Privileges: omitEmpty({ CredentialSpec: credentialSpec }),
       DNSConfig: dns,
-      Secrets: fileReferences(stack, service.at("secrets"), "secrets").map(({ name, file }) => ({
+      Secrets: fileReferences(stack, service.child("secrets"), "secrets").map(({ name, file }) => ({
         File: file,
         SecretID: "",
         SecretName: name,
       })),
-      Configs: fileReferences(stack, service.at("configs"), "configs").map(({ name, file }) => ({
+      Configs: fileReferences(stack, service.child("configs"), "configs").map(({ name, file }) => ({
         File: file,
         ConfigID: "",
         ConfigName: name,
       })),
-      Isolation: service.at("isolation").text(),
-      Sysctls: service.at("sysctls").map(),
+      Isolation: service.child("isolation").text(),
+      Sysctls: service.child("sysctls").map(),
       CapabilityAdd: added,
       CapabilityDrop: dropped.filter((name) => !added.includes(name)),
-      Ulimits: ulimits(service.at("ulimits")),
-      OomScoreAdj: service.at("oom_score_adj").numberOrNull() ?? 0,
+      Ulimits: ulimits(service.child("ulimits")),
+      OomScoreAdj: service.child("oom_score_adj").numberOrNull() ?? 0,
     }),
     ...(health !== null && { Healthcheck: health }),
-    ...(grace !== null && { StopGracePeriod: grace }),
-    ...(init.isSet && { Init: init.flag() }),
+    ...(gracePeriodNs !== null && { StopGracePeriod: gracePeriodNs }),
+    ...(init.isSet && { Init: init.boolean() }),
   };
 }
 
 function environment(service: YamlNode): string[] {
   return service
-    .at("environment")
+    .child("environment")
     .entries()
     .map(([name, value]) => (value.isSet ? `${name}=${value.text()}` : name))
     .sort();
@@ -179,35 +184,35 @@ function environment(service: YamlNode): string[] {
 
 function healthcheck(check: YamlNode): NonNullable<ContainerSpecJson["Healthcheck"]> | null {
   if (!check.isSet) return null;
-  const test = check.at("test");
-  if (check.at("disable").flag()) {
-    if (test.texts().length > 0)
+  const test = check.child("test");
+  if (check.child("disable").boolean()) {
+    if (test.stringList().length > 0)
       throw check.invalid(": test and disable can't be set at the same time");
     return { Test: ["NONE"] };
   }
-  return compact({
-    Test: typeof test.value === "string" ? ["CMD-SHELL", test.value] : test.texts(),
-    Interval: check.at("interval").duration() ?? 0,
-    Timeout: check.at("timeout").duration() ?? 0,
-    StartPeriod: check.at("start_period").duration() ?? 0,
-    StartInterval: check.at("start_interval").duration() ?? 0,
-    Retries: check.at("retries").numberOrNull() ?? 0,
+  return omitEmpty({
+    Test: typeof test.value === "string" ? ["CMD-SHELL", test.value] : test.stringList(),
+    Interval: check.child("interval").durationNs() ?? 0,
+    Timeout: check.child("timeout").durationNs() ?? 0,
+    StartPeriod: check.child("start_period").durationNs() ?? 0,
+    StartInterval: check.child("start_interval").durationNs() ?? 0,
+    Retries: check.child("retries").numberOrNull() ?? 0,
   });
 }
 
 function fileReferences(stack: Stack, node: YamlNode, kind: "secrets" | "configs") {
-  const noun = kind === "secrets" ? "secret" : "config";
+  const objectType = kind === "secrets" ? "secret" : "config";
   const references = node.list().map((item) => {
-    const source = item.at("source").text();
+    const source = item.child("source").text();
     if (!Object.hasOwn(stack.file[kind], source)) {
-      throw item.invalid(`: undefined ${noun} ${JSON.stringify(source)}`);
+      throw item.invalid(`: undefined ${objectType} ${JSON.stringify(source)}`);
     }
-    const name = swarmName(stack, new YamlNode(stack.file[kind], kind).at(source), source);
+    const name = swarmName(stack, new YamlNode(stack.file[kind], kind).child(source), source);
     const file = {
-      Name: item.at("target").text() || source,
-      UID: item.at("uid").text() || "0",
-      GID: item.at("gid").text() || "0",
-      Mode: item.at("mode").numberOrNull() ?? 0o444,
+      Name: item.child("target").text() || source,
+      UID: item.child("uid").text() || "0",
+      GID: item.child("gid").text() || "0",
+      Mode: item.child("mode").numberOrNull() ?? 0o444,
     };
     return { name, file };
   });
@@ -219,36 +224,39 @@ function ulimits(node: YamlNode): NonNullable<ContainerSpecJson["Ulimits"]> {
   return node
     .entries()
     .map(([name, limit]) => {
-      const single = typeof limit.value === "object" ? null : limit.numberOrNull();
+      const sharedLimit = typeof limit.value === "object" ? null : limit.numberOrNull();
       return {
         Name: name,
-        Hard: single ?? limit.at("hard").numberOrNull() ?? 0,
-        Soft: single ?? limit.at("soft").numberOrNull() ?? 0,
+        Hard: sharedLimit ?? limit.child("hard").numberOrNull() ?? 0,
+        Soft: sharedLimit ?? limit.child("soft").numberOrNull() ?? 0,
       };
     })
     .sort((a, b) => (a.Name < b.Name ? -1 : 1));
 }
 
 function resources(node: YamlNode): NonNullable<TaskTemplateJson["Resources"]> {
-  const [limits, reservations] = [node.at("limits"), node.at("reservations")];
+  const [limits, reservations] = [node.child("limits"), node.child("reservations")];
   return {
     ...(limits.isSet && {
-      Limits: compact({
+      Limits: omitEmpty({
         NanoCPUs: parseCpus(limits),
-        MemoryBytes: limits.at("memory").bytes(),
-        Pids: limits.at("pids").numberOrNull() ?? 0,
+        MemoryBytes: limits.child("memory").bytes(),
+        Pids: limits.child("pids").numberOrNull() ?? 0,
       }),
     }),
     ...(reservations.isSet && {
-      Reservations: compact({
+      Reservations: omitEmpty({
         NanoCPUs: parseCpus(reservations),
-        MemoryBytes: reservations.at("memory").bytes(),
+        MemoryBytes: reservations.child("memory").bytes(),
         GenericResources: reservations
-          .at("generic_resources")
+          .child("generic_resources")
           .list()
           .map((item) => {
-            const discrete = item.at("discrete_resource_spec");
-            const [kind, value] = [discrete.at("kind").text(), discrete.at("value").numberOrNull()];
+            const discrete = item.child("discrete_resource_spec");
+            const [kind, value] = [
+              discrete.child("kind").text(),
+              discrete.child("value").numberOrNull(),
+            ];
             return { DiscreteResourceSpec: { Kind: kind, Value: value ?? 0 } };
           }),
       }),
@@ -257,7 +265,7 @@ function resources(node: YamlNode): NonNullable<TaskTemplateJson["Resources"]> {
 }
 
 function parseCpus(resources: YamlNode): number {
-  const cpus = resources.at("cpus");
+  const cpus = resources.child("cpus");
   const text = cpus.text() || "0";
   if (/^[-+]?(\d+(\.\d*)?|\.\d+)$/.test(text)) return nanoCpus(text);
   const [, dividend, divisor = "1"] =
@@ -269,16 +277,16 @@ function parseCpus(resources: YamlNode): number {
 
 /** Converts `deploy.restart_policy`, falling back to `restart`. */
 function restartPolicy(service: YamlNode): NonNullable<TaskTemplateJson["RestartPolicy"]> | null {
-  const policy = service.at("deploy").at("restart_policy");
+  const policy = service.child("deploy").child("restart_policy");
   if (policy.isSet) {
     return omitNulls({
-      Condition: policy.at("condition").text() || null,
-      Delay: policy.at("delay").duration(),
-      MaxAttempts: policy.at("max_attempts").numberOrNull(),
-      Window: policy.at("window").duration(),
+      Condition: policy.child("condition").text() || null,
+      Delay: policy.child("delay").durationNs(),
+      MaxAttempts: policy.child("max_attempts").numberOrNull(),
+      Window: policy.child("window").durationNs(),
     });
   }
-  const restart = service.at("restart");
+  const restart = service.child("restart");
   const [policyName = "", attempts = ""] = restart.text().split(/:(.*)/s);
   if (!/^\d*$/.test(attempts)) {
     throw restart.invalid(
@@ -303,20 +311,20 @@ function omitNulls<T extends object>(fields: T): { [K in keyof T]?: NonNullable<
 
 function updateConfig(config: YamlNode): UpdateConfigJson {
   return {
-    Parallelism: config.at("parallelism").numberOrNull() ?? 1,
-    MaxFailureRatio: config.at("max_failure_ratio").numberOrNull() ?? 0,
-    ...compact({
-      Delay: config.at("delay").duration() ?? 0,
-      FailureAction: config.at("failure_action").text(),
-      Monitor: config.at("monitor").duration() ?? 0,
-      Order: config.at("order").text(),
+    Parallelism: config.child("parallelism").numberOrNull() ?? 1,
+    MaxFailureRatio: config.child("max_failure_ratio").numberOrNull() ?? 0,
+    ...omitEmpty({
+      Delay: config.child("delay").durationNs() ?? 0,
+      FailureAction: config.child("failure_action").text(),
+      Monitor: config.child("monitor").durationNs() ?? 0,
+      Order: config.child("order").text(),
     }),
   };
 }
 
 function parseMode(deploy: YamlNode): ServiceModeJson {
-  const mode = deploy.at("mode").text();
-  const replicas = deploy.at("replicas").numberOrNull();
+  const mode = deploy.child("mode").text();
+  const replicas = deploy.child("replicas").numberOrNull();
   if (mode === "" || mode === "replicated") {
     return { Replicated: replicas === null ? {} : { Replicas: replicas } };
   }
@@ -343,14 +351,17 @@ function networks(
       if (key !== "default" && !Object.hasOwn(stack.file.networks, key)) {
         throw failure("invalid", `service ${name}: undefined network ${JSON.stringify(key)}`);
       }
-      const target = swarmName(stack, definitions.at(key), key);
-      const attachment = service.at("networks").at(key);
+      const target = swarmName(stack, definitions.child(key), key);
+      const attachment = service.child("networks").child(key);
       // The predefined networks have no service discovery.
       const isPredefined = ["host", "bridge", "none"].includes(target);
-      const aliases = [...attachment.at("aliases").texts(), ...(isPredefined ? [] : [name])];
+      const aliases = [
+        ...attachment.child("aliases").stringList(),
+        ...(isPredefined ? [] : [name]),
+      ];
       return {
         Target: target,
-        ...compact({ Aliases: aliases, DriverOpts: attachment.at("driver_opts").map() }),
+        ...omitEmpty({ Aliases: aliases, DriverOpts: attachment.child("driver_opts").map() }),
       };
     })
     .sort((a, b) => (a.Target < b.Target ? -1 : 1));
@@ -360,11 +371,11 @@ function ports(node: YamlNode): PortConfig[] {
   return node
     .list()
     .map((port) =>
-      compact({
-        Protocol: port.at("protocol").text(),
-        TargetPort: port.at("target").numberOrNull() ?? 0,
-        PublishedPort: port.at("published").numberOrNull() ?? 0,
-        PublishMode: port.at("mode").text(),
+      omitEmpty({
+        Protocol: port.child("protocol").text(),
+        TargetPort: port.child("target").numberOrNull() ?? 0,
+        PublishedPort: port.child("published").numberOrNull() ?? 0,
+        PublishMode: port.child("mode").text(),
       }),
     )
     .sort((a, b) => (a.PublishedPort ?? 0) - (b.PublishedPort ?? 0));

@@ -9,7 +9,7 @@ import { expandVolume } from "./mounts.ts";
 import { expandPort } from "./ports.ts";
 import { unsupportedKeys } from "./schema.ts";
 import { type StackFile, sections } from "./stack.ts";
-import { type Environment, lookUp } from "./substitute.ts";
+import { type Environment, getVariable } from "./substitute.ts";
 import { parseVersion, type ValidationContext, validateDocument } from "./validate.ts";
 import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 
@@ -37,7 +37,7 @@ export interface LoadedStack {
 
 interface Context extends ValidationContext {
   readEnvFile(path: string): readonly string[];
-  ports: number;
+  portCount: number;
 }
 
 /** Loads parsed YAML documents; later ones override earlier ones. Throws `invalid`. */
@@ -50,7 +50,7 @@ export function readStack(
   const context: Context = {
     environment,
     readEnvFile,
-    ports: 0,
+    portCount: 0,
     ignore: (key) => void ignored.add(key),
     warn: (message) => void warnings.add(message),
   };
@@ -65,9 +65,9 @@ export function readStack(
       throw failure("invalid", `version mismatched between two composefiles : ${versions}`);
     }
     refuseForbiddenKeys(document["services"]);
-    const valid = validateDocument(document, context);
+    const validated = validateDocument(document, context);
     for (const [section, definitions] of merged) {
-      for (const [name, definition] of new YamlNode(valid[section], section).entries()) {
+      for (const [name, definition] of new YamlNode(validated[section], section).entries()) {
         if (section === "services") {
           const [base, service] = [definitions.get(name), normalizeService(definition, context)];
           definitions.set(name, isDict(base) ? mergeService(base, service) : service);
@@ -86,9 +86,9 @@ export function readStack(
 }
 
 function refuseForbiddenKeys(services: unknown): void {
-  const all = isDict(services) ? Object.values(services).filter(isDict) : [];
+  const definitions = isDict(services) ? Object.values(services).filter(isDict) : [];
   const lines = [...forbiddenKeys]
-    .filter(([key]) => all.some((service) => Object.hasOwn(service, key)))
+    .filter(([key]) => definitions.some((service) => Object.hasOwn(service, key)))
     .map(([key, advice]) => `${key}: ${advice}`);
   if (lines.length === 0) return;
   const list = lines.sort().join("\n\n");
@@ -97,23 +97,23 @@ function refuseForbiddenKeys(services: unknown): void {
 
 /** Rejects conflicting keys in a network, volume, secret or config definition. */
 function checkDefinition(kind: string, name: string, definition: YamlNode): void {
-  const has = (key: string) => Object.keys(definition.at(key).value ?? "").length > 0;
+  const hasValue = (key: string) => Object.keys(definition.child(key).value ?? "").length > 0;
   const conflict = (first: string, second: string, preferred: string) =>
     failure(
       "invalid",
       `${kind} ${name}: ${kind}.${first} and ${kind}.${second} conflict; only use ${kind}.${preferred}`,
     );
-  const external = definition.at("external");
+  const external = definition.child("external");
   if (!external.value) {
-    if (has("driver") && has("file")) throw conflict("driver", "file", "driver");
+    if (hasValue("driver") && hasValue("file")) throw conflict("driver", "file", "driver");
     return;
   }
-  const extra = ["driver", "driver_opts", "labels"].find(has);
-  if (kind === "volume" && extra !== undefined) {
-    const problem = `conflicting parameters "external" and "${extra}" specified for volume "${name}"`;
+  const conflictingKey = ["driver", "driver_opts", "labels"].find(hasValue);
+  if (kind === "volume" && conflictingKey !== undefined) {
+    const problem = `conflicting parameters "external" and "${conflictingKey}" specified for volume "${name}"`;
     throw failure("invalid", problem);
   }
-  if (external.at("name").text() !== "" && has("name"))
+  if (external.child("name").text() !== "" && hasValue("name"))
     throw conflict("external.name", "name", "name");
 }
 
@@ -121,24 +121,24 @@ function checkDefinition(kind: string, name: string, definition: YamlNode): void
 function normalizeService(service: YamlNode, context: Context): Dict {
   for (const [key] of service.entries())
     if (Object.hasOwn(unsupportedKeys, key)) context.ignore(key);
-  const byName = (node: YamlNode) =>
+  const listToMapping = (node: YamlNode) =>
     Array.isArray(node.value)
-      ? Object.fromEntries(node.texts().map((name) => [name, null]))
+      ? Object.fromEntries(node.stringList().map((name) => [name, null]))
       : node.value;
   const references = (node: YamlNode) =>
     node.list().map(({ value }) => (isDict(value) ? value : { source: value }));
   const normalizers: Record<string, (node: YamlNode) => unknown> = {
-    command: (node) => node.words(),
+    command: (node) => node.commandArgs(),
     configs: references,
-    depends_on: byName,
-    deploy: (node) => ({ ...(node.value as Dict), labels: node.at("labels").map() }),
-    dns: (node) => node.texts(),
-    dns_search: (node) => node.texts(),
-    entrypoint: (node) => node.words(),
+    depends_on: listToMapping,
+    deploy: (node) => ({ ...(node.value as Dict), labels: node.child("labels").map() }),
+    dns: (node) => node.stringList(),
+    dns_search: (node) => node.stringList(),
+    entrypoint: (node) => node.commandArgs(),
     extra_hosts: (node) => hostLines(node, context),
     labels: (node) => node.map(),
-    networks: byName,
-    ports: (node) => node.list().flatMap((port) => longPorts(port, context)),
+    networks: listToMapping,
+    ports: (node) => node.list().flatMap((port) => toLongSyntaxPorts(port, context)),
     secrets: references,
     sysctls: (node) => node.map(),
     volumes: (node) =>
@@ -150,15 +150,15 @@ function normalizeService(service: YamlNode, context: Context): Dict {
   const normalized: Dict = Object.fromEntries(entries);
   for (const [, network] of new YamlNode(normalized["networks"], "").entries()) {
     for (const key of ["ipv4_address", "ipv6_address"])
-      if (network.at(key).isSet) context.ignore(key);
+      if (network.child(key).isSet) context.ignore(key);
   }
   return { ...normalized, environment: resolveEnvironment(service, context) };
 }
 
-function longPorts(port: YamlNode, context: Context): Dict[] {
+function toLongSyntaxPorts(port: YamlNode, context: Context): Dict[] {
   const ports = isDict(port.value) ? [port.value] : expandPort(port, context.warn);
-  context.ports += ports.length;
-  if (context.ports > portsMax)
+  context.portCount += ports.length;
+  if (context.portCount > portsMax)
     throw port.invalid(`: a stack can publish at most ${portsMax} ports`);
   return ports;
 }
@@ -166,7 +166,7 @@ function longPorts(port: YamlNode, context: Context): Dict[] {
 /** Returns `extra_hosts` as lines of /etc/hosts. */
 function hostLines(hosts: YamlNode, context: Context): string[] {
   const entries = Array.isArray(hosts.value)
-    ? hosts.texts().map((text) => text.replace("=", ":"))
+    ? hosts.stringList().map((text) => text.replace("=", ":"))
     : hosts
         .entries()
         .map(([host, address]) => (address.isSet ? `${host}:${address.text()}` : host))
@@ -184,27 +184,29 @@ function hostLines(hosts: YamlNode, context: Context): string[] {
  * takes the caller's value.
  */
 function resolveEnvironment(service: YamlNode, context: Context): Dict {
-  const environmentNode = service.at("environment");
+  const environmentNode = service.child("environment");
   const split = (entry: string): [string, string | null] => {
     const [name = "", value = null] = entry.split(/=(.*)/s);
     return [name, value];
   };
   const fromFiles = service
-    .at("env_file")
-    .texts()
+    .child("env_file")
+    .stringList()
     .flatMap((path) => context.readEnvFile(path))
     .map(split)
     // A name without a value in an env file is dropped unless the caller has the variable.
-    .filter(([name, value]) => value !== null || lookUp(context.environment, name) !== undefined);
+    .filter(
+      ([name, value]) => value !== null || getVariable(context.environment, name) !== undefined,
+    );
   const inline = Array.isArray(environmentNode.value)
-    ? environmentNode.texts().map(split)
+    ? environmentNode.stringList().map(split)
     : environmentNode
         .entries()
         .map(([name, value]) => [name, value.isSet ? value.text() : null] as const);
   return Object.fromEntries(
     [...fromFiles, ...inline].map(([name, value]) => [
       name,
-      value || (lookUp(context.environment, name) ?? value),
+      value || (getVariable(context.environment, name) ?? value),
     ]),
   );
 }

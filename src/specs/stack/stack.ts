@@ -13,14 +13,14 @@ export interface Stack {
   readonly file: StackFile;
   /** Resolves a path from the stack file to an absolute path. */
   readonly path: (path: string) => string;
-  scoped(name: string): string;
+  scopedName(name: string): string;
   labels(labels: Readonly<Record<string, string>>): Record<string, string>;
 }
 
 export function createStack(name: string, source: Pick<Stack, "file" | "path">): Stack {
   return {
     ...source,
-    scoped: (key) => `${name}_${key}`,
+    scopedName: (key) => `${name}_${key}`,
     labels: (labels) => ({ ...labels, [stackLabel]: name }),
   };
 }
@@ -30,7 +30,7 @@ export function createStack(name: string, source: Pick<Stack, "file" | "path">):
  * the object.
  */
 export function externalName(definition: YamlNode, key: string): string | null {
-  const external = definition.at("external");
+  const external = definition.child("external");
   if (!external.value) return null;
-  return external.at("name").text() || definition.at("name").text() || key;
+  return external.child("name").text() || definition.child("name").text() || key;
 }

@@ -1,11 +1,14 @@
 /** Interpolation in stack files: `$NAME` and `${NAME}`, with `:-`, `-`, `:?` and `?`. `$$` is a dollar sign. */
 import { failure } from "../../lib/errors.ts";
 
-/** Null means that there is no environment, so every variable needs a default in the file. */
+/**
+ * The variables for interpolation. Null means that there is no environment, so every variable needs
+ * a default in the file.
+ */
 export type Environment = Readonly<Record<string, string | undefined>> | null;
 
 const expression = "[_a-z][_a-z0-9]*(?::?[-?][^}]*)?";
-const variable = new RegExp(`\\$(?:(\\$)|(${expression})|\\{(${expression})\\}|)`, "gi");
+const variablePattern = new RegExp(`\\$(?:(\\$)|(${expression})|\\{(${expression})\\}|)`, "gi");
 
 /** Returns the text with its variables replaced. `path` names the value in messages. Throws `invalid`. */
 export function substitute(
@@ -19,9 +22,9 @@ export function substitute(
       "invalid",
       `invalid interpolation format for ${path}: ${JSON.stringify(problem)}; you may need to escape any $ with another $`,
     );
-  return text.replace(variable, (match, dollar?: string, bare?: string, braced?: string) => {
+  return text.replace(variablePattern, (match, dollar?: string, bare?: string, braced?: string) => {
     if (dollar !== undefined) return "$";
-    const [, name, colon, operator, rest = ""] =
+    const [, name, colon, operator, operand = ""] =
       /^(\w+)(:?)([-?]?)(.*)$/s.exec(bare ?? braced ?? "") ?? [];
     if (name === undefined) throw interpolationError(text);
     if (bare !== undefined && operator !== "") {
@@ -29,11 +32,11 @@ export function substitute(
         `${path}: ${match} is read as \${${bare}}; write \${${name}} to append text to the variable`,
       );
     }
-    const value = lookUp(environment, name);
+    const value = getVariable(environment, name);
     if (value !== undefined && !(colon === ":" && value === "")) return value;
-    if (operator === "-") return rest;
+    if (operator === "-") return operand;
     if (operator === "?")
-      throw interpolationError(`required variable ${name} is missing a value: ${rest}`);
+      throw interpolationError(`required variable ${name} is missing a value: ${operand}`);
     if (environment === null) {
       throw failure(
         "invalid",
@@ -45,6 +48,6 @@ export function substitute(
 }
 
 /** Returns the value of a variable, or undefined if it is not set. */
-export function lookUp(environment: Environment, name: string): string | undefined {
+export function getVariable(environment: Environment, name: string): string | undefined {
   return environment !== null && Object.hasOwn(environment, name) ? environment[name] : undefined;
 }

@@ -2,7 +2,7 @@
 import { failure } from "../../lib/errors.ts";
 import { goDurationNs } from "../../lib/go-duration.ts";
 import { resolvePlainScalar, YamlTimestamp } from "../../lib/yaml-scalars.ts";
-import { type Kind, newestMinorVersion, type Shape, stackFileShape } from "./schema.ts";
+import { newestMinorVersion, type Schema, stackFileSchema, type ValueKind } from "./schema.ts";
 import { type Environment, substitute } from "./substitute.ts";
 import { type Dict, isDict } from "./yaml-node.ts";
 
@@ -13,7 +13,7 @@ export interface ValidationContext {
   warn(message: string): void;
 }
 interface Context extends ValidationContext {
-  readonly minor: number;
+  readonly minorVersion: number;
 }
 
 /** Returns the file format version. A missing version and `3` mean the newest one. */
@@ -26,50 +26,51 @@ export function parseVersion({ version = "" }: Dict): string {
 /** Returns the document with its variables replaced and without `x-` keys. Throws `invalid`. */
 export function validateDocument(document: Dict, context: ValidationContext): Dict {
   const version = parseVersion(document);
-  const minor = Number(/^3\.(0|[1-9]\d*)$/.exec(version)?.[1]);
-  if (!(minor <= newestMinorVersion)) {
+  const minorVersion = Number(/^3\.(0|[1-9]\d*)$/.exec(version)?.[1]);
+  if (!(minorVersion <= newestMinorVersion)) {
     throw failure("invalid", `unsupported Compose file version: ${version}`);
   }
-  return check(document, stackFileShape, "", { ...context, minor }) as Dict;
+  return validateValue(document, stackFileSchema, "", { ...context, minorVersion }) as Dict;
 }
 
 function validationError(path: string, problem: string): Error {
   return failure("invalid", `${path || "(root)"} ${problem}`);
 }
 
-function check(rawValue: unknown, shape: Shape, path: string, context: Context): unknown {
+function validateValue(rawValue: unknown, schema: Schema, path: string, context: Context): unknown {
   const value =
-    typeof rawValue === "string" ? interpolate(rawValue, shape, path, context) : rawValue;
-  if (!shape.kinds.some((kind) => isKind(value, kind, shape))) {
-    const [first, ...others] = shape.kinds;
+    typeof rawValue === "string" ? interpolate(rawValue, schema, path, context) : rawValue;
+  if (!schema.kinds.some((kind) => isKind(value, kind, schema))) {
+    const [first, ...others] = schema.kinds;
     const kinds =
-      others.length === 0 ? first : `${shape.kinds.slice(0, -1).join(", ")} or ${others.at(-1)}`;
+      others.length === 0 ? first : `${schema.kinds.slice(0, -1).join(", ")} or ${others.at(-1)}`;
     const isScalar = value !== null && !isDict(value) && !Array.isArray(value);
-    const hint = isScalar && shape.kinds.includes("string") ? "; put the value in quotes" : "";
+    const hint = isScalar && schema.kinds.includes("string") ? "; put the value in quotes" : "";
     throw validationError(path, `must be a ${kinds}${hint}`);
   }
-  if (Array.isArray(value)) return checkList(value, shape, path, context);
-  if (isDict(value)) return checkMapping(value, shape, path, context);
-  if (shape.unsigned && Number(value) < 0)
+  if (Array.isArray(value)) return validateList(value, schema, path, context);
+  if (isDict(value)) return validateMapping(value, schema, path, context);
+  if (schema.unsigned && Number(value) < 0)
     throw validationError(path, "Must be greater than or equal to 0");
-  if (shape.duration && goDurationNs(String(value)) === null) {
+  if (schema.duration && goDurationNs(String(value)) === null) {
     throw validationError(
       path,
       `Does not match format 'duration': "${value}" is not a duration such as 30s or 1m30s`,
     );
   }
-  if (shape.choices?.includes(String(value)) === false) {
-    const choices = shape.choices.map((choice) => `"${choice}"`).join(", ");
+  if (schema.allowedValues?.includes(String(value)) === false) {
+    const choices = schema.allowedValues.map((choice) => `"${choice}"`).join(", ");
     throw validationError(path, `must be one of the following: ${choices}`);
   }
   return value;
 }
 
-function isKind(value: unknown, kind: Kind, shape: Shape): boolean {
+function isKind(value: unknown, kind: ValueKind, schema: Schema): boolean {
   switch (kind) {
     case "string":
       return (
-        typeof value === "string" || (shape.printed === true && value instanceof YamlTimestamp)
+        typeof value === "string" ||
+        (schema.isStringified === true && value instanceof YamlTimestamp)
       );
     case "number":
       return typeof value === "bigint" || Number.isFinite(value);
@@ -88,10 +89,10 @@ function isKind(value: unknown, kind: Kind, shape: Shape): boolean {
   }
 }
 
-function interpolate(text: string, shape: Shape, path: string, context: Context): unknown {
+function interpolate(text: string, schema: Schema, path: string, context: Context): unknown {
   const result = substitute(text, context.environment, path, context.warn);
-  if (result === text || !shape.casts) return result;
-  const [kind] = shape.kinds;
+  if (result === text || !schema.castsInterpolated) return result;
+  const [kind] = schema.kinds;
   if (kind === "boolean" && /^(y|yes|true|on)$/i.test(result)) return true;
   if (kind === "boolean" && /^(n|no|false|off)$/i.test(result)) return false;
   if (kind === "integer" && /^[-+]?\d{1,19}$/.test(result)) return BigInt(result);
@@ -104,16 +105,16 @@ function interpolate(text: string, shape: Shape, path: string, context: Context)
   );
 }
 
-function checkList(
+function validateList(
   list: readonly unknown[],
-  shape: Shape,
+  schema: Schema,
   path: string,
   context: Context,
 ): unknown[] {
-  const seen = new Map<string, number>();
+  const firstIndexByItem = new Map<string, number>();
   return list.map((rawValue, index) => {
-    const item = check(rawValue, shape.items ?? shape, `${path}.${index}`, context);
-    if (!shape.unique) return item;
+    const item = validateValue(rawValue, schema.items ?? schema, `${path}.${index}`, context);
+    if (!schema.unique) return item;
     const identity = JSON.stringify(item, (_key, value: unknown) => {
       if (isDict(value))
         return Object.entries(value)
@@ -121,49 +122,52 @@ function checkList(
           .flat();
       return typeof value === "bigint" ? [String(value)] : value;
     });
-    const first = seen.get(identity);
+    const first = firstIndexByItem.get(identity);
     if (first !== undefined)
       throw validationError(path, `array items[${first},${index}] must be unique`);
-    seen.set(identity, index);
+    firstIndexByItem.set(identity, index);
     return item;
   });
 }
 
-function checkMapping(mapping: Dict, shape: Shape, path: string, context: Context): Dict {
-  const requiresVersion = (minor: number) => `requires version "3.${minor}" or later`;
-  if ((shape.mappingSince ?? 0) > context.minor) {
+function validateMapping(mapping: Dict, schema: Schema, path: string, context: Context): Dict {
+  const requiresVersion = (minorVersion: number) => `requires version "3.${minorVersion}" or later`;
+  if ((schema.mappingSince ?? 0) > context.minorVersion) {
     throw validationError(
       path,
-      `must be a string; the long syntax ${requiresVersion(shape.mappingSince ?? 0)}`,
+      `must be a string; the long syntax ${requiresVersion(schema.mappingSince ?? 0)}`,
     );
   }
   const entries = Object.entries(mapping).flatMap(([key, value]): [string, unknown][] => {
     const childPath = path === "" ? key : `${path}.${key}`;
-    const keyShape = shapeOfKey(shape, key);
+    const keySchema = findKeySchema(schema, key);
     const notAllowed = `Additional property ${key} is not allowed`;
-    if (keyShape !== undefined) {
-      if ((keyShape.since ?? 0) <= context.minor)
-        return [[key, check(value, keyShape, childPath, context)]];
-      throw validationError(path, `${notAllowed}; it ${requiresVersion(keyShape.since ?? 0)}`);
+    if (keySchema !== undefined) {
+      if ((keySchema.since ?? 0) <= context.minorVersion)
+        return [[key, validateValue(value, keySchema, childPath, context)]];
+      throw validationError(path, `${notAllowed}; it ${requiresVersion(keySchema.since ?? 0)}`);
     }
-    if (shape.others === undefined || (shape.others === "extensions" && !key.startsWith("x-"))) {
+    if (schema.others === undefined || (schema.others === "extensions" && !key.startsWith("x-"))) {
       throw validationError(path, notAllowed);
     }
-    if (shape.others === "ignored") context.ignore(childPath);
+    if (schema.others === "ignored") context.ignore(childPath);
     checkVariables(value, childPath, context.environment ?? {});
     return [];
   });
-  const missing = shape.required?.find((key) => !Object.hasOwn(mapping, key));
+  const missing = schema.required?.find((key) => !Object.hasOwn(mapping, key));
   if (missing !== undefined) throw validationError(path, `${missing} is required`);
   return Object.fromEntries(entries);
 }
 
-function shapeOfKey({ keys = {}, names, values }: Shape, key: string): Shape | undefined {
+function findKeySchema({ keys = {}, names, values }: Schema, key: string): Schema | undefined {
   if (Object.hasOwn(keys, key)) return keys[key];
   return names?.test(key) ? values : undefined;
 }
 
-/** A malformed or missing required variable is an error even in a value that is not used. */
+/**
+ * Validates the variables in a value that is not used. A malformed variable or a missing required
+ * variable is still an error.
+ */
 function checkVariables(value: unknown, path: string, environment: Environment): void {
   if (typeof value === "string") substitute(value, environment, path, () => {});
   if (!isDict(value) && !Array.isArray(value)) return;

@@ -4,7 +4,7 @@
  */
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { formatScalar, type YamlScalar, YamlTimestamp } from "../../lib/yaml-scalars.ts";
-import { goDurationNs, labelMap, ramBytes, shellWords } from "../values.ts";
+import { goDurationNs, parseByteSize, parseKeyValuePairs, splitShellWords } from "../values.ts";
 
 export type Dict = Readonly<Record<string, unknown>>;
 
@@ -31,7 +31,7 @@ export class YamlNode {
     return this.value !== undefined && this.value !== null;
   }
 
-  at(key: string): YamlNode {
+  child(key: string): YamlNode {
     const { value } = this;
     const child = isDict(value) && Object.hasOwn(value, key) ? value[key] : undefined;
     return new YamlNode(child, `${this.keyPath}.${key}`);
@@ -44,7 +44,7 @@ export class YamlNode {
   entries(): [string, YamlNode][] {
     if (!this.isSet) return [];
     if (!isDict(this.value)) throw this.invalid("must be a mapping");
-    return Object.keys(this.value).map((key) => [key, this.at(key)]);
+    return Object.keys(this.value).map((key) => [key, this.child(key)]);
   }
 
   list(): YamlNode[] {
@@ -68,14 +68,14 @@ export class YamlNode {
     return number;
   }
 
-  flag(): boolean {
+  boolean(): boolean {
     const text = this.text();
     if (!["", "true", "false"].includes(text)) throw this.invalid("must be a boolean");
     return text === "true";
   }
 
   /** Returns a duration in nanoseconds, or null if the value is missing. */
-  duration(): number | null {
+  durationNs(): number | null {
     const text = this.text();
     if (text === "") return null;
     const ns = goDurationNs(text);
@@ -85,25 +85,25 @@ export class YamlNode {
 
   bytes(): number {
     const text = this.text();
-    const bytes = text === "" ? 0 : ramBytes(text);
+    const bytes = text === "" ? 0 : parseByteSize(text);
     if (bytes === null) throw this.invalid(`: invalid size: '${text}'`);
     return bytes;
   }
 
   /** Returns a list of strings. A single string is treated as a list with one item. */
-  texts(): string[] {
+  stringList(): string[] {
     if (!this.isSet || Array.isArray(this.value)) return this.list().map((item) => item.text());
     return [this.text()];
   }
 
   /** Returns a command's arguments, from either a list or a string that is split as by a shell. */
-  words(): string[] {
-    return typeof this.value === "string" ? shellWords(this.value) : this.texts();
+  commandArgs(): string[] {
+    return typeof this.value === "string" ? splitShellWords(this.value) : this.stringList();
   }
 
   /** Returns a map, from either a mapping or a list of `key=value` strings. */
   map(): Record<string, string> {
-    if (Array.isArray(this.value)) return labelMap(this.texts());
+    if (Array.isArray(this.value)) return parseKeyValuePairs(this.stringList());
     return Object.fromEntries(this.entries().map(([key, item]) => [key, item.text()]));
   }
 }
