@@ -147,8 +147,8 @@ export interface BuildStep {
 }
 /** The progress of a subtask within a build step. */
 export interface BuildStatus {
-  readonly of: string;
-  readonly part: string;
+  readonly parentStep: string;
+  readonly subtask: string;
   /** The number of bytes processed, or 0 if progress is not measured. */
   readonly current: number;
   readonly total: number;
@@ -157,7 +157,7 @@ export interface BuildStatus {
 /** The output of a build command. */
 export interface BuildOutput {
   /** The ID of the step that produced the output. */
-  readonly by: string;
+  readonly outputStep: string;
   readonly text: string;
   readonly stream: "stdout" | "stderr";
 }
@@ -173,7 +173,7 @@ export type BuildLine =
   | BuildStatus
   | BuildOutput
   /** The location of the error that follows. */
-  | { readonly place: BuildErrorLocation };
+  | { readonly errorLocation: BuildErrorLocation };
 /** The Dockerfile lines that caused an error, numbered from 1. */
 export interface BuildErrorLocation {
   readonly file: string;

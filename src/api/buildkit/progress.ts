@@ -23,7 +23,7 @@ export class BuildProgress {
   #listener: Listener | null = null;
   #isEnded = false;
   /** The Dockerfile lines that caused the build to fail. */
-  place: BuildErrorLocation | null = null;
+  errorLocation: BuildErrorLocation | null = null;
 
   constructor(ref: string, now: () => number) {
     this.#ref = ref;
@@ -45,14 +45,14 @@ export class BuildProgress {
 
   async report(line: BuildLine): Promise<void> {
     if ("step" in line) await this.#send({ vertexes: [this.#toVertex(line)] });
-    else if ("place" in line) this.place = line.place;
-    else if ("by" in line) {
+    else if ("errorLocation" in line) this.errorLocation = line.errorLocation;
+    else if ("outputStep" in line) {
       const text = Buffer.from(line.text);
-      const vertex = this.#computeDigest(line.by);
+      const vertex = this.#computeDigest(line.outputStep);
       const log = { vertex, timestamp: this.#timestamp(), stream: streams[line.stream], text };
       await this.#send({ logs: [log] });
-    } else if ("of" in line) {
-      const { of: stepId, part: subtask, current, total, isDone } = line;
+    } else if ("parentStep" in line) {
+      const { parentStep: stepId, subtask, current, total, isDone } = line;
       const timestamp = this.#timestamp();
       const key = `${stepId} ${subtask}`;
       const started = this.#startTimes.get(key) ?? timestamp;
@@ -128,7 +128,7 @@ export class ExportReport {
   }
 
   async subtask<T>(subtask: string, work: () => Promise<T>): Promise<T> {
-    const status = { of: this.#step, part: subtask, current: 0, total: 0 };
+    const status = { parentStep: this.#step, subtask, current: 0, total: 0 };
     await this.#progress.report({ ...status, isDone: false });
     const result = await work();
     await this.#progress.report({ ...status, isDone: true });

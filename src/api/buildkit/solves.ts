@@ -244,7 +244,7 @@ export class Solves {
         .then((outcome) => {
           if ("message" in outcome) throw failure("invalid", outcome.reason);
         })
-        .catch((error: unknown) => reject(withSourceLocation(error, progress.place)));
+        .catch((error: unknown) => reject(withSourceLocation(error, progress.errorLocation)));
       solve.running.push(running);
     });
   }

@@ -89,12 +89,14 @@ async function sessionBuild(
     names.push(`${file.path} ${file.mode.toString(8)}`);
     for await (const chunk of file.content()) chunks.push(chunk);
   }
-  await report({ by: "0", text: "copied\n", stream: "stdout" });
+  await report({ outputStep: "0", text: "copied\n", stream: "stdout" });
   const secret = Buffer.from((await client.secret("pw")) ?? "none").toString();
   record("builds.lent", { names, args: [...args], labels, target, secret });
   if (dockerfile === "fails") {
     await report({ ...step, state: "failed", error: "exit code: 3" });
-    await report({ place: { file: dockerfile, text: "FROM a\nRUN false\n", first: 2, last: 2 } });
+    await report({
+      errorLocation: { file: dockerfile, text: "FROM a\nRUN false\n", first: 2, last: 2 },
+    });
     return { exitCode: 3, message: "a command failed", reason: "exit code: 3" };
   }
   await report({ ...step, state: "done" });

@@ -45,17 +45,17 @@ export class BuildReport {
     await this.#emit(line);
     if (line.id === "" || line.current === null) return;
     const { id, status, current, total } = line;
-    const part = `${id} ${status.toLowerCase()}`;
-    await this.#reportProgress(part, current, total ?? 0, current === total);
+    const subtask = `${id} ${status.toLowerCase()}`;
+    await this.#reportProgress(subtask, current, total ?? 0, current === total);
   }
 
   async emitOutput(text: string, stream: "stdout" | "stderr"): Promise<void> {
-    await this.#emit({ by: this.#currentStep ?? "", text, stream });
+    await this.#emit({ outputStep: this.#currentStep ?? "", text, stream });
   }
 
   /** Reports the Dockerfile lines that the next error refers to. */
   async reportErrorLocation(location: BuildErrorLocation): Promise<void> {
-    await this.#emit({ place: location });
+    await this.#emit({ errorLocation: location });
   }
 
   /** Announces upcoming steps. */
@@ -100,7 +100,10 @@ export class BuildReport {
   }
 
   /** Passes a byte stream through and reports the number of bytes transferred. */
-  async *trackTransfer(part: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *trackTransfer(
+    subtask: string,
+    bytes: AsyncIterable<Uint8Array>,
+  ): AsyncGenerator<Uint8Array> {
     let lastReportAt = this.#now();
     let totalBytes = 0;
     for await (const chunk of bytes) {
@@ -108,26 +111,27 @@ export class BuildReport {
       yield chunk;
       if (this.#now() - lastReportAt < reportIntervalMs) continue;
       lastReportAt = this.#now();
-      await this.#reportProgress(part, totalBytes, 0, false);
+      await this.#reportProgress(subtask, totalBytes, 0, false);
     }
-    await this.#reportProgress(part, totalBytes, 0, true);
+    await this.#reportProgress(subtask, totalBytes, 0, true);
   }
 
   /** Runs `work` and reports it as a subtask of the current step. */
-  async part<T>(part: string, work: () => Promise<T>): Promise<T> {
-    await this.#reportProgress(part, 0, 0, false);
+  async runSubtask<T>(subtask: string, work: () => Promise<T>): Promise<T> {
+    await this.#reportProgress(subtask, 0, 0, false);
     const result = await work();
-    await this.#reportProgress(part, 0, 0, true);
+    await this.#reportProgress(subtask, 0, 0, true);
     return result;
   }
 
   async #reportProgress(
-    part: string,
+    subtask: string,
     current: number,
     total: number,
     isDone: boolean,
   ): Promise<void> {
     const currentStep = this.#currentStep;
-    if (currentStep !== null) await this.#emit({ of: currentStep, part, current, total, isDone });
+    if (currentStep !== null)
+      await this.#emit({ parentStep: currentStep, subtask, current, total, isDone });
   }
 }

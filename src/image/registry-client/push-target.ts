@@ -20,7 +20,7 @@ interface UploadLocation {
 }
 
 interface UploadState {
-  place: UploadLocation;
+  location: UploadLocation;
   /** The number of attempts that have started. */
   attempts: number;
 }
@@ -83,7 +83,7 @@ export class PushTarget implements ImageTarget {
     }
     const started = await requireSuccess(result ?? (await post(uploads)));
     started.response.discardBody();
-    const state = { place: await this.#resolveLocation(started), attempts: 0 };
+    const state = { location: await this.#resolveLocation(started), attempts: 0 };
     return {
       send: (blob, open, onProgress, sendSignal) =>
         this.#send(state, { blob, open, onProgress, signal: sendSignal }),
@@ -108,7 +108,7 @@ export class PushTarget implements ImageTarget {
   async #send(upload: UploadState, { blob, open, onProgress, signal }: SendOptions): Promise<void> {
     const offset = upload.attempts > 0 ? await this.#resumeOffset(upload, blob, signal) : 0;
     upload.attempts += 1;
-    const { endpoint, path } = upload.place;
+    const { endpoint, path } = upload.location;
     const separator = path.includes("?") ? "&" : "?";
     const isResumed = offset > 0 && offset < blob.size;
     const request = {
@@ -133,14 +133,15 @@ export class PushTarget implements ImageTarget {
    * starts a new upload and returns 0.
    */
   async #resumeOffset(upload: UploadState, blob: Descriptor, signal: AbortSignal): Promise<number> {
-    const { endpoint, path } = upload.place;
+    const { endpoint, path } = upload.location;
     const result = await this.#request({ method: "GET", path, signal }, endpoint);
     const { response } = result;
     response.discardBody();
     const lastByte = Number(/^(?:bytes=)?0-(\d+)$/.exec(response.header("range") ?? "")?.[1] ?? 0);
     // The range 0-0 is ambiguous: it can mean zero bytes or one byte.
     if (response.status < 300 && lastByte > 0 && lastByte < blob.size) {
-      if (response.header("location") !== null) upload.place = await this.#resolveLocation(result);
+      if (response.header("location") !== null)
+        upload.location = await this.#resolveLocation(result);
       return lastByte + 1;
     }
     const uploads = `/v2/${this.#path}/blobs/uploads/`;
@@ -148,7 +149,7 @@ export class PushTarget implements ImageTarget {
       await this.#request({ method: "POST", path: uploads, signal }),
     );
     started.response.discardBody();
-    upload.place = await this.#resolveLocation(started);
+    upload.location = await this.#resolveLocation(started);
     return 0;
   }
 
