@@ -262,7 +262,7 @@ impl<R: BufRead> Tar<R> {
     }
 
     /// Reads the next header block. Returns `None` for a zero block, or at the end of the input if
-    /// `open_end` is set.
+    /// `allow_missing_trailer` is set.
     fn block(&mut self) -> Result<Option<[u8; BLOCK_BYTES]>, LayerError> {
         let mut block = [0; BLOCK_BYTES];
         match read_full(&mut self.source, &mut block).map_err(LayerError::Read)? {

@@ -37,7 +37,8 @@ pub enum Found<'a> {
 pub type Visit<'a> = dyn FnMut(&[u8], Found<'_>) -> Result<(), LayerError> + 'a;
 
 /// Walks a stack of directories, ordered topmost first. With `as_diff`, whiteouts and opaque
-/// markers are visited too. The directories listed in `unread` are visited without their contents.
+/// markers are visited too. The directories listed in `skipped_dirs` are visited without their
+/// contents.
 pub fn walk(
     layers: Vec<OwnedFd>,
     as_diff: bool,

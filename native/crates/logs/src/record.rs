@@ -120,7 +120,7 @@ pub fn attributes(pairs: &BTreeMap<String, String>) -> String {
     String::from_utf8_lossy(&field).into_owned()
 }
 
-/// Appends the record for one piece. `ending` is the result of `ending()`.
+/// Appends the record for one piece. `record_suffix` is the result of `record_suffix()`.
 pub fn append_record(out: &mut Vec<u8>, piece: &[u8], ending: &str) {
     out.extend_from_slice(b"{\"log\":\"");
     escape(out, piece);
@@ -138,8 +138,8 @@ pub fn escape(out: &mut Vec<u8>, bytes: &[u8]) {
     }
 }
 
-/// Also escapes U+2028 and U+2029, which JavaScript treats as line endings. They are rare, so a
-/// separate search finds them.
+/// Escapes valid UTF-8 text, including U+2028 and U+2029, which JavaScript treats as line endings.
+/// These two characters are rare, so they are found in a separate search.
 fn escape_text(out: &mut Vec<u8>, mut text: &[u8]) {
     let mut from = 0;
     while let Some(position) = memchr(0xe2, &text[from..]).map(|position| from + position) {

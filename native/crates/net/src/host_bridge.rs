@@ -1,6 +1,8 @@
-//! Bridge networks in the host's network namespace. The bridge has the gateway address, and each container has a veth pair to it.
+//! Bridge networks in the host's network namespace. The bridge has the gateway address, and each
+//! container is connected to it by a veth pair.
 //!
-//! A bridge belongs to this core if it is in Shoal's device group and its alias names this core. No other interface is changed or removed.
+//! A bridge belongs to this core if it is in Shoal's device group and its alias identifies this
+//! core. No other interface is changed or removed.
 
 use crate::error::SandboxError;
 use crate::host_filter::{self, BridgeRules, GROUP};
@@ -224,8 +226,9 @@ fn find(host: &mut Host, device: &str) -> Result<Option<Link>, SandboxError> {
     }
 }
 
-/// Returns whether a link is one of this core's bridges. The alias is set by a second request, so a
-/// bridge without one was left by a crash between the two.
+/// Returns whether a link is one of this core's bridges. A bridge without an alias also counts: the
+/// alias is set by a separate request after the bridge is created, and the core may have crashed in
+/// between.
 fn is_own(host: &Host, link: &Link) -> bool {
     link.kind == "bridge"
         && link.group == GROUP

@@ -27,7 +27,8 @@ pub const UPLINK_PREFIX: [u8; 12] = [0xfd, 0x73, 0x68, 0x6f, 0x61, 0x6c, 0, 0, 0
 /// Maps protocol, port and host address to an address and port of a container or sandbox.
 pub const PUBLISHED: &str = "published-ports";
 /// Like `PUBLISHED`, but without the host address, for ports published on all addresses. A single
-/// map with a constant in its key would work, but `nft` cannot load its own listing of such a rule.
+/// map with a constant in its key would work in the kernel, but the output of `nft list ruleset`
+/// could then not be loaded again.
 pub const PUBLISHED_ON_ALL: &str = "published-on-all-addresses";
 /// Maps the name of a bridge to the chain that masquerades its containers. The comment holds the bridge's settings.
 const BRIDGES: &str = "bridges";
@@ -65,7 +66,8 @@ impl<A: Address> BridgeRules<A> {
 /// Creates the IPv4 table, or restores its fixed rules. The elements of its sets are kept.
 pub fn structure(transaction: &mut Transaction) {
     transaction.table();
-    // Bridges route loopback addresses so that replies reach local clients. Packets that arrive with such an address are forged.
+    // Drop forged packets that arrive with a loopback address. The kernel does not drop them,
+    // because bridges route loopback addresses so that replies reach local clients.
     transaction.base_chain("arrived", INBOUND_BEFORE_CONNTRACK);
     transaction.rule("arrived", |rule| {
         rule.meta(0, Meta::InputName)
@@ -226,7 +228,7 @@ pub fn bridges<A: Address>(
     Ok(elements.into_iter().filter_map(read).collect())
 }
 
-/// Returns the elements that name a bridge, with their sets.
+/// Returns the elements that refer to a bridge, each with the name of its set.
 fn bridge_elements<A: Address>(
     filter: &mut Filter,
     device: &str,
@@ -306,7 +308,7 @@ fn add_forward_rules(transaction: &mut Transaction) {
                 .clamp_mss()
         });
     }
-    // Only replies and connections to published ports enter a network.
+    // Allow only replies and connections to published ports into a network.
     for device in [Meta::OutputGroup, Meta::OutputName] {
         for (key, bits) in [
             (Connection::State, STATE_ESTABLISHED_OR_RELATED),

@@ -53,7 +53,8 @@ pub struct HostFirewall {
     netfilter: Option<(NetlinkSocket, NetlinkSocket)>,
     /// The netlink port from which the core changes its own table.
     own_port: Option<u32>,
-    /// The legacy tables and the foreign bridges at the previous call. Neither has nf_tables notifications.
+    /// The legacy iptables tables and the bridges of other programs, as of the previous call. They
+    /// are polled because they produce no nf_tables notifications.
     polled: ([Option<[u8; INFO_BYTES]>; 2], BTreeSet<String>),
 }
 
@@ -92,7 +93,8 @@ impl HostFirewall {
             if table.and_then(|attributes| attributes.string(NFTA_TABLE)) == Some(TABLE) {
                 changes.own_table = true;
             } else if !matches!(kind, nf::NFT_MSG_NEWSETELEM | nf::NFT_MSG_DELSETELEM) {
-                // Programs such as fail2ban change set elements all the time, which never removes a rule.
+                // Ignore changes to set elements. Programs such as fail2ban make them constantly,
+                // and they never remove a rule.
                 changes.host = true;
             }
         })?;

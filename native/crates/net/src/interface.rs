@@ -49,7 +49,8 @@ impl Sysctl {
     }
 }
 
-/// Brings the interface up with its sysctls, addresses and default routes. `inner` is a socket in the container's namespace.
+/// Brings the interface up with its sysctls, addresses and default routes. `container_socket` is a
+/// netlink socket in the container's namespace.
 pub fn configure(
     container: &OwnedFd,
     inner: &mut NetlinkSocket,

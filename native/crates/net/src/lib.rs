@@ -174,8 +174,9 @@ impl NetHandler {
         Ok(json!({}))
     }
 
-    /// Starts the resolver's listener in a container's namespace, if the container is a client. If
-    /// that fails, the next `resolver` call that names the client retries and reports the error.
+    /// Starts the resolver's listener in a container's namespace, if the container is a resolver
+    /// client. If that fails, the next `resolver` call that includes this client retries and
+    /// reports the error.
     pub fn container_started(&self, id: &str) {
         self.resolver.container_started(id);
     }

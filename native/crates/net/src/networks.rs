@@ -319,7 +319,7 @@ fn add_vxlan(
         crate::namespace::inside(&host.namespace, crate::neighbour_table::raise_thresholds)
     {
         eprintln!(
-            "shoal-core: raising net.ipv4.neigh.default.gc_thresh1 to gc_thresh3: {error}; large overlay networks may drop packets"
+            "shoal-core: failed to raise the net.ipv4.neigh.default.gc_thresh* sysctls: {error}; large overlay networks may drop packets"
         );
     }
     vni::add_vxlan(host, sandboxes, &add.sandbox, config, checked_mtu(mtu)?)

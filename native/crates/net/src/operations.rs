@@ -153,7 +153,8 @@ pub struct PortPut {
     /// The sandbox of the targets. If `None`, it is inferred from their addresses.
     pub sandbox: Option<String>,
     pub targets: Vec<Target>,
-    /// Whether the targets see the client's address even where it would otherwise be masqueraded.
+    /// Whether to preserve the client's source address, even where the connection would otherwise
+    /// be masqueraded.
     #[serde(default)]
     pub keeps_client: bool,
     /// Whether the single target is a container on a host bridge.
@@ -433,7 +434,7 @@ impl Operation {
                 add.vni, add.local, add.port
             ),
             Self::EncryptionPut(put) => format!(
-                "encrypting between {} and {} nodes with secret {} of {}",
+                "configuring encryption from {} to {} peer nodes (sending secret {}, {} secrets in total)",
                 put.local,
                 put.remotes.len(),
                 put.sending,

@@ -42,8 +42,8 @@ pub fn apply(
     failures
 }
 
-/// Does the work of `apply`, but leaves the operation out of each failure. An `Err` applies to the
-/// whole batch.
+/// Sends the batch. The returned failures have no operation description yet; `apply` adds it. An
+/// `Err` means that the whole batch failed.
 fn send(
     sandboxes: &mut Sandboxes,
     run: &[&Operation],

@@ -65,7 +65,8 @@ impl PortRun<'_> {
         let results = match self.batch(run) {
             Ok(results) => results,
             Err(error) if run.len() == 1 => vec![Err(error)],
-            // One broken network must not fail the ports of the others.
+            // Retry each operation separately, so that one broken network does not fail the ports
+            // of other networks.
             Err(_) => {
                 return run
                     .iter()

@@ -347,9 +347,9 @@ pub fn published<A: Address>(host: &mut Host) -> Result<Published<A>, NetlinkErr
     Ok(elements.iter().filter_map(read).collect())
 }
 
-/// Chooses the port number that represents a published port inside its sandbox. The same number
-/// published on two host addresses needs two distinct ones. It prefers the current number, then the
-/// published number, then the highest free one.
+/// Chooses the port number that represents a published port inside its sandbox. If the same number
+/// is published on two host addresses, each needs its own sandbox port. The current number is
+/// preferred, then the published number, then the highest free number.
 fn inner_port(
     published: &Published<Ipv4Addr>,
     used: &HashSet<(Protocol, SocketAddrV4)>,

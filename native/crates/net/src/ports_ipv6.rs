@@ -36,7 +36,8 @@ impl Ipv6Ports {
         Self { reserved }
     }
 
-    /// Sends new connections to each port to its target. A port without a target refuses connections.
+    /// Forwards each port's new connections to that port's target. A port without a target refuses
+    /// connections.
     pub fn put(&mut self, host: &mut Host, requested: &[&PortPut], ipv4: &Ports) -> BatchResult {
         if requested.is_empty() {
             return Ok(Vec::new());

@@ -37,7 +37,7 @@ impl Probe {
         let Self { targets, .. } = self;
         if targets.len() > TARGETS_MAX || self.timeout_ms > TIMEOUT_MS_MAX {
             return Err(format!(
-                "{} targets and {} ms exceed the limits of {TARGETS_MAX} and {TIMEOUT_MS_MAX}",
+                "the request has {} targets and a timeout of {} ms, but at most {TARGETS_MAX} targets and {TIMEOUT_MS_MAX} ms are allowed",
                 targets.len(),
                 self.timeout_ms
             ));

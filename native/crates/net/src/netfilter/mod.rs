@@ -51,7 +51,7 @@ impl Filter {
         transaction.commit(self.socket()?)
     }
 
-    /// Atomically creates or updates the IPv4 table as `structure` defines it. Contents other than
+    /// Atomically creates or updates the IPv4 table by running `define_table`. Contents other than
     /// the fixed rules are kept.
     pub fn prepare(&mut self, structure: fn(&mut Transaction)) -> Result<(), NetlinkError> {
         self.commit(AF_INET, structure)?;
@@ -59,7 +59,8 @@ impl Filter {
         Ok(())
     }
 
-    /// Applies a change. If another program has flushed the table, recreates it first.
+    /// Applies a change. If another program has flushed the table, the table is recreated in the
+    /// same transaction.
     pub fn change(
         &mut self,
         structure: fn(&mut Transaction),

@@ -304,8 +304,8 @@ impl Transaction {
                     .be32(nf::NFTA_SET_DATA_LEN, data.bytes),
                 None => message,
             };
-            // Counters and interface names are in host byte order. This user data tells `nft list`
-            // so.
+            // This user data tells `nft list` that the keys (counters and interface names) are in
+            // host byte order.
             if [COUNT.number, INTERFACE.number].contains(&key.number) {
                 message.attribute(nf::NFTA_SET_USERDATA, &[0, 4, 1, 0, 0, 0])
             } else {

@@ -120,7 +120,8 @@ impl NetlinkSocket {
         })
     }
 
-    /// Binds the socket if necessary and returns its netlink port, which notifications name as the origin of a change.
+    /// Binds the socket if necessary and returns its netlink port. Notifications use this port to
+    /// identify the socket that made a change.
     pub fn port(&self) -> io::Result<u32> {
         let port =
             || io::Result::Ok(SocketAddrNetlink::try_from(net::getsockname(&self.fd)?)?.pid());
@@ -137,7 +138,8 @@ impl NetlinkSocket {
         Ok(rustix::io::ioctl_fionbio(&self.fd, true)?)
     }
 
-    /// Passes the type, origin port and body of each queued notification to `each`. Returns true if the kernel dropped some.
+    /// Passes the type, origin port and body of each queued notification to `on_message`. Returns
+    /// true if the kernel dropped any notifications.
     pub fn drain(&mut self, mut each: impl FnMut(u16, u32, &[u8])) -> io::Result<bool> {
         let mut overflow = false;
         loop {
@@ -275,8 +277,8 @@ impl NetlinkSocket {
         })
     }
 
-    /// Sends messages in one datagram, adding `flags` to the one at index `flagged`. Returns the
-    /// sequence number of the first.
+    /// Sends messages in one datagram, adding `flags` to the message at `flagged_index`. Returns
+    /// the sequence number of the first message.
     fn send(&mut self, messages: &[Message], flagged: usize, flags: u16) -> io::Result<u32> {
         let first = self.sequence.wrapping_add(1);
         let mut bytes = Vec::new();
@@ -289,7 +291,7 @@ impl NetlinkSocket {
         Ok(first)
     }
 
-    /// Receives one datagram and calls `each` for every message in it.
+    /// Receives one datagram and calls `on_message` for every message in it.
     fn receive(&mut self, mut each: impl FnMut(Reply<'_>)) -> io::Result<()> {
         // With TRUNC, the result is the datagram's full length even if it did not fit.
         let received =

@@ -193,8 +193,8 @@ impl Resolver {
 }
 
 /// Makes DNS lookups in the network namespace at `path` wait, rather than fail, while no core is
-/// running. Cores of the first release did not set this up. The caller's own namespace is skipped,
-/// and a missing namespace is not an error.
+/// running. This is needed for containers started by the first release, which did not set it up.
+/// The caller's own namespace is skipped, and a missing namespace is not an error.
 pub fn hold_lookups(path: &Path) -> Result<(), Failure> {
     let operation = format!("holding name lookups in {}", path.display());
     let namespace = match namespace::open(path) {
