@@ -102,7 +102,7 @@ const constants: Readonly<Record<string, string>> = {
   "Stack file": "dashboard/limits.ts#stackTextLengthMax",
   "Nesting of a stack file": "io/files/yaml.ts#depthMax",
   "Objects of a stack, as JSON": "dashboard/limits.ts#stackPlanLengthMax",
-  "Time to read a stack file": "dashboard/limits.ts#stackPlanMsMax",
+  "Time to read a stack file": "dashboard/limits.ts#stackPlanTimeoutMs",
   "Memory to read a stack file": "dashboard/limits.ts#stackPlanHeapBytesMax",
   "Stack files that wait to be read": "dashboard/limits.ts#stackPlansMax",
   "Stack file with its aliases expanded": "io/files/yaml.ts#expandedBytesMax",
