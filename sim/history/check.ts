@@ -216,50 +216,56 @@ class Search<State, Op, Result> {
   #advance({
     responseIndex: at,
     state,
-    appliedInFlight: taken,
-    appliedUnanswered: used,
-    appliedUnansweredCount: usedCount,
+    appliedInFlight: appliedInFlight,
+    appliedUnanswered: appliedUnanswered,
+    appliedUnansweredCount: appliedUnansweredCount,
   }: Candidate<State>): Candidate<State> {
     for (;;) {
       const deadline = this.#deadlines[at];
       if (deadline === undefined) break;
       for (const { operation, bit } of deadline.inFlight) {
-        if ((taken & bit) !== 0n || !this.#model.isReadOnly(operation.op, operation.result))
+        if (
+          (appliedInFlight & bit) !== 0n ||
+          !this.#model.isReadOnly(operation.op, operation.result)
+        )
           continue;
-        if (this.#step(state, operation) !== undefined) taken |= bit;
+        if (this.#step(state, operation) !== undefined) appliedInFlight |= bit;
       }
-      if ((taken & deadline.due.bit) === 0n) break;
-      taken ^= deadline.due.bit;
+      if ((appliedInFlight & deadline.due.bit) === 0n) break;
+      appliedInFlight ^= deadline.due.bit;
       at += 1;
     }
     return {
       responseIndex: at,
       state,
-      appliedInFlight: taken,
-      appliedUnanswered: used,
-      appliedUnansweredCount: usedCount,
+      appliedInFlight: appliedInFlight,
+      appliedUnanswered: appliedUnanswered,
+      appliedUnansweredCount: appliedUnansweredCount,
     };
   }
 
   #isNew({
     responseIndex: at,
     state,
-    appliedInFlight: taken,
-    appliedUnanswered: used,
+    appliedInFlight: appliedInFlight,
+    appliedUnanswered: appliedUnanswered,
   }: Candidate<State>): boolean {
     let tried = this.#visited[at];
     if (tried === undefined) {
       tried = new Map();
       this.#visited[at] = tried;
     }
-    const key = `${taken.toString(36)} ${this.#stateKey(state, at)}`;
+    const key = `${appliedInFlight.toString(36)} ${this.#stateKey(state, at)}`;
     const sets = tried.get(key);
     if (sets === undefined) {
-      tried.set(key, [used]);
+      tried.set(key, [appliedUnanswered]);
       return true;
     }
-    if (sets.some((set) => (set & used) === set)) return false;
-    tried.set(key, [...sets.filter((set) => (set & used) !== used), used]);
+    if (sets.some((set) => (set & appliedUnanswered) === set)) return false;
+    tried.set(key, [
+      ...sets.filter((set) => (set & appliedUnanswered) !== appliedUnanswered),
+      appliedUnanswered,
+    ]);
     return true;
   }
 
@@ -271,21 +277,25 @@ class Search<State, Op, Result> {
     {
       responseIndex: at,
       state,
-      appliedInFlight: taken,
-      appliedUnanswered: used,
-      appliedUnansweredCount: usedCount,
+      appliedInFlight: appliedInFlight,
+      appliedUnanswered: appliedUnanswered,
+      appliedUnansweredCount: appliedUnansweredCount,
     }: Candidate<State>,
     queue: SearchQueue<State>,
   ): void {
     const deadline = this.#deadlines[at];
     assert(deadline !== undefined, "the candidate has a remaining response");
     const before = this.#model.stateKey(state);
-    const observable = this.#observableStates(deadline, taken, used);
+    const observable = this.#observableStates(deadline, appliedInFlight, appliedUnanswered);
     for (let index = deadline.unanswered - 1; index >= 0; index -= 1) {
       const slot = this.#unanswered[index];
       const earlierDuplicates = this.#earlierDuplicates[index];
       assert(slot !== undefined && earlierDuplicates !== undefined, "called operations are known");
-      if ((used & slot.bit) !== 0n || (used & earlierDuplicates) !== earlierDuplicates) continue;
+      if (
+        (appliedUnanswered & slot.bit) !== 0n ||
+        (appliedUnanswered & earlierDuplicates) !== earlierDuplicates
+      )
+        continue;
       const after = this.#step(state, slot.operation);
       if (after === undefined) continue;
       const key = this.#model.stateKey(after);
@@ -293,15 +303,15 @@ class Search<State, Op, Result> {
       queue.push({
         responseIndex: at,
         state: after,
-        appliedInFlight: taken,
-        appliedUnanswered: used | slot.bit,
-        appliedUnansweredCount: usedCount + 1,
+        appliedInFlight: appliedInFlight,
+        appliedUnanswered: appliedUnanswered | slot.bit,
+        appliedUnansweredCount: appliedUnansweredCount + 1,
       });
     }
     for (let index = deadline.inFlight.length - 1; index >= 0; index -= 1) {
       const slot = deadline.inFlight[index];
       assert(slot !== undefined, "the index refers to an in-flight operation");
-      if ((taken & slot.bit) !== 0n) continue;
+      if ((appliedInFlight & slot.bit) !== 0n) continue;
       // A read that did not match the state in `#advance` cannot match it now.
       const { op, result } = slot.operation;
       if (this.#model.isReadOnly(op, result)) continue;
@@ -312,9 +322,9 @@ class Search<State, Op, Result> {
       queue.push({
         responseIndex: at + (index === 0 ? 1 : 0),
         state: after,
-        appliedInFlight: index === 0 ? taken : taken | slot.bit,
-        appliedUnanswered: used,
-        appliedUnansweredCount: usedCount,
+        appliedInFlight: index === 0 ? appliedInFlight : appliedInFlight | slot.bit,
+        appliedUnanswered: appliedUnanswered,
+        appliedUnansweredCount: appliedUnansweredCount,
       });
     }
   }

@@ -108,12 +108,12 @@ export class Clients {
 
   /** Reads every register at `host` one last time, and calls `done` when the host responds. */
   finalReads(host: Host, done: () => void): void {
-    const call = this.#now();
+    const callTime = this.#now();
     const acknowledgedIndex = this.#checker.acknowledgedIndex;
     host.read((registers, applied) => {
       this.#checkRead(host, acknowledgedIndex, applied);
       for (let register = 0; register < REGISTERS; register += 1)
-        this.#record(0, call, toReadOp(register), {
+        this.#record(0, callTime, toReadOp(register), {
           kind: "read",
           value: registers.value(register) || null,
         });
@@ -153,7 +153,7 @@ export class Clients {
   }
 
   #attempt(pending: PendingOperation, host: Host, completion: { isFinished: boolean }): void {
-    const { command, callTime: call } = pending;
+    const { command, callTime } = pending;
     pending.attempts += 1;
     let isAccepted = true;
     if (command.verb === "read") {
@@ -162,7 +162,7 @@ export class Clients {
         completion.isFinished = true;
         this.#checkRead(host, pending.acknowledgedIndex, applied);
         const value = registers.value(command.register) || null;
-        this.#record(command.client, call, toReadOp(command.register), { kind: "read", value });
+        this.#record(command.client, callTime, toReadOp(command.register), { kind: "read", value });
         this.#scheduleNext(command.client, command.sequence);
       });
     } else {
@@ -170,7 +170,7 @@ export class Clients {
         if (completion.isFinished) return;
         completion.isFinished = true;
         this.#checker.onAcknowledged(command.client, command.sequence, result);
-        this.#record(command.client, call, toWriteOp(command), toResult(command, result));
+        this.#record(command.client, callTime, toWriteOp(command), toResult(command, result));
         this.#scheduleNext(command.client, command.sequence);
       });
     }
@@ -187,7 +187,7 @@ export class Clients {
       if (command.verb !== "read")
         this.history.push({
           process: command.client,
-          call,
+          call: callTime,
           return: null,
           op: toWriteOp(command),
           result: null,
@@ -204,8 +204,8 @@ export class Clients {
       );
   }
 
-  #record(process: number, call: number, op: KvOp, result: RegisterResult): void {
-    this.history.push({ process, call, return: this.#now(), op, result });
+  #record(process: number, callTime: number, op: KvOp, result: RegisterResult): void {
+    this.history.push({ process, call: callTime, return: this.#now(), op, result });
   }
 
   #now(): number {

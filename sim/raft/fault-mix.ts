@@ -132,7 +132,7 @@ export function generateFaultMix(random: SimRandom): FaultMix {
   for (const [kind, perMille, weightMax] of faultOdds) {
     if (random.chance(perMille)) weights.set(kind, random.between(1, weightMax));
   }
-  const spares = weights.has("membership") ? random.between(1, 3) : random.below(2);
+  const spareHosts = weights.has("membership") ? random.between(1, 3) : random.below(2);
   const electionMs = electionTicks * TICK_MS;
   const hasGoodNetwork = random.chance(150);
   const hasMixedVersions = random.chance(300);
@@ -144,26 +144,29 @@ export function generateFaultMix(random: SimRandom): FaultMix {
   const snapshotInterval = random.pick([4, 10, 25, 60, 1_000]);
   const latencyMsMax = random.pick([0, 1, 2, 5, 5, 20]);
   const lostPagesLookClean = random.chance(500);
-  const hosts = Array.from({ length: voters + spares }, (): Omit<HostTraits, "deferEntriesMax"> => {
-    const isOldVersion = allHostsAreOld || (hasMixedVersions && random.chance(400));
-    return {
-      disk: { latencyMsMax, pageBytes: random.pick([512, 4096]), lostPagesLookClean },
-      clockRate: skewed ? random.between(1000 - drift, 1000 + drift) / 1000 : 1,
-      segmentBytes: random.pick([1024, 4096, 4096, 16384]),
-      snapshotInterval,
-      snapshotKeep: random.pick([0, 0, 3, 20]),
-      appendBytesMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 1024 * 1024,
-      inflightMessagesMax: hasSmallLimits ? random.between(1, 4) : 256,
-      committedBytesPerReadyMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 4 * 1024 * 1024,
-      isOldVersion,
-    };
-  });
+  const hosts = Array.from(
+    { length: voters + spareHosts },
+    (): Omit<HostTraits, "deferEntriesMax"> => {
+      const isOldVersion = allHostsAreOld || (hasMixedVersions && random.chance(400));
+      return {
+        disk: { latencyMsMax, pageBytes: random.pick([512, 4096]), lostPagesLookClean },
+        clockRate: skewed ? random.between(1000 - drift, 1000 + drift) / 1000 : 1,
+        segmentBytes: random.pick([1024, 4096, 4096, 16384]),
+        snapshotInterval,
+        snapshotKeep: random.pick([0, 0, 3, 20]),
+        appendBytesMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 1024 * 1024,
+        inflightMessagesMax: hasSmallLimits ? random.between(1, 4) : 256,
+        committedBytesPerReadyMax: hasSmallLimits ? random.pick([1, 100, 1000]) : 4 * 1024 * 1024,
+        isOldVersion,
+      };
+    },
+  );
   return {
     voters,
-    spareHosts: spares,
+    spareHosts: spareHosts,
     electionTicks,
     heartbeatTicks,
-    faultPhaseMs: Math.round((random.between(8_000, 32_000) * 5) / (voters + spares + 2)),
+    faultPhaseMs: Math.round((random.between(8_000, 32_000) * 5) / (voters + spareHosts + 2)),
     faultMsMean: random.between(Math.floor(electionMs / 3), electionMs * 4),
     repairMsMean: random.between(Math.floor(electionMs / 4), electionMs * 4),
     weights,

@@ -207,10 +207,11 @@ export class Host implements Endpoint {
   powerOff(): void {
     this.#context.note(`${this.peer} loses power`);
     this.#endProcess();
-    const { tornWrites, lostDirectoryChanges: lostNames } = this.disk;
+    const { tornWrites, lostDirectoryChanges: lostDirectoryChanges } = this.disk;
     this.disk.powerOff();
     this.#context.counts["torn or lost pages"] += this.disk.tornWrites - tornWrites;
-    this.#context.counts["lost directory changes"] += this.disk.lostDirectoryChanges - lostNames;
+    this.#context.counts["lost directory changes"] +=
+      this.disk.lostDirectoryChanges - lostDirectoryChanges;
   }
 
   /** Replaces this manager with a new one that has an empty disk. */
@@ -518,7 +519,7 @@ export class Host implements Endpoint {
 
   #apply(running: Running, entries: readonly Entry[]): void {
     const { checker } = this.#context;
-    const { observer: watch, registers } = running;
+    const { observer: observer, registers } = running;
     for (const entry of entries) {
       running.appliedTerm = entry.term;
       let command: Command | null = null;
@@ -527,32 +528,32 @@ export class Host implements Endpoint {
         const { isNew, result } = registers.apply(command);
         if (isNew) checker.onEffect(entry.index, command.client, command.sequence, result);
       }
-      checker.onApply(watch, entry, registers.hash);
+      checker.onApply(observer, entry, registers.hash);
       if (command !== null) respondToWaiter(running, command);
     }
   }
 
   #onTurnEnd(running: Running): void {
-    const { observer: watch, core, driver } = running;
-    if (watch.needsMembershipCheck) {
+    const { observer: observer, core, driver } = running;
+    if (observer.needsMembershipCheck) {
       const status = core.status();
-      if (status.applied === watch.applied)
-        this.#context.checker.onMembership(watch, status.membership);
+      if (status.applied === observer.applied)
+        this.#context.checker.onMembership(observer, status.membership);
     }
-    const due = watch.applied - running.snapshotIndex >= this.traits.snapshotInterval;
+    const due = observer.applied - running.snapshotIndex >= this.traits.snapshotInterval;
     if (!(due || running.snapshotDue) || driver.compacting) return;
-    if (watch.applied <= running.snapshotIndex) return;
+    if (observer.applied <= running.snapshotIndex) return;
     const status = core.status();
-    if (status.applied !== watch.applied) return;
+    if (status.applied !== observer.applied) return;
     running.snapshotDue = false;
-    running.snapshotIndex = watch.applied;
+    running.snapshotIndex = observer.applied;
     const snapshot: Snapshot = {
-      index: watch.applied,
+      index: observer.applied,
       term: running.appliedTerm,
       membership: status.membership,
       data: running.registers.save(),
     };
-    const keepFrom = Math.max(watch.applied - this.traits.snapshotKeep, 0) + 1;
+    const keepFrom = Math.max(observer.applied - this.traits.snapshotKeep, 0) + 1;
     driver.compact(snapshot, keepFrom).then(
       (hasSpace) => {
         if (hasSpace) this.#context.counts["snapshots taken"] += 1;

@@ -181,8 +181,8 @@ test.skipIf(clientVersion === null)(
 test.skipIf(clientVersion === null)(
   `docker ps and container prune know containers of users${needsDocker}`,
   async () => {
-    const { state: world } = served;
-    const [some] = world.containers;
+    const { state: state } = served;
+    const [some] = state.containers;
     if (some === undefined) throw new Error("the world has a container");
     const host = aHostConfig({
       exposedPorts: ["80/tcp"],
@@ -199,7 +199,7 @@ test.skipIf(clientVersion === null)(
       ],
     });
     const ended = { state: "exited", exitCode: 1, finishedAt: some.startedAt } as const;
-    world.containers = [
+    state.containers = [
       aUserContainer(some, { host, state: "running", startedAt: some.startedAt }),
       aUserContainer(some, {
         ...ended,
@@ -313,15 +313,15 @@ test.skipIf(clientVersion === null)(
 test.skipIf(clientVersion === null)(
   `docker service create waits until the tasks run and then ends${needsDocker}`,
   async () => {
-    const { state: world } = served;
-    const [service] = world.services;
-    const [running] = world.tasks;
+    const { state: state } = served;
+    const [service] = state.services;
+    const [running] = state.tasks;
     if (service === undefined || running === undefined) throw new Error("the world has a service");
     // Use a monitor period of 1 ms, so that the CLI does not wait five seconds to verify that the
     // tasks are stable.
     const update = { ...defaultUpdate, monitorNs: 1_000_000 };
-    world.services = [{ ...service, spec: { ...service.spec, update }, updateStatus: null }];
-    world.tasks = [running, { ...running, id: ids.pending, slot: 2 }];
+    state.services = [{ ...service, spec: { ...service.spec, update }, updateStatus: null }];
+    state.tasks = [running, { ...running, id: ids.pending, slot: 2 }];
     const { code, output } = await docker("service", "create", "--name", "web", "busybox");
     expect({ code, output }).toMatchObject({ code: 0 });
     expect(output).toContain("overall progress: 2 out of 2 tasks");

@@ -100,9 +100,9 @@ export function forwardingProblems(facts: ForwardingFacts): readonly Problem[] {
 }
 
 function dropProblems(filter: Filter, facts: ForwardingFacts): readonly Problem[] {
-  const { interfaces, managesFirewall: managed, uplink } = facts;
+  const { interfaces, managesFirewall: managesFirewall, uplink } = facts;
   // With "iptables": false, the operator decides which published ports are reachable.
-  const packetBuilders = managed ? [outgoingPacket, publishedPortPacket] : [outgoingPacket];
+  const packetBuilders = managesFirewall ? [outgoingPacket, publishedPortPacket] : [outgoingPacket];
   const verdicts = (device: string, chain = filter.chain) =>
     packetBuilders.map((packet) => computeVerdict(filter.ruleset, chain, packet(device, uplink)));
   const affected = interfaces
@@ -143,20 +143,20 @@ function suggestRemedy(
   filter: Filter,
   devices: readonly string[],
   canAppend: boolean,
-  { settingName: key, managesFirewall: managed }: ForwardingFacts,
+  { settingName: settingName, managesFirewall: managesFirewall }: ForwardingFacts,
 ): Pick<Problem, "advice" | "commands"> {
   const { chain, ruleset } = filter;
   const manager = detectFirewallManager(filter);
   if (ruleset.tool === "nft" && manager === null) {
     const rule = (match: string) =>
       `nft '${canAppend ? "add" : "insert"} rule ${ruleset.table} ${chain.name} ${match} accept'`;
-    const replies = managed ? "" : " ct state established,related";
+    const replies = managesFirewall ? "" : " ct state established,related";
     return {
       advice: `Shoal does not change the nftables tables of other programs. Accept packets from and to the device group of its interfaces. ${saveAdvice}`,
       commands: [rule(`iifgroup ${deviceGroup}`), rule(`oifgroup ${deviceGroup}${replies}`)],
     };
   }
-  if (managed) {
+  if (managesFirewall) {
     return {
       advice:
         manager === "firewalld" && ruleset.tool === "nft"
@@ -165,7 +165,7 @@ function suggestRemedy(
       commands: [],
     };
   }
-  const advice = `Shoal does not change the firewall, because "${key}" is false. Remove that setting, or allow outgoing connections with these commands, and each published port with a forwarding rule for its container port.`;
+  const advice = `Shoal does not change the firewall, because "${settingName}" is false. Remove that setting, or allow outgoing connections with these commands, and each published port with a forwarding rule for its container port.`;
   if (manager === "ufw") {
     return { advice, commands: devices.map((device) => `ufw route allow in on ${device}`) };
   }
@@ -189,8 +189,14 @@ function suggestRemedy(
  * so the rules do not apply.
  */
 function bypassProblems(facts: ForwardingFacts): readonly Problem[] {
-  const { interfaces, settingName: key, managesFirewall: managed, rulesets, uplink } = facts;
-  if (managed) return [];
+  const {
+    interfaces,
+    settingName: settingName,
+    managesFirewall: managesFirewall,
+    rulesets,
+    uplink,
+  } = facts;
+  if (managesFirewall) return [];
   const incoming = { ...newTcpConnection, in: uplink ?? "", out: "" };
   const inputFilter = findFilters(rulesets, "input").find(
     ({ chain, ruleset }) => computeVerdict(ruleset, chain, incoming) !== "accepted",
@@ -205,7 +211,7 @@ function bypassProblems(facts: ForwardingFacts): readonly Problem[] {
     {
       kind: "bypassed",
       certain: true,
-      message: `${describeFilter(inputFilter)} does not protect published ports, although "${key}" is false.`,
+      message: `${describeFilter(inputFilter)} does not protect published ports, although "${settingName}" is false.`,
       advice:
         "Shoal has no userland proxy, so connections to published ports are forwarded, and rules for incoming traffic do not apply. Drop forwarded packets by default and allow each public port, or publish private ports on 127.0.0.1.",
       commands: detectFirewallManager(inputFilter) === "ufw" ? ["ufw default deny routed"] : [],

@@ -52,11 +52,11 @@ export async function retryOnCoreCrash<T>(
 ): Promise<T> {
   for (let crashes = 0; ; crashes++) {
     await untilConnected(native, clock);
-    const { connectionCount: connections } = native;
+    const { connectionCount: connectionCount } = native;
     try {
       return await step();
     } catch (error) {
-      const hasCrashed = !native.connected || native.connectionCount !== connections;
+      const hasCrashed = !native.connected || native.connectionCount !== connectionCount;
       if (!hasCrashed || crashes === crashRetriesMax) throw error;
     }
   }

@@ -40,17 +40,17 @@ test("delivers the data of a sender that exits before the receiver starts", asyn
 });
 
 test("rsync reaches machines through the remote shell command, and copies directories only if recursive", () => {
-  const enter = ["node", "/a b/shoal", "machine", "ssh"];
+  const remoteShell = ["node", "/a b/shoal", "machine", "ssh"];
   const [from, to] = [
     { machine: null, path: "/x" },
     { machine: "m1", path: "/y" },
   ];
-  const words = deltaCommand(from, to, { recursive: true, quiet: true, remoteShell: enter });
+  const words = deltaCommand(from, to, { recursive: true, quiet: true, remoteShell: remoteShell });
   expect(words.slice(words.indexOf("--rsh"))).toEqual([
     ...["--rsh", "node '/a b/shoal' machine ssh", "--", "/x", "m1:/y"],
   ]);
   expect(words).toContain("--recursive");
   expect(
-    deltaCommand(to, from, { recursive: false, quiet: true, remoteShell: enter }),
+    deltaCommand(to, from, { recursive: false, quiet: true, remoteShell: remoteShell }),
   ).not.toContain("--recursive");
 });

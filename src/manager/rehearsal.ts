@@ -48,7 +48,7 @@ export async function simulateNodeLoss(
 ): Promise<LossForecast["tasks"]> {
   const {
     rows,
-    lostNodeIds: lost,
+    lostNodeIds: lostNodeIds,
     losesLeader,
     random,
     yieldToEventLoop: yieldToEventLoop,
@@ -61,13 +61,13 @@ export async function simulateNodeLoss(
       store.view().table("tasks").all(),
       (task) =>
         task.serviceId !== "" &&
-        lost.has(task.nodeId ?? "") &&
+        lostNodeIds.has(task.nodeId ?? "") &&
         isBefore(task.desired, "complete") &&
         !isTerminal(task.status.state),
     ),
   );
   const write = createWriter(store, clock);
-  const nodes = new SimulatedNodes(store, clock, write, lost);
+  const nodes = new SimulatedNodes(store, clock, write, lostNodeIds);
   const loop = createControllerLoop({
     store,
     clock,
@@ -97,7 +97,7 @@ export async function simulateNodeLoss(
     : silenceTimeoutMs(cluster, { heartbeatMs: 0, scale });
   clock.wakeAt(after(options.now, detectionMs), () => {
     const view = store.view();
-    const lostNodes = [...lost].flatMap((id) => view.table("nodes").get(id) ?? []);
+    const lostNodes = [...lostNodeIds].flatMap((id) => view.table("nodes").get(id) ?? []);
     const silence = { elapsedMs: 0, isMassOutage: false };
     write(lostNodes.map((node) => [updateRow("nodes", node, { state: "down", silence })]));
   });
@@ -105,7 +105,9 @@ export async function simulateNodeLoss(
   const isDone = () =>
     clock.now() > after(options.now, detectionMs) &&
     loop.isIdle() &&
-    lostTasks.every((task) => findReplacement(store, task, lost)?.status.state === "running");
+    lostTasks.every(
+      (task) => findReplacement(store, task, lostNodeIds)?.status.state === "running",
+    );
   do {
     await yieldToEventLoop();
     // A paused pass continues through a timer that is already due.
@@ -114,7 +116,7 @@ export async function simulateNodeLoss(
   loop.stop();
   nodes.stop();
   return await runInSlices(
-    mapInSteps(lostTasks, (task) => taskOutcome(store, task, lost, options.now)),
+    mapInSteps(lostTasks, (task) => taskOutcome(store, task, lostNodeIds, options.now)),
   );
 }
 

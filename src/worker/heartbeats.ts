@@ -81,13 +81,13 @@ export class Heartbeats {
     for (const earlier of this.#unanswered.keys()) {
       if (earlier <= sequence) this.#unanswered.delete(earlier);
     }
-    const { clock, linkMultiplier: link } = this.#options;
+    const { clock, linkMultiplier: linkMultiplier } = this.#options;
     const now = clock.now();
     this.#shortestRoundTripMs = Math.min(this.#shortestRoundTripMs, now - sentAt);
     if (sequence > this.#delayedThrough) {
       const delayMs = now - sentAt - this.#shortestRoundTripMs;
-      link.decay(now - this.#repliedAt - delayMs);
-      link.noteDelay(delayMs);
+      linkMultiplier.decay(now - this.#repliedAt - delayMs);
+      linkMultiplier.noteDelay(delayMs);
       if (delayMs > normalDelayMs) this.#delayedThrough = this.#sequence;
     }
     this.#repliedAt = now;
@@ -97,9 +97,9 @@ export class Heartbeats {
   }
 
   #sendHeartbeat(): void {
-    const { clock, linkMultiplier: link, send } = this.#options;
+    const { clock, linkMultiplier: linkMultiplier, send } = this.#options;
     // On a lossy link, more packets help TCP to recover and show sooner that the loss has ended.
-    const isLossy = this.#scale === 1 && link.factor >= lossyMultiplierMin;
+    const isLossy = this.#scale === 1 && linkMultiplier.factor >= lossyMultiplierMin;
     const waitMs = isLossy ? this.#periodMs / lossyBeatsPerPeriod : this.#periodMs * this.#scale;
     this.#cancelNextHeartbeat = clock.wakeAt(after(clock.now(), Math.ceil(waitMs)), () =>
       this.#sendHeartbeat(),
@@ -110,10 +110,16 @@ export class Heartbeats {
   }
 
   #setDeadline(): void {
-    const { clock, timeouts, linkMultiplier: link, onOverdue, onAbandoned } = this.#options;
+    const {
+      clock,
+      timeouts,
+      linkMultiplier: linkMultiplier,
+      onOverdue,
+      onAbandoned,
+    } = this.#options;
     const scale = Math.max(this.#scale, timeouts.minimumFactor);
     const periods = scale > 1 ? scaledOverduePeriods * scale : overduePeriods;
-    const multiplier = Math.max(timeouts.patience, link.factor);
+    const multiplier = Math.max(timeouts.patience, linkMultiplier.factor);
     const overdueMs = Math.round(this.#periodMs * (periods + multiplier - 1));
     const abandonMs = overdueMs * abandonAfterOverdueTimes;
     const now = clock.now();

@@ -6,10 +6,10 @@ import type { FixtureEngine } from "./fixture-engine.ts";
  * object name, and empty fields are removed.
  */
 export function recordedWrites(
-  { requests: asked }: FixtureEngine,
+  { requests: requests }: FixtureEngine,
   from = 0,
 ): Record<string, unknown> {
-  const writes = asked.slice(from).filter(({ method }) => method === "POST");
+  const writes = requests.slice(from).filter(({ method }) => method === "POST");
   return Object.fromEntries(
     writes.map(({ path, body }) => [
       `${path} ${(body as { Name: string }).Name}`,

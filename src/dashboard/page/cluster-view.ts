@@ -117,17 +117,17 @@ function legend(state: ClusterState, overview: Overview): ComponentChild[] {
   return Object.values(overview.services)
     .sort((a, b) => compareNames(a.name, b.name))
     .map((service) => {
-      const { running, desired: wanted } = taskCounts(
+      const { running, desired: desired } = taskCounts(
         service,
         state.byService.get(service.id) ?? [],
       );
       return h(
         "li",
         { key: service.id },
-        h("a", { href: `#/services/${service.id}`, class: running < wanted ? "short" : "" }, [
+        h("a", { href: `#/services/${service.id}`, class: running < desired ? "short" : "" }, [
           h("i", { class: "task", style: `--hue:${serviceHue(service.id)}` }),
           h("span", null, service.name),
-          h("b", null, `${running}/${wanted}`),
+          h("b", null, `${running}/${desired}`),
         ]),
       );
     });

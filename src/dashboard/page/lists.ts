@@ -57,7 +57,7 @@ export function servicesView(
   const rows = Object.values(overview.services)
     .sort(byName)
     .map((service) => {
-      const { running, desired: wanted } = taskCounts(
+      const { running, desired: desired } = taskCounts(
         service,
         state.byService.get(service.id) ?? [],
       );
@@ -65,7 +65,7 @@ export function servicesView(
         key: service.id,
         cells: [
           h("a", { href: `#/services/${service.id}` }, service.name),
-          h("span", { class: running < wanted ? "short" : "" }, `${running}/${wanted}`),
+          h("span", { class: running < desired ? "short" : "" }, `${running}/${desired}`),
           service.mode,
           h("code", null, service.image),
           service.ports.join(", "),

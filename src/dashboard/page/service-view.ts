@@ -81,14 +81,14 @@ export class ServiceView extends Component<Props, State> {
 
   override render(
     { service, tasks, overview, propose }: Props,
-    { explanations, taskHistory: past, error }: State,
+    { explanations, taskHistory: taskHistory, error }: State,
   ): ComponentChild {
-    const { running, desired: wanted } = taskCounts(service, tasks);
-    const fraction = wanted === 0 ? 1 : Math.min(1, running / wanted);
+    const { running, desired: desired } = taskCounts(service, tasks);
+    const fraction = desired === 0 ? 1 : Math.min(1, running / desired);
     return h("article", { class: "service" }, [
       h("h1", null, service.name),
       h("p", { class: "facts" }, [
-        h("span", { class: running < wanted ? "short" : "" }, `${running} of ${wanted} running`),
+        h("span", { class: running < desired ? "short" : "" }, `${running} of ${desired} running`),
         h("span", null, service.mode),
         h("code", null, service.image),
         ...service.ports.map((port) => h("span", { class: "chip" }, port)),
@@ -99,7 +99,7 @@ export class ServiceView extends Component<Props, State> {
           class: "progress",
           role: "progressbar",
           "aria-valuenow": running,
-          "aria-valuemax": wanted,
+          "aria-valuemax": desired,
           "aria-label": "Running tasks",
         },
         h("i", { style: `width:${fraction * 100}%` }),
@@ -189,11 +189,11 @@ export class ServiceView extends Component<Props, State> {
           ),
       h("h2", null, "Logs"),
       h(Logs, { key: service.id, serviceId: service.id, overview }),
-      past.length > 0 && [
+      taskHistory.length > 0 && [
         h("h2", null, "Task history"),
         table(
           ["Task", "State", "Node", "Reason", "Ended"],
-          past.map((task) => ({
+          taskHistory.map((task) => ({
             key: task.ID,
             cells: [
               `${service.name}.${task.Slot ?? ""}`,

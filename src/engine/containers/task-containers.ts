@@ -71,13 +71,20 @@ export class TaskContainers {
   }
 
   async create(originalRequest: ContainerRequest): Promise<Container> {
-    const { native, records, context, requestContext: requests, table, logDriver } = this.#options;
+    const {
+      native,
+      records,
+      context,
+      requestContext: requestContext,
+      table,
+      logDriver,
+    } = this.#options;
     const request = withDefaultLog(originalRequest, logDriver);
     const existing = table.find(request.id);
     if (existing?.existsInCore) return existing.container;
-    const { image, user } = await prepareContainer(requests, request);
+    const { image, user } = await prepareContainer(requestContext, request);
     const appArmorProfile = await context.host.appArmorProfile(requestedAppArmorProfile(request));
-    const container = { ...buildContainerRecord(requests, request, image), appArmorProfile };
+    const container = { ...buildContainerRecord(requestContext, request, image), appArmorProfile };
     // There is no `await` between this check and the insert, so the image cannot be removed in
     // between.
     if (context.images.find(image.id) === null) {

@@ -233,13 +233,16 @@ interface PullOrigin {
 async function pullFromSource(
   { images, clock }: Pick<TaskImagesOptions, "images" | "clock">,
   reference: string,
-  { source, manifestTimeoutMs: findMs = null, isOwn: isSwarmLocal = false }: PullOrigin,
+  { source, manifestTimeoutMs: manifestTimeoutMs = null, isOwn: isSwarmLocal = false }: PullOrigin,
   report: ReportProgress,
   signal: AbortSignal,
 ): Promise<void> {
   const timeout = new AbortController();
   const stop = () => timeout.abort(failure("unavailable", "the registry did not respond in time"));
-  const cancelTimeout = findMs === null ? () => {} : clock.wakeAt(after(clock.now(), findMs), stop);
+  const cancelTimeout =
+    manifestTimeoutMs === null
+      ? () => {}
+      : clock.wakeAt(after(clock.now(), manifestTimeoutMs), stop);
   const combinedSignal = AbortSignal.any([signal, timeout.signal]);
   const layerCompletion = new Map<string, boolean>();
   let lastReportAt = clock.now();

@@ -38,8 +38,8 @@ export function parseHeredoc(word: string): Heredoc | null {
 }
 
 /** Returns the body, with leading tabs stripped for `<<-`. */
-export function heredocContent({ text, stripsTabs: dropsTabs }: HeredocText): string {
-  return dropsTabs ? text.replaceAll(/^\t+/gm, "") : text;
+export function heredocContent({ text, stripsTabs: stripsTabs }: HeredocText): string {
+  return stripsTabs ? text.replaceAll(/^\t+/gm, "") : text;
 }
 
 /** Splits a line at unquoted whitespace, keeping the quotes. */

@@ -86,7 +86,7 @@ function open(over: Partial<RegistrySettings>): void {
 }
 
 async function serve(
-  answer: (asked: RecordedRequest, response: ServerResponse) => void,
+  answer: (requests: RecordedRequest, response: ServerResponse) => void,
 ): Promise<string> {
   const server = await serveRegistry(answer);
   servers.push(server);
@@ -202,9 +202,9 @@ test("requests a token once, sends the password only to the token server, and re
     if (headers.authorization === basic) sendJson(response, 200, { token: "T", expires_in: 300 });
     else sendJson(response, 401, { details: "incorrect username or password" });
   });
-  const host = await serve((asked, response) => {
+  const host = await serve((requests, response) => {
     const realm = `Bearer realm="http://${tokens}/token",service="reg"`;
-    if (asked.headers.authorization === "Bearer T") answerAll(asked, response);
+    if (requests.headers.authorization === "Bearer T") answerAll(requests, response);
     else sendJson(response, 401, { errors: [] }, { "www-authenticate": realm });
   });
   const source = repository(`${host}/a/b:1`, ana);
@@ -228,9 +228,9 @@ test("requests a token once, sends the password only to the token server, and re
 
 test("exchanges an identity token for an access token", async () => {
   const tokens = await serve((_asked, response) => sendJson(response, 200, { access_token: "T" }));
-  const host = await serve((asked, response) => {
+  const host = await serve((requests, response) => {
     const realm = `Bearer realm="http://${tokens}/token",service="reg"`;
-    if (asked.headers.authorization === "Bearer T") answerAll(asked, response);
+    if (requests.headers.authorization === "Bearer T") answerAll(requests, response);
     else sendJson(response, 401, {}, { "www-authenticate": realm });
   });
   await repository(`${host}/a/b:1`, { ...ana, identityToken: "I" }).manifest("1", signal);
@@ -263,9 +263,9 @@ test("stops a redirect loop", async () => {
 
 test("retries after Retry-After, and treats a response without it as final", async () => {
   let busy = 2;
-  const host = await serve((asked, response) => {
+  const host = await serve((requests, response) => {
     if (busy-- > 0) sendJson(response, 429, {}, { "retry-after": "7" });
-    else answerAll(asked, response);
+    else answerAll(requests, response);
   });
   await repository(`${host}/a:1`).manifest("1", signal);
   expect(waits).toEqual([7, 7]);
@@ -302,7 +302,7 @@ test("tries a mirror without credentials before Docker Hub, and falls back when 
   open({ registryMirrors: [`http://${bad}/`, `http://${good}/prefix/`] });
   const found = await repository("busybox", ana).manifest("1", signal);
   expect(found.descriptor.digest).toBe(digestOf(manifest));
-  expect(servers.map(({ requests: asked }) => asked.map(({ path }) => path))).toEqual([
+  expect(servers.map(({ requests: requests }) => requests.map(({ path }) => path))).toEqual([
     ["/prefix/v2/library/busybox/manifests/1"],
     ["/v2/library/busybox/manifests/1"],
   ]);

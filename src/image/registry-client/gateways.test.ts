@@ -59,7 +59,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-async function serve(answer: (asked: RecordedRequest, response: ServerResponse) => void) {
+async function serve(answer: (requests: RecordedRequest, response: ServerResponse) => void) {
   const server = await serveRegistry(answer);
   servers.push(server);
   return server;
@@ -81,8 +81,10 @@ function redirect(response: ServerResponse, { host }: TestServer, path: string):
 
 const pull = (name: string, credentials: RegistryCredentials | null) =>
   new Repository(client, parseReference(name), credentials).manifest("1", signal);
-const authorizationsAt = ({ requests: asked }: TestServer, prefix = "/") =>
-  asked.filter(({ path }) => path.startsWith(prefix)).map(({ headers }) => headers.authorization);
+const authorizationsAt = ({ requests: requests }: TestServer, prefix = "/") =>
+  requests
+    .filter(({ path }) => path.startsWith(prefix))
+    .map(({ headers }) => headers.authorization);
 
 test.each([
   ["an anonymous pull", null, undefined],

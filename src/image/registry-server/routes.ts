@@ -108,9 +108,14 @@ export class RegistryRoutes {
     sendJson(response, { name, tags: names }, link);
   }
 
-  async #getManifest({ request, response, name, reference: item }: RouteContext): Promise<void> {
-    requireReference(item);
-    const { digest, sha256, mediaType, size } = await this.#registry.manifest(name, item);
+  async #getManifest({
+    request,
+    response,
+    name,
+    reference: reference,
+  }: RouteContext): Promise<void> {
+    requireReference(reference);
+    const { digest, sha256, mediaType, size } = await this.#registry.manifest(name, reference);
     const etag = `"${digest}"`;
     const headers = { "docker-content-digest": digest, etag };
     if (request.headers["if-none-match"] === etag) {
@@ -126,30 +131,30 @@ export class RegistryRoutes {
     response,
     query,
     name,
-    reference: item,
+    reference: reference,
   }: RouteContext): Promise<void> {
-    requireReference(item);
+    requireReference(reference);
     const tags = query.getAll("tag");
     for (const tag of tags) requireTag(tag);
     const bytes = await readManifestBody(request);
     const type = (request.headers["content-type"] ?? "").replace(/;.*/, "").trim();
-    const stored = await this.#registry.putManifest(name, item, bytes, type, tags);
+    const stored = await this.#registry.putManifest(name, reference, bytes, type, tags);
     sendCreated(response, `/v2/${name}/manifests/${stored.digest}`, stored.digest, {
       ...(stored.subject !== null && { "oci-subject": stored.subject }),
       ...(tags.length > 0 && { "oci-tag": tags.join(", ") }),
     });
   }
 
-  async #deleteManifest({ response, name, reference: item }: RouteContext): Promise<void> {
-    requireReference(item);
-    await this.#registry.deleteManifest(name, item);
+  async #deleteManifest({ response, name, reference: reference }: RouteContext): Promise<void> {
+    requireReference(reference);
+    await this.#registry.deleteManifest(name, reference);
     response.writeHead(202, { "content-length": 0 }).end();
   }
 
-  #listReferrers({ response, query, name, reference: item }: RouteContext): void {
-    requireDigest(item);
+  #listReferrers({ response, query, name, reference: reference }: RouteContext): void {
+    requireDigest(reference);
     const type = query.get("artifactType");
-    const referrers = this.#registry.referrers(name, item);
+    const referrers = this.#registry.referrers(name, reference);
     const manifests = referrers
       .filter(({ artifactType }) => type === null || artifactType === type)
       .map(toReferrerDescriptor);
@@ -158,9 +163,9 @@ export class RegistryRoutes {
     sendJson(response, index, { ...filters, "content-type": ociIndex });
   }
 
-  async #getBlob({ request, response, name, reference: item }: RouteContext): Promise<void> {
-    requireDigest(item);
-    const { digest, sha256, size } = await this.#registry.blob(name, item);
+  async #getBlob({ request, response, name, reference: reference }: RouteContext): Promise<void> {
+    requireDigest(reference);
+    const { digest, sha256, size } = await this.#registry.blob(name, reference);
     const range = parseRange(request.headers.range, size);
     const [start, end] = range ?? [0, size];
     response.writeHead(range === null ? 200 : 206, {
@@ -175,9 +180,9 @@ export class RegistryRoutes {
     else await pipeline(await this.#blobs.open(sha256, start, end), response);
   }
 
-  async #deleteBlob({ response, name, reference: item }: RouteContext): Promise<void> {
-    requireDigest(item);
-    await this.#registry.deleteBlob(name, item);
+  async #deleteBlob({ response, name, reference: reference }: RouteContext): Promise<void> {
+    requireDigest(reference);
+    await this.#registry.deleteBlob(name, reference);
     response.writeHead(202, { "content-length": 0 }).end();
   }
 
@@ -207,28 +212,28 @@ export class RegistryRoutes {
   }
 
   async #finishUpload(context: RouteContext): Promise<void> {
-    const { query, name, reference: item, response } = context;
+    const { query, name, reference: reference, response } = context;
     const digest = query.get("digest") ?? "";
     requireDigest(digest);
     await this.#writeChunk(context);
-    await this.#registry.finishUpload(name, item, digest);
+    await this.#registry.finishUpload(name, reference, digest);
     sendCreated(response, `/v2/${name}/blobs/${digest}`, digest);
   }
 
-  async #cancelUpload({ response, reference: item }: RouteContext): Promise<void> {
-    await this.#uploads.cancel(item);
+  async #cancelUpload({ response, reference: reference }: RouteContext): Promise<void> {
+    await this.#uploads.cancel(reference);
     response.writeHead(204).end();
   }
 
   async #sendUploadStatus(
-    { response, name, reference: item }: RouteContext,
+    { response, name, reference: reference }: RouteContext,
     status: number,
   ): Promise<void> {
-    const headers = uploadStatusHeaders(name, item, await this.#uploads.size(item));
+    const headers = uploadStatusHeaders(name, reference, await this.#uploads.size(reference));
     response.writeHead(status, { ...headers, "content-length": 0 }).end();
   }
 
-  async #writeChunk({ request, name, reference: item }: RouteContext): Promise<void> {
+  async #writeChunk({ request, name, reference: reference }: RouteContext): Promise<void> {
     const range = /^(?:bytes[ =])?(\d+)-(\d+)(?:\/.*)?$/.exec(
       request.headers["content-range"] ?? "",
     );
@@ -243,10 +248,10 @@ export class RegistryRoutes {
     const stop = () => void request.destroy();
     const chunk = { bytes: request, stop, offset: range === null ? null : first };
     try {
-      await this.#uploads.write(item, chunk);
+      await this.#uploads.write(reference, chunk);
     } catch (error) {
       if (!(error instanceof RegistryError && error.code === "RANGE_INVALID")) throw error;
-      const headers = uploadStatusHeaders(name, item, await this.#uploads.size(item));
+      const headers = uploadStatusHeaders(name, reference, await this.#uploads.size(reference));
       throw new RegistryError(error.code, error.message, headers);
     }
   }

@@ -129,7 +129,7 @@ export class SwarmCopies {
   }
 
   async #syncRows(manager: ManagerAccess): Promise<void> {
-    const { repositories, servesClients: serves } = this.#options;
+    const { repositories, servesClients: servesClients } = this.#options;
     const { swarmId, nodeId } = manager;
     const view = await manager.view();
     // Read the view now, because it is stale after the next `await`.
@@ -138,7 +138,7 @@ export class SwarmCopies {
     for (const repository of repositories.all()) {
       if (!repository.isCopy) await this.#reconcileRepository(repository, rows, swarmId);
     }
-    for (const row of serves ? rows.values() : rowsToReplicate)
+    for (const row of servesClients ? rows.values() : rowsToReplicate)
       await this.#fetchManifest(row, swarmId);
     for (const row of rowsToReplicate) {
       await this.#fetchBlobs(row);

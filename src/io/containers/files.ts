@@ -140,10 +140,11 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     },
     async sizes(reference) {
       const container = await get(reference);
-      const written = await directorySize(`${getLayout(container).root}/upper`);
+      const writableLayerBytes = await directorySize(`${getLayout(container).root}/upper`);
       return {
-        writableLayerBytes: written,
-        rootFilesystemBytes: written + (options.images.find(container.imageId)?.sizeBytes ?? 0),
+        writableLayerBytes: writableLayerBytes,
+        rootFilesystemBytes:
+          writableLayerBytes + (options.images.find(container.imageId)?.sizeBytes ?? 0),
       };
     },
     async changes(reference) {

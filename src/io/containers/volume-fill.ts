@@ -21,7 +21,7 @@ export async function fillVolume(
   name: string,
   request: PopulateRequest,
 ): Promise<void> {
-  const { directory, layers, path, copyMode: when } = request;
+  const { directory, layers, path, copyMode: copyMode } = request;
   const destination = await stat(directory);
   if (!destination.isDirectory()) return;
   // The marker's name includes the directory's inode, so that an interrupted copy is never resumed
@@ -29,9 +29,10 @@ export async function fillVolume(
   const marker = join(root, name, `filling-${destination.ino}`);
   // A container is about to write to the volume. Remove the marker, because a resumed copy would
   // overwrite the container's files.
-  if (when === "never") return await removeIfEmpty(marker);
+  if (copyMode === "never") return await removeIfEmpty(marker);
   const isInterrupted = await pathExists(marker);
-  if (!isInterrupted && (when === "interrupted" || (await readdir(directory)).length > 0)) return;
+  if (!isInterrupted && (copyMode === "interrupted" || (await readdir(directory)).length > 0))
+    return;
   const workDirectory = await mkdtemp(join(root, ".image-"));
   try {
     const source = await resolveWithin(await mountImage(layers, workDirectory), path);

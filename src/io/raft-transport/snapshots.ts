@@ -165,10 +165,10 @@ export class SnapshotSender {
 
   #offer(outgoing: OutgoingTransfer): void {
     outgoing.isOfferAccepted = false;
-    const { message, transfer, checksum, connection: port } = outgoing;
-    if (checksum === null || port === null) return;
+    const { message, transfer, checksum, connection: connection } = outgoing;
+    if (checksum === null || connection === null) return;
     const { index, term, membership, data } = message.snapshot;
-    port.sendFrame({
+    connection.sendFrame({
       kind: "offer",
       transfer,
       term: message.term,
@@ -351,10 +351,10 @@ export class SnapshotReceiver {
     const partial = this.#partial;
     if (partial === null || partial.receivedBytes < partial.offer.bytes) return false;
     this.drop();
-    const { offer, from, connection: port, bytes } = partial;
+    const { offer, from, connection: connection, bytes } = partial;
     if (partial.checksum !== offer.checksum) {
       this.#log.warn({ from, index: offer.index }, "raft snapshot refused: its checksum is wrong");
-      sendProgress(port, offer.transfer, 0, "refused");
+      sendProgress(connection, offer.transfer, 0, "refused");
       return true;
     }
     this.#lastDelivered = { incarnation, transfer: offer.transfer };
@@ -366,7 +366,7 @@ export class SnapshotReceiver {
       term: offer.term,
       snapshot: { index, term: snapshotTerm, membership, data: bytes },
     });
-    sendProgress(port, offer.transfer, offer.bytes, "whole");
+    sendProgress(connection, offer.transfer, offer.bytes, "whole");
     return true;
   }
 }

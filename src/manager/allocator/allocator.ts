@@ -91,11 +91,11 @@ function decide(view: View, now: InstantMs): Decision {
   const reasonUpdates: ActionGroup[] = [];
   const services = allocateEndpoints(view, addresses, bundles);
   let allocatedCount = 0;
-  let { jsonLength: characters } = services;
+  let { jsonLength: jsonLength } = services;
   for (const task of view.table("tasks").by("state", "new")) {
     // A task that must stop before it is placed needs no address.
     if (!isBefore(task.desired, "complete")) continue;
-    if (allocatedCount === tasksPerDecisionMax || characters >= decisionJsonLengthMax) break;
+    if (allocatedCount === tasksPerDecisionMax || jsonLength >= decisionJsonLengthMax) break;
     const service = view.table("services").get(task.serviceId);
     const reason = services.waitReasons.get(task.serviceId);
     // The service's endpoint is being written. The task is handled after that write.
@@ -108,12 +108,12 @@ function decide(view: View, now: InstantMs): Decision {
       continue;
     }
     allocatedCount++;
-    characters += JSON.stringify(task).length;
+    jsonLength += JSON.stringify(task).length;
     const networkIds = result.attachments.map((attachment) => attachment.networkId);
     bundles.add(networkIds, markPending({ ...task, attachments: result.attachments }, now));
   }
   const reachedLimit =
-    allocatedCount === tasksPerDecisionMax || characters >= decisionJsonLengthMax;
+    allocatedCount === tasksPerDecisionMax || jsonLength >= decisionJsonLengthMax;
   return {
     groups: [...reasonUpdates, ...bundles.groups(addresses)],
     requeueAt: reachedLimit ? now : null,
@@ -135,20 +135,20 @@ function allocateEndpoints(
   bundles: ActionBundles,
 ): EndpointAllocation {
   const ports = new PublishedPorts(view);
-  const waiting = new Map<string, string>();
+  const waitReasons = new Map<string, string>();
   let jsonLength = 0;
   for (const service of view.table("services").by("lacks-endpoint", "yes")) {
     if (jsonLength >= decisionJsonLengthMax) break;
     const result = allocateEndpoint(service, view, addresses, ports);
     if (result.kind === "waits") {
-      waiting.set(service.id, result.reason);
+      waitReasons.set(service.id, result.reason);
       continue;
     }
     const { endpoint, networkIds } = result;
     jsonLength += JSON.stringify(service).length;
     bundles.add(networkIds, updateRow("services", service, { endpoint }));
   }
-  return { waitReasons: waiting, jsonLength };
+  return { waitReasons: waitReasons, jsonLength };
 }
 
 /**

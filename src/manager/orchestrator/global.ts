@@ -93,13 +93,13 @@ function createMissingTasks(
  * Stops the tasks of a node that is no longer eligible. A silent node's tasks are suspended, and a
  * removed node's are deleted.
  */
-export function vacateNode({ view, now, builder: out }: ReconcileContext, slot: Slot): void {
+export function vacateNode({ view, now, builder: builder }: ReconcileContext, slot: Slot): void {
   const node = view.table("nodes").get(slot.key);
   if (node === undefined) {
     const remaining = slot.tasks.filter((task) => task.desired !== "remove");
-    out.add(remaining.map((task) => setDesiredState(task, "remove", now)));
+    builder.add(remaining.map((task) => setDesiredState(task, "remove", now)));
     return;
   }
   const affected = node.state === "down" ? slot.live : [...slot.live, ...slot.suspended];
-  out.add(affected.map((task) => stopOrSuspend(task, view, now)));
+  builder.add(affected.map((task) => stopOrSuspend(task, view, now)));
 }

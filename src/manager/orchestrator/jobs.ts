@@ -127,12 +127,14 @@ function createContext(
 
 /** Removes the unfinished tasks of earlier runs. Returns true if it changed a task, which triggers another reconciliation. */
 function* dropEarlierRuns(context: ReconcileContext, { slots }: JobRun): Steps<boolean> {
-  const { service, view, now, builder: out } = context;
+  const { service, view, now, builder: builder } = context;
   let hasChanges = false;
   yield* eachInSteps(slots.values(), (slot) => {
     for (const task of slot.tasks) {
       if (!isOfEarlierRun(task, service)) continue;
-      out.add([setDesiredState(task, isHistory(task, service, view) ? "shutdown" : "remove", now)]);
+      builder.add([
+        setDesiredState(task, isHistory(task, service, view) ? "shutdown" : "remove", now),
+      ]);
       hasChanges = true;
     }
   });
@@ -210,12 +212,12 @@ function* startSlots(
  * Returns whether a process of the slot may still be running. A task that does not stop is
  * eventually ignored, so that it cannot block the job.
  */
-function mayStillRun({ view, now, builder: out }: ReconcileContext, slot: Slot): boolean {
+function mayStillRun({ view, now, builder: builder }: ReconcileContext, slot: Slot): boolean {
   return slot.tasks.some((task) => {
     if (hasStopped(task, view)) return false;
     if (isLive(task)) return true;
     const deadline = stopDeadline(task);
-    if (deadline > now) out.requeueAt(deadline);
+    if (deadline > now) builder.requeueAt(deadline);
     return deadline > now;
   });
 }
@@ -225,7 +227,7 @@ function mayStillRun({ view, now, builder: out }: ReconcileContext, slot: Slot):
  * later.
  */
 function runOnNodes(context: ReconcileContext, run: JobRun): void {
-  const { service, view, now, builder: out } = context;
+  const { service, view, now, builder: builder } = context;
   const ineligibleSlots = new Map(run.slots);
   let createdCount = 0;
   for (const node of view.table("nodes").all()) {
@@ -241,9 +243,9 @@ function runOnNodes(context: ReconcileContext, run: JobRun): void {
     if (createdCount < createsPerDecisionMax) {
       createdCount += 1;
       const task = createSuccessor(context, slot, { slot: 0, nodeId: node.id }, [], null);
-      out.add([checkRow("services", service), task]);
+      builder.add([checkRow("services", service), task]);
     } else {
-      out.requeueAt(now);
+      builder.requeueAt(now);
     }
   }
   for (const slot of ineligibleSlots.values()) vacateNode(context, slot);

@@ -35,7 +35,7 @@ export function findMove(slot: Slot): Move | null {
  * replaced for another reason.
  */
 export function stepMove(context: ReconcileContext, slot: Slot): boolean {
-  const { view, builder: out, now, service } = context;
+  const { view, builder: builder, now, service } = context;
   if (isSticky(service.spec)) return false;
   const isHealthy = (task: Task): boolean =>
     !isTerminal(task.status.state) && nodeLossReason(task, view) === null && !context.isDirty(task);
@@ -47,23 +47,24 @@ export function stepMove(context: ReconcileContext, slot: Slot): boolean {
   }
   const move = findMove(slot);
   if (move === null || slot.live.length > 2) return false;
-  const { original: from, replacement: to } = move;
-  const isUnschedulable = to.status.state === "pending" && to.status.error !== null;
-  const isHostStopping = isOnStoppingHost(from, view);
+  const { original: original, replacement: replacement } = move;
+  const isUnschedulable =
+    replacement.status.state === "pending" && replacement.status.error !== null;
+  const isHostStopping = isOnStoppingHost(original, view);
   // A host that is shutting down does not wait for a replacement that cannot be placed.
-  if (to.status.state === "running" || (isUnschedulable && isHostStopping)) {
-    out.add([setDesiredState(from, "shutdown", now)]);
+  if (replacement.status.state === "running" || (isUnschedulable && isHostStopping)) {
+    builder.add([setDesiredState(original, "shutdown", now)]);
     return true;
   }
-  if (!isOnDrainedNode(from, view) && !isHostStopping) {
+  if (!isOnDrainedNode(original, view) && !isHostStopping) {
     // A rebalancing move is optional, so cancel it if the target node has no room or it takes too
     // long.
-    const deadline = after(to.meta.createdAt, progressDeadlineMs);
+    const deadline = after(replacement.meta.createdAt, progressDeadlineMs);
     if (isUnschedulable || deadline <= now) {
-      out.add([setDesiredState(to, "shutdown", now)]);
+      builder.add([setDesiredState(replacement, "shutdown", now)]);
       return true;
     }
-    out.requeueAt(deadline);
+    builder.requeueAt(deadline);
   }
   startWaitingTasks(context, slot);
   return true;

@@ -126,7 +126,7 @@ export function endedAt(task: Task): InstantMs {
 }
 
 function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolean): boolean {
-  const { view, now, builder: out } = context;
+  const { view, now, builder: builder } = context;
   const broken = slot.live.filter(
     (task) => isTerminal(task.status.state) || nodeLossReason(task, view) !== null,
   );
@@ -140,7 +140,7 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
     if (mayEndAt > now) {
       // The task failed during its own restart delay. Wait for that delay, or a task that always
       // fails would restart in a tight loop.
-      out.requeueAt(mayEndAt);
+      builder.requeueAt(mayEndAt);
       continue;
     }
     actions.push(stopOrSuspend(task, view, now));
@@ -152,7 +152,7 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
     replacement = createSuccessor(context, slot, target, broken, startNotBefore);
   }
   if (replacement !== null) actions.push(checkRow("services", context.service), replacement);
-  out.add(actions);
+  builder.add(actions);
   return actions.length > 0;
 }
 
@@ -207,19 +207,19 @@ function byProgress(a: Task, b: Task): number {
 }
 
 export function startWaitingTasks(
-  { service, view, now, builder: out }: ReconcileContext,
+  { service, view, now, builder: builder }: ReconcileContext,
   slot: Slot,
 ): void {
   for (const task of slot.live) {
     if (task.desired !== "ready") continue;
     const startAt = startTime(task, slot, view, now);
     const waitReason = dependencyWaitReason(service, view);
-    if (startAt > now) out.requeueAt(startAt);
-    else if (waitReason === null) out.add([setDesiredState(task, "running", now)]);
+    if (startAt > now) builder.requeueAt(startAt);
+    else if (waitReason === null) builder.add([setDesiredState(task, "running", now)]);
     // The node sends no more reports until the task starts, so the reason can be stored without
     // being overwritten.
     else if (task.status.state === "ready" && task.status.error !== waitReason) {
-      out.add([updateRow("tasks", task, { status: { ...task.status, error: waitReason } })]);
+      builder.add([updateRow("tasks", task, { status: { ...task.status, error: waitReason } })]);
     }
   }
 }

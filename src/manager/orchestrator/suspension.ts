@@ -46,7 +46,7 @@ export function stopOrSuspend(task: Task, view: View, now: InstantMs): Action {
  * between its task and the replacement was made.
  */
 export function stepSuspended(context: ReconcileContext, slot: Slot): boolean {
-  const { service, view, builder: out } = context;
+  const { service, view, builder: builder } = context;
   for (const task of slot.suspended) {
     const node = view.table("nodes").get(task.nodeId ?? "");
     // The tasks of a removed node are orphaned.
@@ -54,14 +54,14 @@ export function stepSuspended(context: ReconcileContext, slot: Slot): boolean {
     if (node.state !== "down") {
       // The dispatcher stores a node's task statuses before it marks the node ready, so the row is current.
       if (slot.live.some((other) => isOnDownNode(other, view))) return false;
-      out.add(resolveReturn(context, slot, task));
+      builder.add(resolveReturn(context, slot, task));
       return true;
     }
     if (task.suspension.isOverdue || !mayAbandonTasks(node, nodeGraceMs(service.spec, view)))
       continue;
     if (!healthyTasks(slot, view).some(isRunning)) continue;
     const suspension = { ...task.suspension, isOverdue: true };
-    out.add([checkRow("nodes", node), updateRow("tasks", task, { suspension })]);
+    builder.add([checkRow("nodes", node), updateRow("tasks", task, { suspension })]);
   }
   return false;
 }

@@ -57,7 +57,7 @@ interface SlotProgress {
  * from the rows: its tasks have the service's spec version and were created after it started.
  */
 export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): Steps<UpdatePlan> {
-  const { service, now, builder: out } = context;
+  const { service, now, builder: builder } = context;
   const status = service.updateStatus;
   if (status?.state === "paused" || status?.state === "rollback_paused") return emptyPlan;
   if (isInProgress(status) && status.startedAt > now) {
@@ -81,8 +81,8 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   );
   if (!isInProgress(status)) {
     if (remainingSlots.length === 0) return emptyPlan;
-    const start = nextBatch(remainingSlots, config.parallelism, 0);
-    return { slotsToReplace: start, service: startUpdate(context), rollsBack: false };
+    const slotsToReplace = nextBatch(remainingSlots, config.parallelism, 0);
+    return { slotsToReplace: slotsToReplace, service: startUpdate(context), rollsBack: false };
   }
 
   const tried = progress.filter((entry) => entry.tried);
@@ -101,7 +101,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
     const freeAt = settledAt === null ? null : after(settledAt, delayMs);
     if (freeAt === null || freeAt > now) inProgressCount += 1;
     const next = freeAt ?? deadline;
-    if (next !== null && next > now) out.requeueAt(next);
+    if (next !== null && next > now) builder.requeueAt(next);
     if (freeAt !== null)
       monitorEndsAt = laterInstant(monitorEndsAt, after(freeAt, monitorMs(config)));
   }
@@ -113,7 +113,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   }
   if (inProgressCount > 0) return emptyPlan;
   if (monitorEndsAt > now) {
-    out.requeueAt(monitorEndsAt);
+    builder.requeueAt(monitorEndsAt);
     return emptyPlan;
   }
   const isRollback = status.state === "rollback_started";

@@ -26,7 +26,7 @@ export async function familyWarnings(
   facts: FamilyFacts,
   { interfaces, tables }: NativeResults["firewall-state"],
 ): Promise<readonly string[]> {
-  const { errors, family, listings, managesFirewall: managed, mustDrop } = facts;
+  const { errors, family, listings, managesFirewall: managesFirewall, mustDrop } = facts;
   const prefix = family === "IPv4" ? "ip" : "ip6";
   const settingName = `${prefix}tables`;
   const iptablesTable = listings.some(({ backend }) => backend === "nft")
@@ -45,8 +45,8 @@ export async function familyWarnings(
   const warnings = [
     ...errors.map((error) =>
       warning(
-        `Shoal cannot ${managed ? "update" : "read"} the host's firewall: ${error}`,
-        managed
+        `Shoal cannot ${managesFirewall ? "update" : "read"} the host's firewall: ${error}`,
+        managesFirewall
           ? `Containers can be unreachable, and rules in DOCKER-USER may have no effect. Correct the error, or set "${settingName}": false.`
           : "Verify that the FORWARD chain protects published ports, because rules for incoming traffic do not apply to them.",
       ),
@@ -55,13 +55,13 @@ export async function familyWarnings(
       rulesets,
       interfaces,
       uplink,
-      managesFirewall: managed,
+      managesFirewall: managesFirewall,
       settingName: settingName,
     })
       .filter(({ certain }) => certain)
       .map(({ advice, commands, message }) => warning(message, advice, ...commands)),
   ];
-  if (!managed && nftRulesets.includes(null)) {
+  if (!managesFirewall && nftRulesets.includes(null)) {
     warnings.push(
       warning(
         `"${settingName}" is false, and the host's nftables rules could not be listed with nft.`,
@@ -73,7 +73,7 @@ export async function familyWarnings(
     warnings.push(
       warning(
         `Shoal enabled ${family} forwarding, and no firewall rule stops this host from routing for other machines.`,
-        managed && listings.length === 0
+        managesFirewall && listings.length === 0
           ? `Install ${settingName} and restart the daemon, or set "ip-forward-no-drop": true if this is intended.`
           : `Run ${settingName} -P FORWARD DROP, or set "ip-forward-no-drop": true if this is intended.`,
       ),

@@ -52,18 +52,25 @@ export function diffNetworks(
   for (const desiredSandbox of desired.sandboxes.values()) {
     const current = existing.get(desiredSandbox.sandbox) ?? null;
     const { sandbox } = desiredSandbox;
-    const { ops, remainingState: kept, isNewVxlan } = deviceSteps(desiredSandbox, current);
+    const {
+      ops,
+      remainingState: remainingState,
+      isNewVxlan,
+    } = deviceSteps(desiredSandbox, current);
     earlyOps.push(...ops);
-    const uplink = uplinkSteps(desiredSandbox, kept);
+    const uplink = uplinkSteps(desiredSandbox, remainingState);
     earlyOps.push(...uplink);
     const hasNewDevice = isNewVxlan || uplink.length > 0;
-    if (desiredSandbox.ipv6 !== undefined && (hasNewDevice || kept?.ipv6 !== desiredSandbox.ipv6)) {
+    if (
+      desiredSandbox.ipv6 !== undefined &&
+      (hasNewDevice || remainingState?.ipv6 !== desiredSandbox.ipv6)
+    ) {
       earlyOps.push({ op: "ipv6-add", sandbox, address: desiredSandbox.ipv6 });
     }
-    const paths = pathSteps(desiredSandbox, kept);
+    const paths = pathSteps(desiredSandbox, remainingState);
     const ports = lastApplied === null ? null : (lastApplied.sandboxes.get(sandbox)?.ports ?? []);
-    earlyOps.push(...paths.first, ...endpointSteps(desiredSandbox, kept, ports));
-    earlyOps.push(...serviceSteps(desiredSandbox, kept));
+    earlyOps.push(...paths.first, ...endpointSteps(desiredSandbox, remainingState, ports));
+    earlyOps.push(...serviceSteps(desiredSandbox, remainingState));
     lateOps.push(...paths.last);
   }
   // Removing a sandbox or an uplink breaks the ports that route through it, even if it is recreated

@@ -40,7 +40,7 @@ const disabledHealthCheck = {
  * removed.
  */
 export async function runCommand(
-  { control, container, keptContainers: kept, report, signal }: RunContext,
+  { control, container, keptContainers: keptContainers, report, signal }: RunContext,
   { imageId, args, env, mounts, network }: RunCommand,
   onSuccess: (containerId: string) => Promise<void>,
 ): Promise<number> {
@@ -52,7 +52,7 @@ export async function runCommand(
     logDriver: { name: "none", options: {} },
     spec: {
       ...spec,
-      labels: { [buildLabel]: kept === undefined ? "" : keepableLabelValue },
+      labels: { [buildLabel]: keptContainers === undefined ? "" : keepableLabelValue },
       image: imageId,
       ignoresEntrypoint: true,
       args,
@@ -79,7 +79,7 @@ export async function runCommand(
       const { exitCode } = await control.wait(id, "not-running", signal);
       await output;
       if (exitCode === 0) await onSuccess(id);
-      isKept = kept === "all" || (kept === "failed" && exitCode !== 0);
+      isKept = keptContainers === "all" || (keptContainers === "failed" && exitCode !== 0);
       return exitCode;
     } finally {
       signal.removeEventListener("abort", stop);

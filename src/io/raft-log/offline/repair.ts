@@ -46,34 +46,37 @@ export function planRepair(checkResult: CheckResult): readonly RepairStep[] {
  * repair is interrupted, it can be run again.
  */
 export async function repairLog(disk: LogDisk, checkResult: CheckResult): Promise<void> {
-  const { recovered: found, report } = checkResult;
+  const { recovered: recovered, report } = checkResult;
   if (planRepair(checkResult).length === 0) return;
-  assert(found !== null, "a log that can be repaired can be read");
-  const last = found.segments.at(-1);
-  if (found.tornTailBytes > 0 && last !== undefined) {
+  assert(recovered !== null, "a log that can be repaired can be read");
+  const last = recovered.segments.at(-1);
+  if (recovered.tornTailBytes > 0 && last !== undefined) {
     const bytes = (await disk.read(last.name)).slice(
-      found.writeOffset,
-      found.writeOffset + found.tornTailBytes,
+      recovered.writeOffset,
+      recovered.writeOffset + recovered.tornTailBytes,
     );
-    await disk.create(tailBackupName(last.name, found.writeOffset), bytes, bytes.length);
+    await disk.create(tailBackupName(last.name, recovered.writeOffset), bytes, bytes.length);
     await disk.syncDirectory();
     const file = await disk.open(last.name);
     try {
-      file.write(new Uint8Array(found.tornTailBytes), found.writeOffset);
+      file.write(new Uint8Array(recovered.tornTailBytes), recovered.writeOffset);
       await file.sync();
     } finally {
       await file.close();
     }
   }
-  for (const name of found.leftovers) await disk.remove(name);
+  for (const name of recovered.leftovers) await disk.remove(name);
   if (report.spareBytes > 0) await disk.remove(SPARE_NAME);
   await disk.syncDirectory();
 }
 
-function toRepairStep(problem: LogProblem, { recovered: found, report }: CheckResult): RepairStep {
+function toRepairStep(
+  problem: LogProblem,
+  { recovered: recovered, report }: CheckResult,
+): RepairStep {
   const name = problem.file.slice(report.directory.length + 1);
   if (problem.kind === "torn") {
-    const what = `cut ${name} at byte ${problem.offset}: ${found?.tornTailBytes ?? 0} bytes, kept as ${tailBackupName(name, problem.offset)}`;
+    const what = `cut ${name} at byte ${problem.offset}: ${recovered?.tornTailBytes ?? 0} bytes, kept as ${tailBackupName(name, problem.offset)}`;
     return { what, loses: problem.loss };
   }
   return { what: `remove ${name}: ${problem.why}`, loses: problem.loss };
