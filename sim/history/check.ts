@@ -216,9 +216,9 @@ class Search<State, Op, Result> {
   #advance({
     responseIndex: at,
     state,
-    appliedInFlight: appliedInFlight,
-    appliedUnanswered: appliedUnanswered,
-    appliedUnansweredCount: appliedUnansweredCount,
+    appliedInFlight,
+    appliedUnanswered,
+    appliedUnansweredCount,
   }: Candidate<State>): Candidate<State> {
     for (;;) {
       const deadline = this.#deadlines[at];
@@ -238,17 +238,17 @@ class Search<State, Op, Result> {
     return {
       responseIndex: at,
       state,
-      appliedInFlight: appliedInFlight,
-      appliedUnanswered: appliedUnanswered,
-      appliedUnansweredCount: appliedUnansweredCount,
+      appliedInFlight,
+      appliedUnanswered,
+      appliedUnansweredCount,
     };
   }
 
   #isNew({
     responseIndex: at,
     state,
-    appliedInFlight: appliedInFlight,
-    appliedUnanswered: appliedUnanswered,
+    appliedInFlight,
+    appliedUnanswered,
   }: Candidate<State>): boolean {
     let tried = this.#visited[at];
     if (tried === undefined) {
@@ -277,9 +277,9 @@ class Search<State, Op, Result> {
     {
       responseIndex: at,
       state,
-      appliedInFlight: appliedInFlight,
-      appliedUnanswered: appliedUnanswered,
-      appliedUnansweredCount: appliedUnansweredCount,
+      appliedInFlight,
+      appliedUnanswered,
+      appliedUnansweredCount,
     }: Candidate<State>,
     queue: SearchQueue<State>,
   ): void {
@@ -303,7 +303,7 @@ class Search<State, Op, Result> {
       queue.push({
         responseIndex: at,
         state: after,
-        appliedInFlight: appliedInFlight,
+        appliedInFlight,
         appliedUnanswered: appliedUnanswered | slot.bit,
         appliedUnansweredCount: appliedUnansweredCount + 1,
       });
@@ -323,8 +323,8 @@ class Search<State, Op, Result> {
         responseIndex: at + (index === 0 ? 1 : 0),
         state: after,
         appliedInFlight: index === 0 ? appliedInFlight : appliedInFlight | slot.bit,
-        appliedUnanswered: appliedUnanswered,
-        appliedUnansweredCount: appliedUnansweredCount,
+        appliedUnanswered,
+        appliedUnansweredCount,
       });
     }
   }

@@ -163,7 +163,7 @@ export function generateFaultMix(random: SimRandom): FaultMix {
   );
   return {
     voters,
-    spareHosts: spareHosts,
+    spareHosts,
     electionTicks,
     heartbeatTicks,
     faultPhaseMs: Math.round((random.between(8_000, 32_000) * 5) / (voters + spareHosts + 2)),

@@ -207,7 +207,7 @@ export class Host implements Endpoint {
   powerOff(): void {
     this.#context.note(`${this.peer} loses power`);
     this.#endProcess();
-    const { tornWrites, lostDirectoryChanges: lostDirectoryChanges } = this.disk;
+    const { tornWrites, lostDirectoryChanges } = this.disk;
     this.disk.powerOff();
     this.#context.counts["torn or lost pages"] += this.disk.tornWrites - tornWrites;
     this.#context.counts["lost directory changes"] +=
@@ -519,7 +519,7 @@ export class Host implements Endpoint {
 
   #apply(running: Running, entries: readonly Entry[]): void {
     const { checker } = this.#context;
-    const { observer: observer, registers } = running;
+    const { observer, registers } = running;
     for (const entry of entries) {
       running.appliedTerm = entry.term;
       let command: Command | null = null;
@@ -534,7 +534,7 @@ export class Host implements Endpoint {
   }
 
   #onTurnEnd(running: Running): void {
-    const { observer: observer, core, driver } = running;
+    const { observer, core, driver } = running;
     if (observer.needsMembershipCheck) {
       const status = core.status();
       if (status.applied === observer.applied)

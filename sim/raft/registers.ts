@@ -118,7 +118,7 @@ export class Registers {
     for (let offset = 0; offset < REGISTERS; offset += 1)
       view.setUint32(offset * 4, this.value(offset));
     let at = REGISTERS * 4;
-    for (const [client, { sequence, result: result }] of this.#sessions) {
+    for (const [client, { sequence, result }] of this.#sessions) {
       view.setUint32(at, client);
       view.setUint32(at + 4, sequence);
       view.setUint32(at + 8, result);

@@ -181,7 +181,7 @@ test.skipIf(clientVersion === null)(
 test.skipIf(clientVersion === null)(
   `docker ps and container prune know containers of users${needsDocker}`,
   async () => {
-    const { state: state } = served;
+    const { state } = served;
     const [some] = state.containers;
     if (some === undefined) throw new Error("the world has a container");
     const host = aHostConfig({
@@ -313,7 +313,7 @@ test.skipIf(clientVersion === null)(
 test.skipIf(clientVersion === null)(
   `docker service create waits until the tasks run and then ends${needsDocker}`,
   async () => {
-    const { state: state } = served;
+    const { state } = served;
     const [service] = state.services;
     const [running] = state.tasks;
     if (service === undefined || running === undefined) throw new Error("the world has a service");

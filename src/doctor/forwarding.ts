@@ -100,7 +100,7 @@ export function forwardingProblems(facts: ForwardingFacts): readonly Problem[] {
 }
 
 function dropProblems(filter: Filter, facts: ForwardingFacts): readonly Problem[] {
-  const { interfaces, managesFirewall: managesFirewall, uplink } = facts;
+  const { interfaces, managesFirewall, uplink } = facts;
   // With "iptables": false, the operator decides which published ports are reachable.
   const packetBuilders = managesFirewall ? [outgoingPacket, publishedPortPacket] : [outgoingPacket];
   const verdicts = (device: string, chain = filter.chain) =>
@@ -143,7 +143,7 @@ function suggestRemedy(
   filter: Filter,
   devices: readonly string[],
   canAppend: boolean,
-  { settingName: settingName, managesFirewall: managesFirewall }: ForwardingFacts,
+  { settingName, managesFirewall }: ForwardingFacts,
 ): Pick<Problem, "advice" | "commands"> {
   const { chain, ruleset } = filter;
   const manager = detectFirewallManager(filter);
@@ -189,13 +189,7 @@ function suggestRemedy(
  * so the rules do not apply.
  */
 function bypassProblems(facts: ForwardingFacts): readonly Problem[] {
-  const {
-    interfaces,
-    settingName: settingName,
-    managesFirewall: managesFirewall,
-    rulesets,
-    uplink,
-  } = facts;
+  const { interfaces, settingName, managesFirewall, rulesets, uplink } = facts;
   if (managesFirewall) return [];
   const incoming = { ...newTcpConnection, in: uplink ?? "", out: "" };
   const inputFilter = findFilters(rulesets, "input").find(

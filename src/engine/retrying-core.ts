@@ -52,7 +52,7 @@ export async function retryOnCoreCrash<T>(
 ): Promise<T> {
   for (let crashes = 0; ; crashes++) {
     await untilConnected(native, clock);
-    const { connectionCount: connectionCount } = native;
+    const { connectionCount } = native;
     try {
       return await step();
     } catch (error) {

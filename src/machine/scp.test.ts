@@ -45,12 +45,12 @@ test("rsync reaches machines through the remote shell command, and copies direct
     { machine: null, path: "/x" },
     { machine: "m1", path: "/y" },
   ];
-  const words = deltaCommand(from, to, { recursive: true, quiet: true, remoteShell: remoteShell });
+  const words = deltaCommand(from, to, { recursive: true, quiet: true, remoteShell });
   expect(words.slice(words.indexOf("--rsh"))).toEqual([
     ...["--rsh", "node '/a b/shoal' machine ssh", "--", "/x", "m1:/y"],
   ]);
   expect(words).toContain("--recursive");
-  expect(
-    deltaCommand(to, from, { recursive: false, quiet: true, remoteShell: remoteShell }),
-  ).not.toContain("--recursive");
+  expect(deltaCommand(to, from, { recursive: false, quiet: true, remoteShell })).not.toContain(
+    "--recursive",
+  );
 });

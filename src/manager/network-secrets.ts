@@ -39,7 +39,7 @@ export function rotateSecrets(
       ? [createSecret(1), createSecret(2)]
       : [...current.secrets, createSecret(last.number + 1)].slice(-secretsMax);
   return {
-    secrets: secrets,
+    secrets,
     sending: secrets.at(-2)?.number ?? 0,
     changedAt: now,
     removals: Object.fromEntries(

@@ -47,7 +47,7 @@ export class RaftTiming {
    */
   noteMessage({ kind, term }: Message): void {
     if (!regularKinds.has(kind)) return;
-    const { stalledMs, minimumFactor: minimumFactor } = this.#timeouts;
+    const { stalledMs, minimumFactor } = this.#timeouts;
     const gapMs = this.silentMs - (stalledMs - this.#stalledMsAtLastMessage);
     if (term === this.#term)
       this.#timeouts.noteDelay(gapMs - expectedGapTicks * tickMs * minimumFactor);

@@ -46,13 +46,7 @@ export interface NodeLossSimulationOptions {
 export async function simulateNodeLoss(
   options: NodeLossSimulationOptions,
 ): Promise<LossForecast["tasks"]> {
-  const {
-    rows,
-    lostNodeIds: lostNodeIds,
-    losesLeader,
-    random,
-    yieldToEventLoop: yieldToEventLoop,
-  } = options;
+  const { rows, lostNodeIds, losesLeader, random, yieldToEventLoop } = options;
   const clock = new SimulatedClock(options.now);
   const store = createStore();
   (await runInSlices(store.prepareLoad(rows)))();

@@ -41,7 +41,7 @@ test.each<[string, RightsSummary | undefined, string, RequiredRight, NodeRights 
   ["a manager under a leader of an earlier release", undefined, "n", "manager", null, "allowed"],
 ])("on a worker: %s", async (_, summary, nodeId, need, answer, expected) => {
   const queryManager = answer === null ? noAnswer : async () => answer;
-  const access = new SwarmAccess({ clock: systemClock, summary, queryManager: queryManager });
+  const access = new SwarmAccess({ clock: systemClock, summary, queryManager });
   expect(await outcome(access, nodeId, need)).toBe(expected);
 });
 
@@ -51,7 +51,7 @@ test("a worker queries a member's rights once, and again after the next removal"
   const access = new SwarmAccess({
     clock: systemClock,
     summary: partial,
-    queryManager: queryManager,
+    queryManager,
   });
   expect(await outcome(access, "n", "member")).toBe("allowed");
   expect(await outcome(access, "n", "member")).toBe("allowed");

@@ -364,7 +364,7 @@ describe("agent", () => {
     expect(dialled).toEqual([]);
     report();
     await clock.advance(10);
-    expect(sessions.flatMap(({ received: received }) => received)).toMatchObject([
+    expect(sessions.flatMap(({ received }) => received)).toMatchObject([
       { kind: "hello", statuses: [{ status: { state: "failed" } }] },
     ]);
   });

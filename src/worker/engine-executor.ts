@@ -28,7 +28,7 @@ export interface EngineExecutorOptions {
 
 /** Creates an executor that runs tasks on the engine. */
 export function createEngineExecutor(options: EngineExecutorOptions): Executor {
-  const { engine, images, clock, waitForDrain: waitForDrain } = options;
+  const { engine, images, clock, waitForDrain } = options;
   return {
     fetch: (task, onProgress, signal) => images.fetch(task.spec.container, onProgress, signal),
     async prepare(task, signal) {
@@ -82,7 +82,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
         const taskId = container.labels[taskIdLabel];
         if (taskId === undefined || taskContainerId(taskId) !== container.id) return [];
         const state = container.state === "dead" ? "exited" : container.state;
-        const { networks, hostNetwork: hostNetwork = false, ports = [] } = container;
+        const { networks, hostNetwork = false, ports = [] } = container;
         const networking = { host: hostNetwork, networks, ports };
         return [{ taskId, containerId: container.id, state, networking }];
       });

@@ -81,7 +81,7 @@ export class Heartbeats {
     for (const earlier of this.#unanswered.keys()) {
       if (earlier <= sequence) this.#unanswered.delete(earlier);
     }
-    const { clock, linkMultiplier: linkMultiplier } = this.#options;
+    const { clock, linkMultiplier } = this.#options;
     const now = clock.now();
     this.#shortestRoundTripMs = Math.min(this.#shortestRoundTripMs, now - sentAt);
     if (sequence > this.#delayedThrough) {
@@ -97,7 +97,7 @@ export class Heartbeats {
   }
 
   #sendHeartbeat(): void {
-    const { clock, linkMultiplier: linkMultiplier, send } = this.#options;
+    const { clock, linkMultiplier, send } = this.#options;
     // On a lossy link, more packets help TCP to recover and show sooner that the loss has ended.
     const isLossy = this.#scale === 1 && linkMultiplier.factor >= lossyMultiplierMin;
     const waitMs = isLossy ? this.#periodMs / lossyBeatsPerPeriod : this.#periodMs * this.#scale;
@@ -110,13 +110,7 @@ export class Heartbeats {
   }
 
   #setDeadline(): void {
-    const {
-      clock,
-      timeouts,
-      linkMultiplier: linkMultiplier,
-      onOverdue,
-      onAbandoned,
-    } = this.#options;
+    const { clock, timeouts, linkMultiplier, onOverdue, onAbandoned } = this.#options;
     const scale = Math.max(this.#scale, timeouts.minimumFactor);
     const periods = scale > 1 ? scaledOverduePeriods * scale : overduePeriods;
     const multiplier = Math.max(timeouts.patience, linkMultiplier.factor);

@@ -70,8 +70,8 @@ export class StatusReports {
    */
   put(taskId: string, status: TaskStatus, isTransient = false): void {
     const existing = this.#entries.get(taskId);
-    const { inFlight, sentInHello: sentInHello } = existing ?? { inFlight: 0, sentInHello: null };
-    this.#entries.set(taskId, { status, inFlight, stored: false, sentInHello: sentInHello });
+    const { inFlight, sentInHello } = existing ?? { inFlight: 0, sentInHello: null };
+    this.#entries.set(taskId, { status, inFlight, stored: false, sentInHello });
     if (isTransient) {
       this.#scheduleTransientFlush(taskId);
       return;

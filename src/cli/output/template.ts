@@ -14,7 +14,7 @@ export function parseTemplate(text: string): Template {
   return compileTemplate(text, {
     name: "",
     functions,
-    getField: getField,
+    getField,
     // The template runs in the user's own process, once for each row of a list.
     budget: templateBudget(Number.POSITIVE_INFINITY),
     createError: (reason) => failure("invalid", `template parsing error: ${reason}`),

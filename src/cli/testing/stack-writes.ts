@@ -5,10 +5,7 @@ import type { FixtureEngine } from "./fixture-engine.ts";
  * Returns the bodies of the POST requests, starting at `startIndex`. They are keyed by path and
  * object name, and empty fields are removed.
  */
-export function recordedWrites(
-  { requests: requests }: FixtureEngine,
-  from = 0,
-): Record<string, unknown> {
+export function recordedWrites({ requests }: FixtureEngine, from = 0): Record<string, unknown> {
   const writes = requests.slice(from).filter(({ method }) => method === "POST");
   return Object.fromEntries(
     writes.map(({ path, body }) => [

@@ -117,10 +117,7 @@ function legend(state: ClusterState, overview: Overview): ComponentChild[] {
   return Object.values(overview.services)
     .sort((a, b) => compareNames(a.name, b.name))
     .map((service) => {
-      const { running, desired: desired } = taskCounts(
-        service,
-        state.byService.get(service.id) ?? [],
-      );
+      const { running, desired } = taskCounts(service, state.byService.get(service.id) ?? []);
       return h(
         "li",
         { key: service.id },

@@ -57,10 +57,7 @@ export function servicesView(
   const rows = Object.values(overview.services)
     .sort(byName)
     .map((service) => {
-      const { running, desired: desired } = taskCounts(
-        service,
-        state.byService.get(service.id) ?? [],
-      );
+      const { running, desired } = taskCounts(service, state.byService.get(service.id) ?? []);
       return {
         key: service.id,
         cells: [

@@ -57,16 +57,13 @@ class Page extends Component<object, State> {
       (message) => {
         this.#cluster.apply(message);
         const errorText = message.kind === "trouble" ? message.message : "";
-        this.setState(({ version }) => ({ version: version + 1, errorText: errorText }));
+        this.setState(({ version }) => ({ version: version + 1, errorText }));
       },
       (connection) => this.setState({ connection }),
     );
   }
 
-  override render(
-    _: object,
-    { connection, errorText: errorText, proposal, path }: State,
-  ): ComponentChild {
+  override render(_: object, { connection, errorText, proposal, path }: State): ComponentChild {
     if (connection === "signed-out") return signedOutView();
     const { overview } = this.#cluster;
     return [

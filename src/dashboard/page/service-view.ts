@@ -81,9 +81,9 @@ export class ServiceView extends Component<Props, State> {
 
   override render(
     { service, tasks, overview, propose }: Props,
-    { explanations, taskHistory: taskHistory, error }: State,
+    { explanations, taskHistory, error }: State,
   ): ComponentChild {
-    const { running, desired: desired } = taskCounts(service, tasks);
+    const { running, desired } = taskCounts(service, tasks);
     const fraction = desired === 0 ? 1 : Math.min(1, running / desired);
     return h("article", { class: "service" }, [
       h("h1", null, service.name),

@@ -71,14 +71,7 @@ export class TaskContainers {
   }
 
   async create(originalRequest: ContainerRequest): Promise<Container> {
-    const {
-      native,
-      records,
-      context,
-      requestContext: requestContext,
-      table,
-      logDriver,
-    } = this.#options;
+    const { native, records, context, requestContext, table, logDriver } = this.#options;
     const request = withDefaultLog(originalRequest, logDriver);
     const existing = table.find(request.id);
     if (existing?.existsInCore) return existing.container;

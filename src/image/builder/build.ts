@@ -132,7 +132,7 @@ export class Build {
     this.#sourceDependencies = {
       native,
       downloader,
-      newDirectory: newDirectory,
+      newDirectory,
       report: this.#report,
     };
     this.#workspace = work;

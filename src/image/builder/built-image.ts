@@ -27,7 +27,7 @@ export function createBuiltImage(
     readonly newDirectory: () => string;
   },
 ): BuiltImage {
-  const { native, images, work, newDirectory: newDirectory } = dependencies;
+  const { native, images, work, newDirectory } = dependencies;
   const layers = () => work.layerDirectories(file.diffIds);
   const keep = async () => {
     await work.createImage(file, { parentId, isTemporary: false });

@@ -72,7 +72,7 @@ export async function openSource(
  */
 async function fetchContext(
   { args, client, remote, context, signal }: BuildRequest,
-  { native, downloader, newDirectory: newDirectory, report }: SourceDependencies,
+  { native, downloader, newDirectory, report }: SourceDependencies,
 ): Promise<{ readonly text: string | null; readonly context: BuildContext }> {
   const directory = newDirectory();
   const unpack = async (archive: AsyncIterable<Uint8Array>) => {
@@ -173,7 +173,7 @@ function clientSource(
   clientDockerfile: ClientDockerfile,
   dependencies: SourceDependencies,
 ): BuildSource {
-  const { native, newDirectory: newDirectory, report } = dependencies;
+  const { native, newDirectory, report } = dependencies;
   let ignored: readonly string[] | null = null;
   const loadIgnorePatterns = async () => {
     const text =
@@ -221,7 +221,7 @@ export async function loadNamedContext(
   dependencies: SourceDependencies,
 ): Promise<BuildContext> {
   const { client } = request;
-  const { native, newDirectory: newDirectory, report } = dependencies;
+  const { native, newDirectory, report } = dependencies;
   if (client === null || !value.startsWith("local:")) {
     return (await fetchContext({ ...request, remote: value }, dependencies)).context;
   }

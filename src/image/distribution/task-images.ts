@@ -233,7 +233,7 @@ interface PullOrigin {
 async function pullFromSource(
   { images, clock }: Pick<TaskImagesOptions, "images" | "clock">,
   reference: string,
-  { source, manifestTimeoutMs: manifestTimeoutMs = null, isOwn: isSwarmLocal = false }: PullOrigin,
+  { source, manifestTimeoutMs = null, isOwn: isSwarmLocal = false }: PullOrigin,
   report: ReportProgress,
   signal: AbortSignal,
 ): Promise<void> {

@@ -38,7 +38,7 @@ export function parseHeredoc(word: string): Heredoc | null {
 }
 
 /** Returns the body, with leading tabs stripped for `<<-`. */
-export function heredocContent({ text, stripsTabs: stripsTabs }: HeredocText): string {
+export function heredocContent({ text, stripsTabs }: HeredocText): string {
   return stripsTabs ? text.replaceAll(/^\t+/gm, "") : text;
 }
 

@@ -225,7 +225,7 @@ function parseCopy({ name, args, heredocs }: Node, flags: Flags): CopyInstructio
   return {
     kind: name === "add" ? "add" : "copy",
     sources: args.slice(0, -1).filter((name) => !isHeredoc(name)),
-    heredocs: heredocs,
+    heredocs,
     target,
     from: flags.text("from"),
     chown: flags.text("chown"),

@@ -114,9 +114,7 @@ test("parses heredoc names, tabs, quotes, several heredocs on one line, and here
     [["E", "b\n"]],
     [],
   ]);
-  expect(
-    nodes[1]?.heredocs.map(({ expandsVariables: expandsVariables }) => expandsVariables),
-  ).toEqual([true, false]);
+  expect(nodes[1]?.heredocs.map(({ expandsVariables }) => expandsVariables)).toEqual([true, false]);
   expect(nodes[2]?.trigger?.heredocs).toHaveLength(1);
 });
 

@@ -302,7 +302,7 @@ test("tries a mirror without credentials before Docker Hub, and falls back when 
   open({ registryMirrors: [`http://${bad}/`, `http://${good}/prefix/`] });
   const found = await repository("busybox", ana).manifest("1", signal);
   expect(found.descriptor.digest).toBe(digestOf(manifest));
-  expect(servers.map(({ requests: requests }) => requests.map(({ path }) => path))).toEqual([
+  expect(servers.map(({ requests }) => requests.map(({ path }) => path))).toEqual([
     ["/prefix/v2/library/busybox/manifests/1"],
     ["/v2/library/busybox/manifests/1"],
   ]);

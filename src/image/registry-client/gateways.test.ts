@@ -81,7 +81,7 @@ function redirect(response: ServerResponse, { host }: TestServer, path: string):
 
 const pull = (name: string, credentials: RegistryCredentials | null) =>
   new Repository(client, parseReference(name), credentials).manifest("1", signal);
-const authorizationsAt = ({ requests: requests }: TestServer, prefix = "/") =>
+const authorizationsAt = ({ requests }: TestServer, prefix = "/") =>
   requests
     .filter(({ path }) => path.startsWith(prefix))
     .map(({ headers }) => headers.authorization);

@@ -108,12 +108,7 @@ export class RegistryRoutes {
     sendJson(response, { name, tags: names }, link);
   }
 
-  async #getManifest({
-    request,
-    response,
-    name,
-    reference: reference,
-  }: RouteContext): Promise<void> {
+  async #getManifest({ request, response, name, reference }: RouteContext): Promise<void> {
     requireReference(reference);
     const { digest, sha256, mediaType, size } = await this.#registry.manifest(name, reference);
     const etag = `"${digest}"`;
@@ -126,13 +121,7 @@ export class RegistryRoutes {
     response.end(request.method === "HEAD" ? undefined : await this.#blobs.get(sha256));
   }
 
-  async #putManifest({
-    request,
-    response,
-    query,
-    name,
-    reference: reference,
-  }: RouteContext): Promise<void> {
+  async #putManifest({ request, response, query, name, reference }: RouteContext): Promise<void> {
     requireReference(reference);
     const tags = query.getAll("tag");
     for (const tag of tags) requireTag(tag);
@@ -145,13 +134,13 @@ export class RegistryRoutes {
     });
   }
 
-  async #deleteManifest({ response, name, reference: reference }: RouteContext): Promise<void> {
+  async #deleteManifest({ response, name, reference }: RouteContext): Promise<void> {
     requireReference(reference);
     await this.#registry.deleteManifest(name, reference);
     response.writeHead(202, { "content-length": 0 }).end();
   }
 
-  #listReferrers({ response, query, name, reference: reference }: RouteContext): void {
+  #listReferrers({ response, query, name, reference }: RouteContext): void {
     requireDigest(reference);
     const type = query.get("artifactType");
     const referrers = this.#registry.referrers(name, reference);
@@ -163,7 +152,7 @@ export class RegistryRoutes {
     sendJson(response, index, { ...filters, "content-type": ociIndex });
   }
 
-  async #getBlob({ request, response, name, reference: reference }: RouteContext): Promise<void> {
+  async #getBlob({ request, response, name, reference }: RouteContext): Promise<void> {
     requireDigest(reference);
     const { digest, sha256, size } = await this.#registry.blob(name, reference);
     const range = parseRange(request.headers.range, size);
@@ -180,7 +169,7 @@ export class RegistryRoutes {
     else await pipeline(await this.#blobs.open(sha256, start, end), response);
   }
 
-  async #deleteBlob({ response, name, reference: reference }: RouteContext): Promise<void> {
+  async #deleteBlob({ response, name, reference }: RouteContext): Promise<void> {
     requireDigest(reference);
     await this.#registry.deleteBlob(name, reference);
     response.writeHead(202, { "content-length": 0 }).end();
@@ -212,7 +201,7 @@ export class RegistryRoutes {
   }
 
   async #finishUpload(context: RouteContext): Promise<void> {
-    const { query, name, reference: reference, response } = context;
+    const { query, name, reference, response } = context;
     const digest = query.get("digest") ?? "";
     requireDigest(digest);
     await this.#writeChunk(context);
@@ -220,20 +209,20 @@ export class RegistryRoutes {
     sendCreated(response, `/v2/${name}/blobs/${digest}`, digest);
   }
 
-  async #cancelUpload({ response, reference: reference }: RouteContext): Promise<void> {
+  async #cancelUpload({ response, reference }: RouteContext): Promise<void> {
     await this.#uploads.cancel(reference);
     response.writeHead(204).end();
   }
 
   async #sendUploadStatus(
-    { response, name, reference: reference }: RouteContext,
+    { response, name, reference }: RouteContext,
     status: number,
   ): Promise<void> {
     const headers = uploadStatusHeaders(name, reference, await this.#uploads.size(reference));
     response.writeHead(status, { ...headers, "content-length": 0 }).end();
   }
 
-  async #writeChunk({ request, name, reference: reference }: RouteContext): Promise<void> {
+  async #writeChunk({ request, name, reference }: RouteContext): Promise<void> {
     const range = /^(?:bytes[ =])?(\d+)-(\d+)(?:\/.*)?$/.exec(
       request.headers["content-range"] ?? "",
     );

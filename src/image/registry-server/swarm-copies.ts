@@ -129,7 +129,7 @@ export class SwarmCopies {
   }
 
   async #syncRows(manager: ManagerAccess): Promise<void> {
-    const { repositories, servesClients: servesClients } = this.#options;
+    const { repositories, servesClients } = this.#options;
     const { swarmId, nodeId } = manager;
     const view = await manager.view();
     // Read the view now, because it is stale after the next `await`.

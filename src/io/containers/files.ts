@@ -142,7 +142,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       const container = await get(reference);
       const writableLayerBytes = await directorySize(`${getLayout(container).root}/upper`);
       return {
-        writableLayerBytes: writableLayerBytes,
+        writableLayerBytes,
         rootFilesystemBytes:
           writableLayerBytes + (options.images.find(container.imageId)?.sizeBytes ?? 0),
       };

@@ -21,7 +21,7 @@ export async function fillVolume(
   name: string,
   request: PopulateRequest,
 ): Promise<void> {
-  const { directory, layers, path, copyMode: copyMode } = request;
+  const { directory, layers, path, copyMode } = request;
   const destination = await stat(directory);
   if (!destination.isDirectory()) return;
   // The marker's name includes the directory's inode, so that an interrupted copy is never resumed

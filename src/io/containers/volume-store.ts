@@ -71,7 +71,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
   }
 
   return {
-    getMountpoint: getMountpoint,
+    getMountpoint,
     async load() {
       await mkdir(root, { recursive: true, mode: 0o701 });
       // A leftover that cannot be removed must not stop the daemon. The next loop reports it as a

@@ -82,7 +82,7 @@ export function readSockets(
     dataPath: findPortListener("udp", dataPathPort),
     api: api.map((address) =>
       typeof address === "string"
-        ? { address: address, listener: findPathListener(address) }
+        ? { address, listener: findPathListener(address) }
         : { address: `tcp ${address}`, listener: findPortListener("tcp", address) },
     ),
     docker: pointsToShoal ? "shoal" : findPathListener(dockerPath),

@@ -345,7 +345,7 @@ class Replay {
     }
     this.tornTailBytes = end - offset;
     log.warn(
-      { file: `${this.#disk.path}/${name}`, offset: offset, bytes: this.tornTailBytes },
+      { file: `${this.#disk.path}/${name}`, offset, bytes: this.tornTailBytes },
       "raft log: truncated a torn last save, which was never acknowledged",
     );
   }

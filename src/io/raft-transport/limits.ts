@@ -110,7 +110,7 @@ export function scaledLimits(timeouts: Timeouts): Partial<RaftTransportLimits> {
     "snapshotStallMsMax",
     "snapshotPartMsMax",
   ] as const;
-  const { minimumFactor: minimumFactor } = timeouts;
+  const { minimumFactor } = timeouts;
   const scaled = Object.fromEntries(
     names.map((name) => [name, raftTransportLimits[name] * minimumFactor]),
   );

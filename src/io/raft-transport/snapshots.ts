@@ -165,7 +165,7 @@ export class SnapshotSender {
 
   #offer(outgoing: OutgoingTransfer): void {
     outgoing.isOfferAccepted = false;
-    const { message, transfer, checksum, connection: connection } = outgoing;
+    const { message, transfer, checksum, connection } = outgoing;
     if (checksum === null || connection === null) return;
     const { index, term, membership, data } = message.snapshot;
     connection.sendFrame({
@@ -351,7 +351,7 @@ export class SnapshotReceiver {
     const partial = this.#partial;
     if (partial === null || partial.receivedBytes < partial.offer.bytes) return false;
     this.drop();
-    const { offer, from, connection: connection, bytes } = partial;
+    const { offer, from, connection, bytes } = partial;
     if (partial.checksum !== offer.checksum) {
       this.#log.warn({ from, index: offer.index }, "raft snapshot refused: its checksum is wrong");
       sendProgress(connection, offer.transfer, 0, "refused");

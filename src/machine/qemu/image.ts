@@ -56,7 +56,7 @@ export async function ensureImage(
 
 export function getImagePaths(directory: string): GuestImage {
   return {
-    directory: directory,
+    directory,
     disk: join(directory, "disk.ext4"),
     kernel: join(directory, "kernel"),
     ramdisk: join(directory, "ramdisk"),

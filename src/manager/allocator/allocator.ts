@@ -91,7 +91,7 @@ function decide(view: View, now: InstantMs): Decision {
   const reasonUpdates: ActionGroup[] = [];
   const services = allocateEndpoints(view, addresses, bundles);
   let allocatedCount = 0;
-  let { jsonLength: jsonLength } = services;
+  let { jsonLength } = services;
   for (const task of view.table("tasks").by("state", "new")) {
     // A task that must stop before it is placed needs no address.
     if (!isBefore(task.desired, "complete")) continue;
@@ -148,7 +148,7 @@ function allocateEndpoints(
     jsonLength += JSON.stringify(service).length;
     bundles.add(networkIds, updateRow("services", service, { endpoint }));
   }
-  return { waitReasons: waitReasons, jsonLength };
+  return { waitReasons, jsonLength };
 }
 
 /**

@@ -156,7 +156,7 @@ function listUsedSubnets(view: View): readonly UsedSubnet[] {
     const parsed = parseCidr(text);
     // Ignore the default route, which would overlap every subnet.
     if (parsed !== null && parsed.block.prefixLength > 0)
-      usedSubnets.push({ block: parsed.block, owner: owner });
+      usedSubnets.push({ block: parsed.block, owner });
   };
   for (const network of view.table("networks").all()) {
     add(network.subnet, `network ${network.spec.name}`);

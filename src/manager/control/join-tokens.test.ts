@@ -43,7 +43,7 @@ test("a token admits only its number of nodes, even if two join concurrently", (
   const { store, proposer, create } = setUp();
   const { token } = create();
   const seen = requireCluster(store.view());
-  const { customToken: customToken, role } = verifyJoinToken(seen, token, now);
+  const { customToken, role } = verifyJoinToken(seen, token, now);
   if (customToken === null) throw new Error("the token is not known");
   expect([role, customToken.labels]).toEqual(["worker", { disk: "ssd" }]);
   const [first, second] = [useJoinToken(seen, customToken), useJoinToken(seen, customToken)];

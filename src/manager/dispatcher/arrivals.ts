@@ -64,7 +64,7 @@ export class Arrivals {
    * and the new session is opened. If one arrives, the new host is a clone and is rejected.
    */
   admit(channel: AgentChannel, peer: SessionPeer, hello: Hello, openSession: () => void): void {
-    const { log, getSession: getSession, refuseDuplicate } = this.#options;
+    const { log, getSession, refuseDuplicate } = this.#options;
     const existing = getSession(peer.nodeId);
     if (existing === undefined || existing.instance === hello.instance) {
       const isOutdated = (hello.attempt ?? 0) < (existing?.attempt ?? 0);

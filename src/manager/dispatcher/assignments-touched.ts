@@ -110,7 +110,7 @@ function touchedEndpoints(
   addresses: readonly { readonly networkId: string }[],
 ): readonly TouchedEndpoints[] {
   const networkIds = [...new Set(addresses.map(({ networkId }) => networkId))];
-  return networkIds.length === 0 ? [] : [{ table: table, id, networkIds }];
+  return networkIds.length === 0 ? [] : [{ table, id, networkIds }];
 }
 
 /**

@@ -256,7 +256,7 @@ test("the parts that a change marks as stale cover all differences", async () =>
         const now = activeIngressNetwork(view)?.id;
         for (const [id, one] of stale) {
           if (now !== ofAll || touched.some(({ nodes }) => nodes.includes(id))) one.own = true;
-          for (const { table: table, id: row } of touched.flatMap(({ endpoints }) => endpoints)) {
+          for (const { table, id: row } of touched.flatMap(({ endpoints }) => endpoints)) {
             one[table].add(row);
           }
         }

@@ -361,7 +361,7 @@ class LeaderDispatcher implements Dispatcher {
         for (const session of this.#sessionsByNetwork.get(networkId) ?? [])
           this.#markStale(session);
       }
-      for (const { table: table, id, networkIds } of touched.endpoints) {
+      for (const { table, id, networkIds } of touched.endpoints) {
         for (const networkId of networkIds) {
           for (const session of this.#sessionsByNetwork.get(networkId) ?? []) {
             session.stale[table].add(id);
@@ -426,7 +426,7 @@ class LeaderDispatcher implements Dispatcher {
     }
   }
 
-  #observeNode({ before, after: after }: Extract<Change, { readonly table: "nodes" }>): void {
+  #observeNode({ before, after }: Extract<Change, { readonly table: "nodes" }>): void {
     if (after === null) {
       const id = before?.id ?? "";
       this.#absentNodes.forget(id);
@@ -483,7 +483,7 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #sendDiff(session: Session, view: View): void {
-    const { sent: sent, stale, nodeId } = session;
+    const { sent, stale, nodeId } = session;
     session.stale = emptyStale();
     const diff = diffAssignments(sent, view, nodeId, stale, this.#isHeld);
     if (diff === null) return;

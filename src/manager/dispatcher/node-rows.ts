@@ -50,7 +50,7 @@ export function resolveNodeAddress(
   // An agent on a manager's host connects from a loopback address, which other nodes cannot use.
   const address =
     sourceAddress === "" || sourceAddress.startsWith("127.") ? node.address : sourceAddress;
-  return { address: address, clusterAddress: address + listenAddress.slice(colon) };
+  return { address, clusterAddress: address + listenAddress.slice(colon) };
 }
 
 /** Returns the action that updates a node, or null if no field would change. */

@@ -48,7 +48,7 @@ export class NodeStates {
   /** Handles a change to a node's row. `node` is null if the row was removed. */
   observe(nodeId: string, node: Node | null): void {
     this.#stoppedDaemons.observe(nodeId, node);
-    const { getSession: getSession, writer } = this.#options;
+    const { getSession, writer } = this.#options;
     const session = getSession(nodeId);
     if (node === null || node.state === "ready" || session === undefined) return;
     // The node is connected, but its row is not ready. A previous leader's write that marked it

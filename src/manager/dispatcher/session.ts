@@ -147,7 +147,7 @@ export function chooseHeartbeatMs(cluster: Cluster | null, random: Random): numb
 
 /** Builds the message that informs a node of its role and of the managers. */
 export function buildMembershipMessage(
-  { sent: sent, listenAddress: listenAddress, peer }: Session,
+  { sent, listenAddress, peer }: Session,
   node: Node,
   managers: readonly string[],
   cluster: Cluster | null,

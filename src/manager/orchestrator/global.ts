@@ -93,7 +93,7 @@ function createMissingTasks(
  * Stops the tasks of a node that is no longer eligible. A silent node's tasks are suspended, and a
  * removed node's are deleted.
  */
-export function vacateNode({ view, now, builder: builder }: ReconcileContext, slot: Slot): void {
+export function vacateNode({ view, now, builder }: ReconcileContext, slot: Slot): void {
   const node = view.table("nodes").get(slot.key);
   if (node === undefined) {
     const remaining = slot.tasks.filter((task) => task.desired !== "remove");

@@ -127,7 +127,7 @@ function createContext(
 
 /** Removes the unfinished tasks of earlier runs. Returns true if it changed a task, which triggers another reconciliation. */
 function* dropEarlierRuns(context: ReconcileContext, { slots }: JobRun): Steps<boolean> {
-  const { service, view, now, builder: builder } = context;
+  const { service, view, now, builder } = context;
   let hasChanges = false;
   yield* eachInSteps(slots.values(), (slot) => {
     for (const task of slot.tasks) {
@@ -212,7 +212,7 @@ function* startSlots(
  * Returns whether a process of the slot may still be running. A task that does not stop is
  * eventually ignored, so that it cannot block the job.
  */
-function mayStillRun({ view, now, builder: builder }: ReconcileContext, slot: Slot): boolean {
+function mayStillRun({ view, now, builder }: ReconcileContext, slot: Slot): boolean {
   return slot.tasks.some((task) => {
     if (hasStopped(task, view)) return false;
     if (isLive(task)) return true;
@@ -227,7 +227,7 @@ function mayStillRun({ view, now, builder: builder }: ReconcileContext, slot: Sl
  * later.
  */
 function runOnNodes(context: ReconcileContext, run: JobRun): void {
-  const { service, view, now, builder: builder } = context;
+  const { service, view, now, builder } = context;
   const ineligibleSlots = new Map(run.slots);
   let createdCount = 0;
   for (const node of view.table("nodes").all()) {

@@ -35,7 +35,7 @@ export function findMove(slot: Slot): Move | null {
  * replaced for another reason.
  */
 export function stepMove(context: ReconcileContext, slot: Slot): boolean {
-  const { view, builder: builder, now, service } = context;
+  const { view, builder, now, service } = context;
   if (isSticky(service.spec)) return false;
   const isHealthy = (task: Task): boolean =>
     !isTerminal(task.status.state) && nodeLossReason(task, view) === null && !context.isDirty(task);
@@ -47,7 +47,7 @@ export function stepMove(context: ReconcileContext, slot: Slot): boolean {
   }
   const move = findMove(slot);
   if (move === null || slot.live.length > 2) return false;
-  const { original: original, replacement: replacement } = move;
+  const { original, replacement } = move;
   const isUnschedulable =
     replacement.status.state === "pending" && replacement.status.error !== null;
   const isHostStopping = isOnStoppingHost(original, view);

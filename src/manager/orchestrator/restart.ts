@@ -126,7 +126,7 @@ export function endedAt(task: Task): InstantMs {
 }
 
 function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolean): boolean {
-  const { view, now, builder: builder } = context;
+  const { view, now, builder } = context;
   const broken = slot.live.filter(
     (task) => isTerminal(task.status.state) || nodeLossReason(task, view) !== null,
   );
@@ -207,7 +207,7 @@ function byProgress(a: Task, b: Task): number {
 }
 
 export function startWaitingTasks(
-  { service, view, now, builder: builder }: ReconcileContext,
+  { service, view, now, builder }: ReconcileContext,
   slot: Slot,
 ): void {
   for (const task of slot.live) {

@@ -46,7 +46,7 @@ export function stopOrSuspend(task: Task, view: View, now: InstantMs): Action {
  * between its task and the replacement was made.
  */
 export function stepSuspended(context: ReconcileContext, slot: Slot): boolean {
-  const { service, view, builder: builder } = context;
+  const { service, view, builder } = context;
   for (const task of slot.suspended) {
     const node = view.table("nodes").get(task.nodeId ?? "");
     // The tasks of a removed node are orphaned.

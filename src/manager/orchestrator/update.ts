@@ -57,7 +57,7 @@ interface SlotProgress {
  * from the rows: its tasks have the service's spec version and were created after it started.
  */
 export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): Steps<UpdatePlan> {
-  const { service, now, builder: builder } = context;
+  const { service, now, builder } = context;
   const status = service.updateStatus;
   if (status?.state === "paused" || status?.state === "rollback_paused") return emptyPlan;
   if (isInProgress(status) && status.startedAt > now) {
@@ -82,7 +82,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   if (!isInProgress(status)) {
     if (remainingSlots.length === 0) return emptyPlan;
     const slotsToReplace = nextBatch(remainingSlots, config.parallelism, 0);
-    return { slotsToReplace: slotsToReplace, service: startUpdate(context), rollsBack: false };
+    return { slotsToReplace, service: startUpdate(context), rollsBack: false };
   }
 
   const tried = progress.filter((entry) => entry.tried);

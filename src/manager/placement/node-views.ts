@@ -61,7 +61,7 @@ function cachedNodeView(view: View, node: Node, now: InstantMs): NodeView {
  * that it records expires.
  */
 function isValid(
-  { builtAt: builtAt, nodeView: { validUntil: expiresAt } }: CachedView,
+  { builtAt, nodeView: { validUntil: expiresAt } }: CachedView,
   now: InstantMs,
 ): boolean {
   return now >= builtAt && (expiresAt === null || now < expiresAt);

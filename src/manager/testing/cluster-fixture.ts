@@ -97,7 +97,7 @@ class SimulatedCluster implements ClusterFixture {
       controllers: [createSilenceController(clock), ...controllers],
     });
     store.watch(({ changes }) => {
-      for (const { table, before, after: after } of changes) {
+      for (const { table, before, after } of changes) {
         if (table !== "tasks" || after === null) continue;
         const isUnchanged =
           before?.desired === after.desired &&

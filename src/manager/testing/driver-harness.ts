@@ -128,7 +128,7 @@ export class DriverHarness {
   #turn: (() => void)[] = [];
 
   constructor() {
-    const { events: events } = this;
+    const { events } = this;
     const unused = (): never => {
       throw new Error("the driver must not call this method");
     };

@@ -103,12 +103,12 @@ export async function initializeAsOnlyManager(
   );
   await files.saveIdentity({ caPem: cluster.rootCa.certificatePem, certificatePem, keyPem });
   const keys = await openDataKeyCipher(files.keyFile);
-  const { keyFilePath: keyFilePath, keyIds: keyIds, current } = keys;
+  const { keyFilePath, keyIds, current } = keys;
   // The old log may still need the previous key. Hide that key from the new log, which would
   // otherwise delete it.
   const cipher: LogCipher = {
-    keyFilePath: keyFilePath,
-    keyIds: keyIds,
+    keyFilePath,
+    keyIds,
     current,
     previous: null,
     ensureSaved: () => keys.ensureSaved(),

@@ -26,7 +26,7 @@ export async function familyWarnings(
   facts: FamilyFacts,
   { interfaces, tables }: NativeResults["firewall-state"],
 ): Promise<readonly string[]> {
-  const { errors, family, listings, managesFirewall: managesFirewall, mustDrop } = facts;
+  const { errors, family, listings, managesFirewall, mustDrop } = facts;
   const prefix = family === "IPv4" ? "ip" : "ip6";
   const settingName = `${prefix}tables`;
   const iptablesTable = listings.some(({ backend }) => backend === "nft")
@@ -55,8 +55,8 @@ export async function familyWarnings(
       rulesets,
       interfaces,
       uplink,
-      managesFirewall: managesFirewall,
-      settingName: settingName,
+      managesFirewall,
+      settingName,
     })
       .filter(({ certain }) => certain)
       .map(({ advice, commands, message }) => warning(message, advice, ...commands)),

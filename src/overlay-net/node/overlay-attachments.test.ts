@@ -53,7 +53,7 @@ function setUp() {
     attach: (request): Promise<AttachReply> =>
       answer(() => {
         asked.push(request);
-        const { aliases, container: container, network } = request;
+        const { aliases, container, network } = request;
         const taskId = `t${asked.length}`;
         for (const [id, place] of held) if (place.containerId === container.id) held.delete(id);
         held.set(taskId, { taskId, containerId: container.id, networkId: network });

@@ -52,11 +52,7 @@ export function diffNetworks(
   for (const desiredSandbox of desired.sandboxes.values()) {
     const current = existing.get(desiredSandbox.sandbox) ?? null;
     const { sandbox } = desiredSandbox;
-    const {
-      ops,
-      remainingState: remainingState,
-      isNewVxlan,
-    } = deviceSteps(desiredSandbox, current);
+    const { ops, remainingState, isNewVxlan } = deviceSteps(desiredSandbox, current);
     earlyOps.push(...ops);
     const uplink = uplinkSteps(desiredSandbox, remainingState);
     earlyOps.push(...uplink);

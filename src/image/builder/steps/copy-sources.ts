@@ -148,7 +148,7 @@ export async function extractIfArchive(
       archive: path,
       digest: null,
       diffId: null,
-      destination: destination,
+      destination,
       devices: "make",
     });
   } catch (error) {

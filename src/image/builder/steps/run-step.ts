@@ -40,7 +40,7 @@ const disabledHealthCheck = {
  * removed.
  */
 export async function runCommand(
-  { control, container, keptContainers: keptContainers, report, signal }: RunContext,
+  { control, container, keptContainers, report, signal }: RunContext,
   { imageId, args, env, mounts, network }: RunCommand,
   onSuccess: (containerId: string) => Promise<void>,
 ): Promise<number> {

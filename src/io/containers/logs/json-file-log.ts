@@ -175,7 +175,7 @@ async function openAt(path: string, offset: number): Promise<ReadCursor | null> 
     offset,
     end: Infinity,
     partialLine: Buffer.alloc(0),
-    precedingBytes: precedingBytes,
+    precedingBytes,
     mayRepeat: false,
   };
 }
@@ -355,7 +355,7 @@ function watchChanges(
   signal.addEventListener("abort", notify);
   return {
     changeCount: () => count,
-    notify: notify,
+    notify,
     waitForChange: (changeCount) =>
       new Promise((resolve) => {
         if (count !== changeCount || signal.aborted) resolve();

@@ -139,7 +139,7 @@ export async function checkLog(disk: LogDisk, cipher: LogCipher | null): Promise
       state,
       keyIds,
       problems,
-      spareBytes: spareBytes,
+      spareBytes,
     },
     recovered,
   };

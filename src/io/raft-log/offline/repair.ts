@@ -46,7 +46,7 @@ export function planRepair(checkResult: CheckResult): readonly RepairStep[] {
  * repair is interrupted, it can be run again.
  */
 export async function repairLog(disk: LogDisk, checkResult: CheckResult): Promise<void> {
-  const { recovered: recovered, report } = checkResult;
+  const { recovered, report } = checkResult;
   if (planRepair(checkResult).length === 0) return;
   assert(recovered !== null, "a log that can be repaired can be read");
   const last = recovered.segments.at(-1);
@@ -70,10 +70,7 @@ export async function repairLog(disk: LogDisk, checkResult: CheckResult): Promis
   await disk.syncDirectory();
 }
 
-function toRepairStep(
-  problem: LogProblem,
-  { recovered: recovered, report }: CheckResult,
-): RepairStep {
+function toRepairStep(problem: LogProblem, { recovered, report }: CheckResult): RepairStep {
   const name = problem.file.slice(report.directory.length + 1);
   if (problem.kind === "torn") {
     const what = `cut ${name} at byte ${problem.offset}: ${recovered?.tornTailBytes ?? 0} bytes, kept as ${tailBackupName(name, problem.offset)}`;
