@@ -29,7 +29,7 @@ pub fn add(
     let tunnel = link::find(&mut sandbox.socket, VXLAN)?.map(|_| VXLAN);
     let devices: Vec<&str> = [BRIDGE].into_iter().chain(tunnel).collect();
     namespace::inside(&sandbox.namespace, || {
-        settings::route_ipv6()?;
+        settings::enable_ipv6_forwarding()?;
         settings::enable_ipv6_on(&devices)
     })?;
     let bridge = require(&mut sandbox.socket, BRIDGE)?.index;

@@ -48,7 +48,7 @@ pub fn add_endpoint(
     let existing = link::find(&mut inner, endpoint.name)?;
     match &existing {
         Some(found_link) if found_link.kind == KIND => {}
-        Some(_) => return Err(veth::name_taken(endpoint.name)),
+        Some(_) => return Err(veth::name_conflict_error(endpoint.name)),
         None => {
             let from = match config.parent {
                 Some(_) => &mut host.socket,

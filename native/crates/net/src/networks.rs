@@ -19,7 +19,7 @@ use crate::sandbox;
 use crate::sandboxes::Sandboxes;
 use crate::services;
 use crate::snapshot::{self, Snapshot};
-use crate::stale::Stale;
+use crate::stale::StaleFlows;
 use crate::types::{self, Address, Cidr, checked_mtu};
 use crate::uplink::{self, Host};
 use crate::veth::Endpoint;
@@ -77,7 +77,7 @@ impl Networks {
     ) -> Vec<Option<Failure>> {
         let operations: Vec<Result<Operation, Failure>> = values.iter().map(parse).collect();
         let mut failures = Vec::with_capacity(values.len());
-        let mut stale = Stale::default();
+        let mut stale = StaleFlows::default();
         while failures.len() < operations.len() {
             let rest = &operations[failures.len()..];
             let run: Vec<&Operation> = peer_run::leading_batch(rest);
@@ -105,7 +105,7 @@ impl Networks {
         }
         // Existing connections keep their old targets until their conntrack entries are deleted.
         if let (Err(failure), Some(last)) = (
-            stale.forget(&mut self.host, &mut self.sandboxes),
+            stale.delete_flows(&mut self.host, &mut self.sandboxes),
             failures.last_mut(),
         ) {
             last.get_or_insert(failure);
@@ -176,7 +176,7 @@ impl Networks {
         &mut self,
         operation: &Operation,
         container: ContainerNamespace<'_>,
-        stale: &mut Stale,
+        stale: &mut StaleFlows,
     ) -> Result<(), SandboxError> {
         let host = &mut self.host;
         match operation {
@@ -199,7 +199,7 @@ impl Networks {
         &mut self,
         operation: &Operation,
         container: ContainerNamespace<'_>,
-        stale: &mut Stale,
+        stale: &mut StaleFlows,
     ) -> Result<(), SandboxError> {
         let (host, sandboxes, ports) = (&mut self.host, &mut self.sandboxes, &mut self.ports);
         let name = operation.sandbox();

@@ -7,7 +7,7 @@ use crate::link::VXLAN;
 use crate::operations::Operation;
 use crate::peers;
 use crate::sandboxes::Sandboxes;
-use crate::stale::Stale;
+use crate::stale::StaleFlows;
 use shoal_protocol::Failure;
 
 /// Returns the leading operations that change peer entries of the same sandbox.
@@ -30,7 +30,7 @@ pub fn leading_batch(operations: &[Result<Operation, Failure>]) -> Vec<&Operatio
 pub fn apply(
     sandboxes: &mut Sandboxes,
     run: &[&Operation],
-    stale: &mut Stale,
+    stale: &mut StaleFlows,
 ) -> Vec<Option<Failure>> {
     let outcomes = send(sandboxes, run, stale);
     let mut failures = outcomes.unwrap_or_else(|error| vec![Some(error.failure("")); run.len()]);
@@ -47,7 +47,7 @@ pub fn apply(
 fn send(
     sandboxes: &mut Sandboxes,
     run: &[&Operation],
-    stale: &mut Stale,
+    stale: &mut StaleFlows,
 ) -> Result<Vec<Option<Failure>>, SandboxError> {
     let name = run[0].sandbox();
     let found = match sandboxes.get(name)? {

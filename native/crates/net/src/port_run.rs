@@ -5,7 +5,7 @@ use crate::operations::{Operation, PortPut, PortRemove};
 use crate::ports::Ports;
 use crate::ports_ipv6::Ipv6Ports;
 use crate::sandboxes::Sandboxes;
-use crate::stale::Stale;
+use crate::stale::StaleFlows;
 use crate::types;
 use crate::uplink::Host;
 use shoal_protocol::Failure;
@@ -25,7 +25,7 @@ pub struct PortRun<'a> {
     pub sandboxes: &'a mut Sandboxes,
     pub ipv4: &'a mut Ports,
     pub ipv6: &'a mut Ipv6Ports,
-    pub stale: &'a mut Stale,
+    pub stale: &'a mut StaleFlows,
 }
 
 /// Returns the leading operations that all publish, or all remove, distinct ports.

@@ -15,7 +15,7 @@ use crate::port_run::BatchResult;
 use crate::reservation::{self, Reservation};
 use crate::sandboxes::Sandboxes;
 use crate::services::{self, CLIENT_PRESERVING_PORTS, PORTS};
-use crate::stale::Stale;
+use crate::stale::StaleFlows;
 use crate::types::{Address, octets};
 use crate::uplink::{self, Host, HostUplink};
 use serde::Serialize;
@@ -77,7 +77,7 @@ impl Ports {
         host: &mut Host,
         sandboxes: &mut Sandboxes,
         requested: &[&PortPut],
-        stale: &mut Stale,
+        stale: &mut StaleFlows,
     ) -> BatchResult {
         if requested.is_empty() {
             return Ok(Vec::new());
@@ -181,7 +181,7 @@ impl Ports {
         host: &mut Host,
         sandboxes: &mut Sandboxes,
         requested: &[&PortRemove],
-        stale: &mut Stale,
+        stale: &mut StaleFlows,
     ) -> BatchResult {
         if requested.is_empty() {
             return Ok(Vec::new());
@@ -458,7 +458,7 @@ fn apply_changes(
     sandboxes: &mut Sandboxes,
     uplinks: &[HostUplink],
     changes: &[Change<Ipv4Addr>],
-    stale: &mut Stale,
+    stale: &mut StaleFlows,
 ) -> Result<(), SandboxError> {
     publish(host, changes)?;
     let mut unused: BTreeMap<Ipv4Addr, HashSet<Vec<u8>>> = BTreeMap::new();

@@ -54,10 +54,11 @@ pub fn add_local(
     address: Ipv4Addr,
     device: u32,
 ) -> Result<(), NetlinkError> {
-    let mut fixed = route_fixed(nl::AF_INET, Ipv4Addr::BITS as u8);
+    let mut header = route_fixed(nl::AF_INET, Ipv4Addr::BITS as u8);
     // The fields are rtm_table, rtm_scope and rtm_type.
-    (fixed[4], fixed[6], fixed[7]) = (libc::RT_TABLE_LOCAL, libc::RT_SCOPE_HOST, libc::RTN_LOCAL);
-    let request = Message::new(nl::RTM_NEWROUTE, nl::NLM_F_CREATE, &fixed)
+    (header[4], header[6], header[7]) =
+        (libc::RT_TABLE_LOCAL, libc::RT_SCOPE_HOST, libc::RTN_LOCAL);
+    let request = Message::new(nl::RTM_NEWROUTE, nl::NLM_F_CREATE, &header)
         .attribute(nl::RTA_DST, &address.octets())
         .u32(nl::RTA_OIF, device);
     ignore(libc::EEXIST, socket.request(&request))
@@ -69,8 +70,8 @@ pub fn direct<A: Address>(to: Cidr<A>, device: u32) -> Message {
 }
 
 fn message<A: Address>(flags: u16, to: Cidr<A>, device: u32) -> Message {
-    let fixed = route_fixed(A::FAMILY, to.prefix_length);
-    Message::new(nl::RTM_NEWROUTE, nl::NLM_F_CREATE | flags, &fixed)
+    let header = route_fixed(A::FAMILY, to.prefix_length);
+    Message::new(nl::RTM_NEWROUTE, nl::NLM_F_CREATE | flags, &header)
         .attribute(nl::RTA_DST, &octets(to.address))
         .u32(nl::RTA_OIF, device)
 }
@@ -79,10 +80,10 @@ fn message<A: Address>(flags: u16, to: Cidr<A>, device: u32) -> Message {
 pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Route>, NetlinkError> {
     let request = Message::new(nl::RTM_GETROUTE, 0, &route_fixed(nl::AF_INET, 0));
     socket.dump(&request, |body| {
-        let (fixed, rest) = body.split_at_checked(12)?;
+        let (header, rest) = body.split_at_checked(12)?;
         let attributes = Attributes::new(rest);
         let address = attributes.ipv4(nl::RTA_DST).unwrap_or(Ipv4Addr::ANY);
-        let (to, device) = (Cidr::new(address, fixed[1]), attributes.u32(nl::RTA_OIF)?);
-        (fixed[0] == nl::AF_INET && fixed[4] == nl::RT_TABLE_MAIN).then_some(Route { to, device })
+        let (to, device) = (Cidr::new(address, header[1]), attributes.u32(nl::RTA_OIF)?);
+        (header[0] == nl::AF_INET && header[4] == nl::RT_TABLE_MAIN).then_some(Route { to, device })
     })
 }

@@ -116,11 +116,11 @@ pub fn add_endpoint(
     }
     services::prepare(sandbox)?;
     let links = link::all(&mut sandbox.socket)?;
-    let (address, note) = (endpoint.address.address, endpoint.port.to_owned());
+    let (address, description) = (endpoint.address.address, endpoint.port.to_owned());
     Ok(services::add_container(
         sandbox,
         address,
-        note,
+        description,
         |element| {
             let port = element.comment.as_ref();
             links.iter().all(|link| Some(&link.name) != port)
@@ -145,8 +145,8 @@ pub fn remove_port(sandbox: &mut NamedNetns, port: &str) -> Result<bool, Sandbox
 }
 
 /// Removes all links of the sandbox synchronously, so that the VNI is free on return. Destroying
-/// the namespace would remove them only later. They are deleted as one group, because each removal
-/// waits for in-flight packets.
+/// the namespace would remove them asynchronously. The links are deleted as one device group,
+/// because every separate removal waits for in-flight packets.
 pub fn clear(sandbox: &mut NamedNetns) -> Result<(), SandboxError> {
     const GROUP: u32 = 1;
     let group = |kind, index| link::message(kind, index).u32(nl::IFLA_GROUP, GROUP);

@@ -95,8 +95,8 @@ pub fn structure(transaction: &mut Transaction) {
             .is_in(MASQUERADED, 0)
             .masquerade()
     });
-    // Masquerade connections that were balanced back to their client, which would drop packets from
-    // its own address.
+    // Masquerade connections that were load-balanced back to the client itself. The client would
+    // otherwise drop the packets, because their source is its own address.
     transaction.rule("leaving", |rule| {
         rule.load(0, IP_SOURCE)
             .load(1, IP_DESTINATION)
@@ -128,8 +128,8 @@ pub fn structure_ipv6(transaction: &mut Transaction) {
 }
 
 /// Sends replies to external clients back through the ingress node, because only that node knows
-/// the original destination. The connection mark records that node's bridge, and becomes the
-/// destination MAC address of each reply.
+/// the original destination. The connection mark stores the MAC address of that node's bridge, and
+/// each reply uses it as its destination MAC address.
 fn add_reply_rules(transaction: &mut Transaction) {
     const CHAIN: &str = "answers";
     transaction.base_chain(CHAIN, INBOUND_AFTER_CONNTRACK);
@@ -208,7 +208,7 @@ pub fn put<A: Address>(
     backends: &[A],
 ) -> Result<(), SandboxError> {
     let bridge = require(&mut sandbox.socket, BRIDGE)?;
-    if !namespace::inside(&sandbox.namespace, settings::filter_bridged)? {
+    if !namespace::inside(&sandbox.namespace, settings::enable_bridge_filtering)? {
         return Err(SandboxError::Missing(
             "this kernel has no br_netfilter, which service virtual IPs require; load that module, or use endpoint mode dnsrr".into(),
         ));
@@ -270,8 +270,8 @@ pub fn all<A: Address>(
     filter: &mut Filter,
     bridge_addresses: &[Cidr<A>],
 ) -> Result<Vec<ServiceSnapshot>, NetlinkError> {
-    let singles = bridge_addresses.iter().filter(|cidr| cidr.is_single());
-    let mut addresses: Vec<A> = singles.map(|cidr| cidr.address).collect();
+    let service_addresses = bridge_addresses.iter().filter(|cidr| cidr.is_single());
+    let mut addresses: Vec<A> = service_addresses.map(|cidr| cidr.address).collect();
     if addresses.is_empty() {
         return Ok(Vec::new());
     }
@@ -304,18 +304,19 @@ pub fn add_container_ipv6(filter: &mut Filter, address: Ipv6Addr) -> Result<(), 
     filter.commit(AF_INET6, |transaction| transaction.put(CONTAINERS, &[pair]))
 }
 
-/// Records a local container, so that it can connect to itself through a service. `note` must start
-/// with its port name. Also removes stale entries and returns their addresses.
+/// Records a local container, so that it can connect to itself through a service. `description`
+/// must start with the container's port name. Also removes stale entries and returns their
+/// addresses.
 pub fn add_container(
     sandbox: &mut NamedNetns,
     address: Ipv4Addr,
-    note: String,
-    is_gone: impl Fn(&Element) -> bool,
+    description: String,
+    is_stale: impl Fn(&Element) -> bool,
 ) -> Result<Vec<Ipv4Addr>, NetlinkError> {
     let mut added = Element::new(address.octets().repeat(2), Data::None);
-    added.comment = Some(note);
+    added.comment = Some(description);
     let mut removed = sandbox.filter.elements(AF_INET, CONTAINERS)?;
-    removed.retain(|entry| container_port(entry) == container_port(&added) || is_gone(entry));
+    removed.retain(|entry| container_port(entry) == container_port(&added) || is_stale(entry));
     if removed == [added.clone()] {
         return Ok(Vec::new());
     }

@@ -8,8 +8,8 @@ use std::process::{Command, Stdio};
 
 const DIRECTORY: &str = "/proc/sys/net";
 /// Passes bridged packets through the packet filter.
-const BRIDGED: &str = "bridge/bridge-nf-call-iptables";
-const BRIDGED_IPV6: &str = "bridge/bridge-nf-call-ip6tables";
+const BRIDGE_FILTER_SYSCTL: &str = "bridge/bridge-nf-call-iptables";
+const BRIDGE_FILTER_SYSCTL_IPV6: &str = "bridge/bridge-nf-call-ip6tables";
 
 /// Sets a sysctl unless it already has the value. Returns false if the kernel does not have it.
 pub fn set(name: &str, value: &str) -> io::Result<bool> {
@@ -44,7 +44,8 @@ pub fn configure_sandbox() -> io::Result<()> {
     extend_close_wait()
 }
 
-/// Prepares a host interface, through which replies to 127.0.0.1 can arrive. The daemon, not the core, enables forwarding on the host.
+/// Configures a host interface so that replies to 127.0.0.1 can arrive on it. The daemon, not the
+/// core, enables forwarding on the host.
 pub fn configure_host_interface(device: &str) -> io::Result<()> {
     set(&format!("ipv4/conf/{device}/route_localnet"), "1")?;
     set(&format!("ipv4/conf/{device}/send_redirects"), "0")?;
@@ -74,7 +75,7 @@ pub fn enable_ipv6_on(interfaces: &[&str]) -> io::Result<()> {
 }
 
 /// Enables IPv6 forwarding in a sandbox.
-pub fn route_ipv6() -> io::Result<()> {
+pub fn enable_ipv6_forwarding() -> io::Result<()> {
     set("ipv6/conf/all/forwarding", "1").map(drop)
 }
 
@@ -92,13 +93,15 @@ fn extend_close_wait() -> io::Result<()> {
 
 /// Passes bridged packets through the packet filter, loading br_netfilter if necessary. Returns
 /// false if it is unavailable.
-pub fn filter_bridged() -> io::Result<bool> {
-    Ok(load_bridge_filter() && set(BRIDGED, "1")? && set(BRIDGED_IPV6, "1")?)
+pub fn enable_bridge_filtering() -> io::Result<bool> {
+    Ok(load_bridge_filter()
+        && set(BRIDGE_FILTER_SYSCTL, "1")?
+        && set(BRIDGE_FILTER_SYSCTL_IPV6, "1")?)
 }
 
 /// Loads br_netfilter unless it is loaded. Returns false if the kernel does not have it.
 pub fn load_bridge_filter() -> bool {
-    let is_loaded = || Path::new(DIRECTORY).join(BRIDGED).exists();
+    let is_loaded = || Path::new(DIRECTORY).join(BRIDGE_FILTER_SYSCTL).exists();
     if is_loaded() {
         return true;
     }

@@ -19,7 +19,7 @@ const PROTOCOL_UDP: u8 = 17;
 
 /// Collects the changes that make conntrack entries stale.
 #[derive(Default)]
-pub struct Stale {
+pub struct StaleFlows {
     sandboxes: HashMap<String, Changes>,
     /// The new destination of each changed UDP port on the host.
     host: HashMap<Port, Option<SocketAddrV4>>,
@@ -28,7 +28,7 @@ pub struct Stale {
 #[derive(Default)]
 struct Changes {
     /// Addresses that are no longer in use.
-    gone: HashSet<Ipv4Addr>,
+    released: HashSet<Ipv4Addr>,
     /// The valid UDP backends of each service address.
     services: HashMap<Ipv4Addr, HashSet<Ipv4Addr>>,
     /// The valid UDP targets of each port.
@@ -39,8 +39,8 @@ impl Changes {
     fn is_stale(&self, flow: &Flow) -> bool {
         let (to, reply_source) = (flow.to.ip(), flow.reply_source.ip());
         let is_invalid = |valid: Option<bool>| valid == Some(false);
-        self.gone.contains(to)
-            || self.gone.contains(reply_source)
+        self.released.contains(to)
+            || self.released.contains(reply_source)
             || flow.protocol == PROTOCOL_UDP
                 && (is_invalid(
                     self.services
@@ -54,12 +54,12 @@ impl Changes {
     }
 }
 
-impl Stale {
+impl StaleFlows {
     /// Records addresses that are no longer in use.
-    pub fn addresses(&mut self, sandbox: &str, gone: impl IntoIterator<Item = Ipv4Addr>) {
-        let mut gone = gone.into_iter().peekable();
-        if gone.peek().is_some() {
-            self.changes_for(sandbox).gone.extend(gone);
+    pub fn addresses(&mut self, sandbox: &str, released: impl IntoIterator<Item = Ipv4Addr>) {
+        let mut released = released.into_iter().peekable();
+        if released.peek().is_some() {
+            self.changes_for(sandbox).released.extend(released);
         }
     }
 
@@ -81,21 +81,25 @@ impl Stale {
     }
 
     /// Deletes all stale conntrack entries.
-    pub fn forget(self, host: &mut Host, sandboxes: &mut Sandboxes) -> Result<(), Failure> {
-        let failed = |error: SandboxError| error.failure("deleting stale conntrack entries");
+    pub fn delete_flows(self, host: &mut Host, sandboxes: &mut Sandboxes) -> Result<(), Failure> {
+        let to_failure = |error: SandboxError| error.failure("deleting stale conntrack entries");
         for (name, changes) in &self.sandboxes {
-            if let Some(sandbox) = sandboxes.get(name).map_err(|error| failed(error.into()))? {
+            if let Some(sandbox) = sandboxes
+                .get(name)
+                .map_err(|error| to_failure(error.into()))?
+            {
                 sandbox
                     .filter
                     .socket()
-                    .and_then(|socket| forget(socket, changes))
-                    .map_err(|error| failed(error.into()))?;
+                    .and_then(|socket| delete_flows(socket, changes))
+                    .map_err(|error| to_failure(error.into()))?;
             }
         }
-        self.forget_host(host).map_err(|error| failed(error.into()))
+        self.delete_host_flows(host)
+            .map_err(|error| to_failure(error.into()))
     }
 
-    fn forget_host(&self, host: &mut Host) -> Result<(), NetlinkError> {
+    fn delete_host_flows(&self, host: &mut Host) -> Result<(), NetlinkError> {
         if self.host.is_empty() {
             return Ok(());
         }
@@ -112,7 +116,7 @@ impl Stale {
                     .extend(sandbox);
             }
         }
-        forget(host.filter.socket()?, &changes)
+        delete_flows(host.filter.socket()?, &changes)
     }
 
     fn changes_for(&mut self, sandbox: &str) -> &mut Changes {
@@ -120,8 +124,8 @@ impl Stale {
     }
 }
 
-fn forget(socket: &mut NetlinkSocket, changes: &Changes) -> Result<(), NetlinkError> {
+fn delete_flows(socket: &mut NetlinkSocket, changes: &Changes) -> Result<(), NetlinkError> {
     let mut found = flows::all(socket)?;
     found.retain(|flow| changes.is_stale(flow));
-    flows::forget(socket, &found)
+    flows::delete_flows(socket, &found)
 }

@@ -75,7 +75,7 @@ impl Host {
 
 /// Returns whether a link is one of Shoal's uplinks. The name is not sufficient: it must have
 /// Shoal's device group or, if an older release created it, the alias `SANDBOX SUBNET`.
-fn is_ours(link: &Link) -> bool {
+fn is_shoal_uplink(link: &Link) -> bool {
     let alias = link
         .alias
         .as_deref()
@@ -104,18 +104,18 @@ pub fn add(
     services::prepare(sandbox)?;
     host.filter.prepare(host_filter::structure)?;
     let existing = link::find(&mut host.socket, device)?;
-    let inner = link::find(&mut sandbox.socket, GATEWAY)?;
-    let is_reusable = match (&existing, &inner) {
-        (Some(existing), Some(inner)) => {
-            existing.peer == Some(inner.index)
-                && inner.peer == Some(existing.index)
+    let sandbox_end = link::find(&mut sandbox.socket, GATEWAY)?;
+    let is_reusable = match (&existing, &sandbox_end) {
+        (Some(existing), Some(sandbox_end)) => {
+            existing.peer == Some(sandbox_end.index)
+                && sandbox_end.peer == Some(existing.index)
                 && existing.master == bridge.as_ref().map(|bridge| bridge.index)
         }
         _ => false,
     };
     if !is_reusable {
-        if let Some(inner) = inner {
-            link::remove(&mut sandbox.socket, inner.index)?;
+        if let Some(sandbox_end) = sandbox_end {
+            link::remove(&mut sandbox.socket, sandbox_end.index)?;
         }
         remove(host, device)?;
         let pair = link::veth_pair(device, GATEWAY, |peer| {
@@ -125,21 +125,23 @@ pub fn add(
         host.socket.request(&pair)?;
     }
     namespace::inside(&sandbox.namespace, settings::configure_sandbox)?;
-    let outer = require(&mut host.socket, device)?;
-    let inner = require(&mut sandbox.socket, GATEWAY)?.index;
+    let host_end = require(&mut host.socket, device)?;
+    let sandbox_end = require(&mut sandbox.socket, GATEWAY)?.index;
     let gateway = match &bridge {
-        Some(bridge) => join_bridge(host, (&outer, bridge), sandbox, (inner, address))?,
+        Some(bridge) => join_bridge(host, (&host_end, bridge), sandbox, (sandbox_end, address))?,
         None => {
             namespace::inside(&host.namespace, || {
                 settings::configure_host_interface(device)
             })?;
-            connect(&mut sandbox.socket, inner, address, HOST_ADDRESS)?;
-            connect(&mut host.socket, outer.index, HOST_ADDRESS, address)?;
+            connect(&mut sandbox.socket, sandbox_end, address, HOST_ADDRESS)?;
+            connect(&mut host.socket, host_end.index, HOST_ADDRESS, address)?;
             HOST_ADDRESS
         }
     };
-    let outer = outer.index;
-    sandbox.socket.request(&route::default(gateway, inner))?;
+    let host_end = host_end.index;
+    sandbox
+        .socket
+        .request(&route::default(gateway, sandbox_end))?;
     for (set, member) in [
         (MASQUERADED, config.masquerade.then_some(address)),
         (HOST_GATEWAY, bridge.as_ref().map(|_| gateway)),
@@ -158,10 +160,10 @@ pub fn add(
     // Add a host route to a node-local network, unless it would shadow another route. Overlay
     // networks never get one.
     let has_conflicting_route = route::all(&mut host.socket)?.into_iter().any(|route| {
-        route.to.prefix_length != 0 && route.device != outer && route.to.overlaps(subnet)
+        route.to.prefix_length != 0 && route.device != host_end && route.to.overlaps(subnet)
     });
     if !has_conflicting_route && bridge.is_none() && !is_overlay(sandbox)? {
-        route::add_unless_present(&mut host.socket, subnet, address, outer)?;
+        route::add_unless_present(&mut host.socket, subnet, address, host_end)?;
     }
     // Set the alias last, because it marks the uplink as complete.
     let mut alias = format!("{} {}", config.sandbox, subnet);
@@ -170,15 +172,15 @@ pub fn add(
     }
     Ok(host
         .socket
-        .request(&link::change(outer).string(nl::IFLA_IFALIAS, &alias))?)
+        .request(&link::change(host_end).string(nl::IFLA_IFALIAS, &alias))?)
 }
 
 /// Makes the host's end a port of the bridge, and gives the sandbox an address in the bridge's subnet. Returns the gateway.
 fn join_bridge(
     host: &mut Host,
-    (outer, bridge): (&Link, &Link),
+    (host_end, bridge): (&Link, &Link),
     sandbox: &mut NamedNetns,
-    (inner, address): (u32, Ipv4Addr),
+    (sandbox_end, address): (u32, Ipv4Addr),
 ) -> Result<Ipv4Addr, SandboxError> {
     let gateway = link::addresses::<Ipv4Addr>(&mut host.socket, bridge.index)?
         .into_iter()
@@ -189,19 +191,19 @@ fn join_bridge(
                 bridge.name
             )
         })?;
-    namespace::inside(&host.namespace, || namespace::disable_ipv6(&outer.name))?;
-    veth::enslave(&mut host.socket, outer, bridge, bridge.mtu)?;
+    namespace::inside(&host.namespace, || namespace::disable_ipv6(&host_end.name))?;
+    veth::enslave(&mut host.socket, host_end, bridge, bridge.mtu)?;
     let flags = host_bridge::port_flags(host, true)?;
-    veth::set_flags(&mut host.socket, outer.index, flags)?;
+    veth::set_flags(&mut host.socket, host_end.index, flags)?;
     // A fixed MAC address keeps the host's ARP entry valid when the sandbox is created again.
-    let end = link::change(inner).attribute(nl::IFLA_ADDRESS, &types::derive_mac(address).0);
+    let end = link::change(sandbox_end).attribute(nl::IFLA_ADDRESS, &types::derive_mac(address).0);
     sandbox.socket.request(&end.u32(nl::IFLA_MTU, bridge.mtu))?;
     link::set_address(
         &mut sandbox.socket,
-        inner,
+        sandbox_end,
         Cidr::new(address, gateway.prefix_length),
     )?;
-    veth::wait_for_carrier(&mut host.socket, &outer.name)?;
+    veth::wait_for_carrier(&mut host.socket, &host_end.name)?;
     Ok(gateway.address)
 }
 
@@ -232,7 +234,7 @@ pub fn remove_overlay_route(
 pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
     match link::find(&mut host.socket, device)? {
         None => Ok(()),
-        Some(link) if is_ours(&link) => Ok(link::remove(&mut host.socket, link.index)?),
+        Some(link) if is_shoal_uplink(&link) => Ok(link::remove(&mut host.socket, link.index)?),
         Some(link) => Err(host_bridge::name_in_use(&link.name)),
     }
 }
@@ -257,7 +259,7 @@ pub fn all(host: &mut Host) -> Result<Vec<HostUplink>, NetlinkError> {
     }
     let links = link::all(&mut host.socket)?;
     let peers = link::peers(&mut host.socket)?;
-    let read = |link: &Link| {
+    let parse_uplink = |link: &Link| {
         let mut words = link.alias.as_deref()?.split(' ');
         let (sandbox, subnet) = (words.next()?, words.next()?);
         let (address, bridge) = match words.next() {
@@ -277,8 +279,8 @@ pub fn all(host: &mut Host) -> Result<Vec<HostUplink>, NetlinkError> {
             bridge,
         })
     };
-    let uplinks = links.iter().filter(|link| link.up && is_ours(link));
-    Ok(uplinks.filter_map(read).collect())
+    let uplinks = links.iter().filter(|link| link.up && is_shoal_uplink(link));
+    Ok(uplinks.filter_map(parse_uplink).collect())
 }
 
 /// Reads a sandbox's uplink from the kernel. Returns `None` unless it is fully configured.
@@ -293,13 +295,13 @@ pub fn read(
     else {
         return Ok(None);
     };
-    let Some(inner) = link::find(&mut sandbox.socket, GATEWAY)?.filter(|link| link.up) else {
+    let Some(sandbox_end) = link::find(&mut sandbox.socket, GATEWAY)?.filter(|link| link.up) else {
         return Ok(None);
     };
-    let addressed = link::addresses::<Ipv4Addr>(&mut sandbox.socket, inner.index)?
+    let has_address = link::addresses::<Ipv4Addr>(&mut sandbox.socket, sandbox_end.index)?
         .iter()
         .any(|cidr| cidr.address == host_uplink.address);
-    if !addressed || !sandbox.filter.has_table()? {
+    if !has_address || !sandbox.filter.has_table()? {
         return Ok(None);
     }
     let filter = &mut sandbox.filter;

@@ -57,9 +57,9 @@ pub fn connect(
     (flags, group): (PortFlags, u32),
     prepare: impl FnOnce(&str) -> io::Result<()>,
 ) -> Result<(), SandboxError> {
-    let mut inner = namespace::inside(container, NetlinkSocket::open)?;
+    let mut container_socket = namespace::inside(container, NetlinkSocket::open)?;
     if let Some(port) = link::find(socket, endpoint.port)? {
-        let other_end = link::find(&mut inner, endpoint.name)?;
+        let other_end = link::find(&mut container_socket, endpoint.name)?;
         let is_reusable = other_end.is_some_and(|end| {
             port.kind == "veth"
                 && port.peer == Some(end.index)
@@ -72,8 +72,8 @@ pub fn connect(
     }
     let is_new = link::find(socket, endpoint.port)?.is_none();
     if is_new {
-        if link::find(&mut inner, endpoint.name)?.is_some() {
-            return Err(name_taken(endpoint.name));
+        if link::find(&mut container_socket, endpoint.name)?.is_some() {
+            return Err(name_conflict_error(endpoint.name));
         }
         let pair = link::veth_pair(endpoint.port, endpoint.name, |peer| {
             peer.attribute(nl::IFLA_ADDRESS, &endpoint.mac.0)
@@ -97,7 +97,9 @@ pub fn connect(
             .attribute(nl::NDA_LLADDR, &endpoint.mac.0),
         )?;
     }
-    if let Err(error) = interface::configure(container, &mut inner, endpoint, endpoint.mtu) {
+    if let Err(error) =
+        interface::configure(container, &mut container_socket, endpoint, endpoint.mtu)
+    {
         // Remove the new port, which would otherwise be reported as a complete endpoint.
         if is_new {
             link::remove(socket, port.index)?;
@@ -110,7 +112,7 @@ pub fn connect(
         if !bridge.running {
             wait_for_carrier(socket, &bridge.name)?;
         }
-        interface::announce(&mut inner, endpoint)?;
+        interface::announce(&mut container_socket, endpoint)?;
     }
     Ok(())
 }
@@ -128,13 +130,14 @@ pub fn wait_for_carrier(socket: &mut NetlinkSocket, name: &str) -> Result<(), Sa
 }
 
 /// The error for an interface name that the container already uses.
-pub fn name_taken(name: &str) -> SandboxError {
+pub fn name_conflict_error(name: &str) -> SandboxError {
     SandboxError::Conflict(format!(
         "the container already has another interface named {name}; remove that endpoint first"
     ))
 }
 
-/// Brings a link up as a port of the bridge. The MTU is set first, because a port with a smaller one would lower the bridge's.
+/// Brings a link up as a port of the bridge. The MTU is set first, because a port with a smaller
+/// MTU would lower the bridge's MTU.
 pub fn enslave(
     socket: &mut NetlinkSocket,
     port: &Link,

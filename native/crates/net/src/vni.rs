@@ -54,7 +54,7 @@ pub fn add_vxlan(
 fn holder(
     host: &mut Host,
     sandboxes: &mut Sandboxes,
-    own_name: &str,
+    requesting_sandbox: &str,
     config: Vxlan,
 ) -> Result<Option<String>, SandboxError> {
     let links = link::all(&mut host.socket)?;
@@ -62,7 +62,7 @@ fn holder(
         return Ok(Some(format!("the device {} of the host", link.name)));
     }
     for name in sandboxes.names()? {
-        if name != own_name
+        if name != requesting_sandbox
             && let Some(sandbox) = sandboxes.get(&name)?
             && link::find(&mut sandbox.socket, VXLAN)?
                 .is_some_and(|link| conflicts_with(link.vxlan, config))

@@ -26,9 +26,9 @@ pub struct Flag {
 pub fn flags(table: &[&'static str]) -> Vec<Flag> {
     let help = "help,h  print this help";
     let parse_line = |line: &'static str| {
-        let (spelling, help) = line.split_once("  ").unwrap_or((line, ""));
-        let (names, kind) = match spelling.split_once(' ') {
-            None => (spelling, Kind::Switch),
+        let (syntax, help) = line.split_once("  ").unwrap_or((line, ""));
+        let (names, kind) = match syntax.split_once(' ') {
+            None => (syntax, Kind::Switch),
             Some((names, "values")) => (names, Kind::Many),
             Some((names, _)) => (names, Kind::Text),
         };

@@ -13,7 +13,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-const SELF: &str = "/proc/self/exe";
+const SELF_EXE: &str = "/proc/self/exe";
 /// An environment variable that is set before re-executing, so that a failed protection causes an
 /// error instead of an endless loop.
 const MARKER: &str = "_SHOAL_CORE_SEALED";
@@ -58,19 +58,19 @@ pub fn ensure(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 fn is_protected() -> io::Result<bool> {
-    let binary = file::open(SELF, libc::O_PATH)?;
+    let binary = file::open(SELF_EXE, libc::O_PATH)?;
     if file::is_read_only(binary.as_fd())? {
         return Ok(true);
     }
     if std::env::var_os(MARKER).is_none() {
         return Ok(false);
     }
-    let binary = file::open(SELF, libc::O_RDONLY)?;
+    let binary = file::open(SELF_EXE, libc::O_RDONLY)?;
     Ok(cloned_binary::is_sealed(binary.as_fd()))
 }
 
 fn read_only_mount() -> io::Result<OwnedFd> {
-    let binary = file::open(SELF, libc::O_PATH)?;
+    let binary = file::open(SELF_EXE, libc::O_PATH)?;
     let tree = Kernel.open_tree(binary.as_fd(), false)?;
     Kernel.mount_setattr(tree.as_fd(), &MountAttr::READ_ONLY, false)?;
     Ok(tree)

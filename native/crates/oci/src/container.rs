@@ -98,13 +98,13 @@ impl Container {
                 self.record.id
             ))?,
         };
-        // Check that init is alive only now, because the PID may have been reused before the pidfd
-        // was opened.
+        // Check that init is alive after opening the pidfd, because the PID may have been reused
+        // before that.
         Ok((self.running_init()?, init_pidfd))
     }
 
     /// Returns the driver and path of the container's cgroup, if it has one.
-    pub fn group(&self) -> Option<(&dyn Driver, &str)> {
+    pub fn cgroup_location(&self) -> Option<(&dyn Driver, &str)> {
         if self.record.cgroup.is_empty() {
             return None;
         }
@@ -114,17 +114,17 @@ impl Container {
         Some((driver.as_ref(), self.record.cgroup.as_str()))
     }
 
-    /// Like `group`, but returns an error that mentions `purpose` if there is no cgroup.
+    /// Like `cgroup_location`, but returns an error that mentions `purpose` if there is no cgroup.
     pub fn require_cgroup(&self, purpose: &str) -> Result<(&dyn Driver, &str), String> {
         let id = &self.record.id;
         let missing = || format!("container {id:?} has no cgroup to {purpose}");
-        self.group().ok_or_else(missing)
+        self.cgroup_location().ok_or_else(missing)
     }
 
     /// Thaws the cgroup if it is frozen. On cgroup v1, a killed process does not exit until it is
     /// thawed.
     pub fn thaw(&self) -> Result<(), Failure> {
-        match self.group() {
+        match self.cgroup_location() {
             Some((driver, path)) if driver.is_frozen(path) => driver.thaw(path),
             _ => Ok(()),
         }
@@ -156,7 +156,7 @@ impl Container {
 
     /// Returns whether the cgroup is frozen or freezing.
     pub fn is_frozen(&self) -> bool {
-        self.group()
+        self.cgroup_location()
             .is_some_and(|(driver, path)| driver.is_frozen(path))
     }
 }

@@ -108,9 +108,10 @@ impl<'a> Context<'a> {
 
     /// Returns the systemd scope for a cgroup if the systemd driver is selected, systemd is
     /// running, and the caller is root.
-    pub fn scope(&self, group: &str) -> Option<Scope> {
+    pub fn scope(&self, cgroup_path: &str) -> Option<Scope> {
         let uses_systemd = self.systemd && !self.cgroups_disabled;
-        (uses_systemd && geteuid().is_root() && systemd::is_running()).then(|| Scope::new(group))
+        (uses_systemd && geteuid().is_root() && systemd::is_running())
+            .then(|| Scope::new(cgroup_path))
     }
 
     /// Detects the host's cgroup layout.

@@ -79,7 +79,7 @@ pub fn create_container(
     let preserve_fds = context.pass_descriptors(request.preserve_fds, &mut process.env)?;
     check_id(&request.id)?;
     let linux = &bundle.spec.linux;
-    let group = cgroup::paths::resolve(&linux.cgroups_path, context.systemd, &request.id)?;
+    let cgroup_path = cgroup::paths::resolve(&linux.cgroups_path, context.systemd, &request.id)?;
     let seccomp = linux.seccomp.as_ref().map(compile).transpose()?;
     let access = if linux.cgroups_path.is_empty() && context.rootless {
         Access::Optional
@@ -87,7 +87,7 @@ pub fn create_container(
         Access::Required
     };
     let layout = context.layout()?;
-    let scope = context.scope(&group);
+    let scope = context.scope(&cgroup_path);
     let driver: Box<dyn Driver> = match scope {
         _ if context.cgroups_disabled => Box::new(cgroup::Disabled),
         Some(_) => cgroup::runc_compatible_driver(&layout, Existing::Join),
@@ -97,7 +97,7 @@ pub fn create_container(
         container_id: request.id.clone(),
         spec: std::mem::take(&mut bundle.spec),
         root: RootSource::Directory(bundle.rootfs.clone()),
-        cgroup: group,
+        cgroup: cgroup_path,
     })?;
     plan.keep_groups = plan::keeps_groups(&plan.spec);
     let resctrl = context.resctrl(&request.id, plan.spec.linux.intel_rdt.as_ref())?;
@@ -167,7 +167,7 @@ impl Creation<'_> {
             created: Timestamp::now().rfc3339(),
             annotations: spec.annotations.clone(),
             init: None,
-            creator: ProcessIdentity::of(i32::try_from(std::process::id()).unwrap_or(0))?,
+            creator: ProcessIdentity::for_pid(i32::try_from(std::process::id()).unwrap_or(0))?,
             boot_id: self.state_dir.boot_id()?,
             cgroup: if context.cgroups_disabled {
                 String::new()
@@ -231,7 +231,7 @@ impl Creation<'_> {
                 init.pid
             )
         });
-        record.init = Some(ProcessIdentity::of(init.pid)?);
+        record.init = Some(ProcessIdentity::for_pid(init.pid)?);
         self.state_dir.write(&record)?;
         request
             .outputs

@@ -8,7 +8,7 @@ pub struct CliError {
     pub message: String,
     pub exit_code: u8,
     /// Whether to print the message as is, without the command name as a prefix.
-    pub bare: bool,
+    pub unprefixed: bool,
 }
 
 impl CliError {
@@ -17,14 +17,14 @@ impl CliError {
         Self {
             message: message.into(),
             exit_code: 1,
-            bare: false,
+            unprefixed: false,
         }
     }
 
     /// Like `new`, but the message is printed without a prefix.
-    pub fn bare(message: impl Into<String>) -> Self {
+    pub fn unprefixed(message: impl Into<String>) -> Self {
         Self {
-            bare: true,
+            unprefixed: true,
             ..Self::new(message)
         }
     }

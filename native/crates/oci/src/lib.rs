@@ -30,11 +30,11 @@ const EXIT_USAGE: u8 = 1;
 /// Runs one command. `args` starts with the program name. Each error is written as one line to the
 /// log and to standard error.
 pub fn main(args: impl Iterator<Item = OsString>) -> ExitCode {
-    let words = args
+    let arguments = args
         .map(OsString::into_string)
         .collect::<Result<Vec<_>, _>>()
         .map_err(|arg| format!("argument {arg:?} is not valid UTF-8"));
-    let code = words.and_then(|words| run(&words));
+    let code = arguments.and_then(|arguments| run(&arguments));
     ExitCode::from(code.unwrap_or_else(|message| {
         Log::stderr().error(&message);
         EXIT_USAGE
@@ -42,15 +42,17 @@ pub fn main(args: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 /// Returns `Err` only for errors that occur before the log is open.
-fn run(words: &[String]) -> Result<u8, String> {
-    let name = words
+fn run(arguments: &[String]) -> Result<u8, String> {
+    let name = arguments
         .first()
         .and_then(|path| path.rsplit('/').next())
         .filter(|name| !name.is_empty())
         .unwrap_or("shoal-core");
-    let args = words.get(1..).unwrap_or_default();
+    let args = arguments.get(1..).unwrap_or_default();
     // Count the inherited file descriptors before this process opens any of its own.
-    let passes_fds = args.iter().any(|word| word.contains("-preserve-fds"))
+    let passes_fds = args
+        .iter()
+        .any(|argument| argument.contains("-preserve-fds"))
         || std::env::var_os("LISTEN_FDS").is_some();
     let inherited_fds = if passes_fds {
         context::inherited_fds()
@@ -61,11 +63,13 @@ fn run(words: &[String]) -> Result<u8, String> {
     if global.is_enabled("version") {
         return Ok(print(&help::version(name)));
     }
-    let Some((word, rest)) = global.operands.split_first() else {
+    let Some((argument, rest)) = global.operands.split_first() else {
         return Ok(print(&help::program(name)));
     };
-    if global.is_enabled("help") || word == "help" {
-        let command = rest.first().and_then(|word| command_table::find(word));
+    if global.is_enabled("help") || argument == "help" {
+        let command = rest
+            .first()
+            .and_then(|argument| command_table::find(argument));
         let program = || help::program(name);
         return Ok(print(
             &command.map_or_else(program, |command| help::command(name, command)),
@@ -77,13 +81,14 @@ fn run(words: &[String]) -> Result<u8, String> {
         global.is_enabled("debug"),
     )?;
     let result = (|| -> Result<u8, CliError> {
-        if word == "version" {
+        if argument == "version" {
             return Ok(print(&help::version(name)));
         }
-        let Some(command) = command_table::find(word) else {
-            return Err(
-                format!("No help topic for '{word}': unknown command; see {name} --help").into(),
-            );
+        let Some(command) = command_table::find(argument) else {
+            return Err(format!(
+                "No help topic for '{argument}': unknown command; see {name} --help"
+            )
+            .into());
         };
         let parsed = args::parse(command.flags, rest, command.stop_at_operand)?;
         if parsed.is_enabled("help") {

@@ -172,11 +172,11 @@ fn sink(target: &str) -> Result<Sink, String> {
 /// terminal.
 fn one_line(message: &str) -> String {
     let mut line = String::with_capacity(message.len());
-    for letter in message.trim_end().chars() {
-        if letter.is_control() {
-            write!(line, "{}", letter.escape_default()).expect("writing to a string");
+    for character in message.trim_end().chars() {
+        if character.is_control() {
+            write!(line, "{}", character.escape_default()).expect("writing to a string");
         } else {
-            line.push(letter);
+            line.push(character);
         }
     }
     line

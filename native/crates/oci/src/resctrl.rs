@@ -286,8 +286,12 @@ impl Assignment {
 fn check_host_support(root: &Path, requested: &IntelRdt) -> Result<(), Failure> {
     let info = root.join("info");
     let has_info = |names: &[&str]| names.iter().any(|name| info.join(name).exists());
-    let counts = fs::read_to_string(info.join("L3_MON/mon_features")).unwrap_or_default();
-    let counts = |prefix: &str| counts.lines().any(|line| line.starts_with(prefix));
+    let monitor_features = fs::read_to_string(info.join("L3_MON/mon_features")).unwrap_or_default();
+    let monitor_features = |prefix: &str| {
+        monitor_features
+            .lines()
+            .any(|line| line.starts_with(prefix))
+    };
     for (field, is_requested, is_present, feature) in [
         (
             "l3CacheSchema",
@@ -310,10 +314,15 @@ fn check_host_support(root: &Path, requested: &IntelRdt) -> Result<(), Failure> 
         (
             "enableCMT",
             requested.enable_cmt,
-            counts("llc_occupancy"),
+            monitor_features("llc_occupancy"),
             "RDT/CMT",
         ),
-        ("enableMBM", requested.enable_mbm, counts("mbm_"), "RDT/MBM"),
+        (
+            "enableMBM",
+            requested.enable_mbm,
+            monitor_features("mbm_"),
+            "RDT/MBM",
+        ),
     ] {
         if is_requested && !is_present {
             return Err(Failure::invalid(
@@ -350,7 +359,8 @@ fn schemata_lines(requested: &IntelRdt) -> Result<Vec<String>, Failure> {
 }
 
 fn check_line(field: &str, schema: &str, allow_multiline: bool) -> Result<(), Failure> {
-    let is_forbidden = |letter: char| letter.is_control() && !(allow_multiline && letter == '\n');
+    let is_forbidden =
+        |character: char| character.is_control() && !(allow_multiline && character == '\n');
     if schema.is_empty() || (schema.contains(':') && !schema.contains(is_forbidden)) {
         return Ok(());
     }

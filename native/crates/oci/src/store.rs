@@ -48,7 +48,7 @@ pub struct ProcessIdentity {
 
 impl ProcessIdentity {
     /// Reads the identity of a running process.
-    pub fn of(pid: i32) -> Result<Self, Failure> {
+    pub fn for_pid(pid: i32) -> Result<Self, Failure> {
         let start_time = proc::start_time(pid).context(format_args!("inspecting process {pid}"))?;
         Ok(Self { pid, start_time })
     }
@@ -154,11 +154,11 @@ pub fn check_id(id: &str) -> Result<(), Failure> {
     }
     /// The maximum number of characters of an invalid ID to include in the error.
     const SHOWN_CHARS_MAX: usize = 80;
-    let shown: String = id.chars().take(SHOWN_CHARS_MAX).collect();
+    let truncated_id: String = id.chars().take(SHOWN_CHARS_MAX).collect();
     Err(Failure::invalid(
         "validating the container ID",
         format!(
-            "invalid container ID format: {shown:?} is not [A-Za-z0-9_+-][A-Za-z0-9_+.-]* of at most {ID_BYTES_MAX} bytes"
+            "invalid container ID format: {truncated_id:?} is not [A-Za-z0-9_+-][A-Za-z0-9_+.-]* of at most {ID_BYTES_MAX} bytes"
         ),
     ))
 }

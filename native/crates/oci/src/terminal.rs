@@ -98,13 +98,13 @@ impl Terminal {
     /// Returns the poll entries for the master and for stdin. Stdin is polled only while no input
     /// is pending.
     pub fn poll_entries(&self) -> [libc::pollfd; 2] {
-        let writing = if self.pending.is_empty() {
+        let write_events = if self.pending.is_empty() {
             0
         } else {
             libc::POLLOUT
         };
-        let reading = if self.output_open { libc::POLLIN } else { 0 };
-        let master = if self.output_open || writing != 0 {
+        let read_events = if self.output_open { libc::POLLIN } else { 0 };
+        let master = if self.output_open || write_events != 0 {
             self.master.as_raw_fd()
         } else {
             -1
@@ -115,7 +115,7 @@ impl Terminal {
             -1
         };
         [
-            process::poll_entry(master, reading | writing),
+            process::poll_entry(master, read_events | write_events),
             process::poll_entry(stdin, libc::POLLIN),
         ]
     }

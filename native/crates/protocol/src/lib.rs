@@ -31,7 +31,8 @@ pub struct Failure {
     pub code: FailureCode,
     pub errno: Option<i32>,
     pub message: String,
-    /// The operation that failed. The daemon of every release reads it under the key `doing`.
+    /// The operation that failed. It is serialized as `doing`, which is the key that all daemon
+    /// releases read.
     #[serde(rename = "doing")]
     pub operation: String,
 }
@@ -131,13 +132,13 @@ pub fn ignore_missing(outcome: io::Result<()>) -> io::Result<()> {
 }
 
 /// Reads one frame. Returns `None` if the peer closed the connection between frames.
-pub fn read_frame(from: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
+pub fn read_frame(reader: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     let mut header = [0u8; 4];
-    match from.read_exact(&mut header[..1]) {
+    match reader.read_exact(&mut header[..1]) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         other => other?,
     }
-    from.read_exact(&mut header[1..])?;
+    reader.read_exact(&mut header[1..])?;
     let length = u32::from_be_bytes(header) as usize;
     if length > FRAME_BYTES_MAX {
         return Err(io::Error::new(
@@ -146,12 +147,12 @@ pub fn read_frame(from: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
         ));
     }
     let mut body = vec![0u8; length];
-    from.read_exact(&mut body)?;
+    reader.read_exact(&mut body)?;
     Ok(Some(body))
 }
 
 /// Writes one frame in one write call.
-pub fn write_frame(to: &mut impl Write, body: &[u8]) -> io::Result<()> {
+pub fn write_frame(writer: &mut impl Write, body: &[u8]) -> io::Result<()> {
     let length = u32::try_from(body.len())
         .ok()
         .filter(|_| body.len() <= FRAME_BYTES_MAX)
@@ -159,6 +160,6 @@ pub fn write_frame(to: &mut impl Write, body: &[u8]) -> io::Result<()> {
     let mut frame = Vec::with_capacity(4 + body.len());
     frame.extend_from_slice(&length.to_be_bytes());
     frame.extend_from_slice(body);
-    to.write_all(&frame)?;
-    to.flush()
+    writer.write_all(&frame)?;
+    writer.flush()
 }

@@ -38,7 +38,7 @@ pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Flow>, NetlinkError> {
 }
 
 /// Deletes flows, so that their next packet is treated as a new connection.
-pub fn forget(socket: &mut NetlinkSocket, flows: &[Flow]) -> Result<(), NetlinkError> {
+pub fn delete_flows(socket: &mut NetlinkSocket, flows: &[Flow]) -> Result<(), NetlinkError> {
     let messages: Vec<Message> = flows
         .iter()
         .map(|flow| {

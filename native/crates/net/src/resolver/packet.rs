@@ -31,7 +31,7 @@ const OPCODE_MASK: u16 = 0x7800;
 
 /// DNS response codes. `BadVersion` is an extended code (BADVERS).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Code {
+pub enum ResponseCode {
     NoError = 0,
     FormatError = 1,
     ServerFailure = 2,
@@ -41,7 +41,7 @@ pub enum Code {
     BadVersion = 16,
 }
 
-impl Code {
+impl ResponseCode {
     pub fn number(self) -> u16 {
         self as u16
     }
@@ -71,7 +71,7 @@ struct Edns {
 
 /// The result of parsing a packet.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Parsed {
+pub enum ParseResult {
     Query(Query),
     /// The query is invalid. Send this error response.
     Refuse(Vec<u8>),
@@ -87,29 +87,29 @@ pub enum Record {
 }
 
 /// Parses a query packet.
-pub fn parse(packet: &[u8]) -> Parsed {
+pub fn parse(packet: &[u8]) -> ParseResult {
     let Some(header) = packet.get(..HEADER_BYTES) else {
-        return Parsed::Drop;
+        return ParseResult::Drop;
     };
     let field = |offset: usize| u16::from_be_bytes([header[offset], header[offset + 1]]);
     let (id, flags) = (field(0), field(2));
     if flags & FLAG_RESPONSE != 0 {
-        return Parsed::Drop;
+        return ParseResult::Drop;
     }
-    let refuse = |code| Parsed::Refuse(header_only_response(id, flags, code));
+    let refuse = |code| ParseResult::Refuse(header_only_response(id, flags, code));
     if flags & OPCODE_MASK != 0 {
-        return refuse(Code::NotImplemented);
+        return refuse(ResponseCode::NotImplemented);
     }
     if field(4) != 1 {
-        return refuse(Code::FormatError);
+        return refuse(ResponseCode::FormatError);
     }
     let records = usize::from(field(6)) + usize::from(field(8)) + usize::from(field(10));
     match read_question(packet, id, flags, records) {
-        None => refuse(Code::FormatError),
+        None => refuse(ResponseCode::FormatError),
         Some(query) if query.edns.is_some_and(|edns| edns.version != 0) => {
-            Parsed::Refuse(query.answer(Code::BadVersion, &[], MESSAGE_BYTES_MAX))
+            ParseResult::Refuse(query.answer(ResponseCode::BadVersion, &[], MESSAGE_BYTES_MAX))
         }
-        Some(query) => Parsed::Query(query),
+        Some(query) => ParseResult::Query(query),
     }
 }
 
@@ -124,12 +124,12 @@ impl Query {
 
     /// Builds the response with as many records as fit in `bytes_max`, and sets the TC bit if some
     /// do not.
-    pub fn answer(&self, code: Code, records: &[Record], bytes_max: usize) -> Vec<u8> {
+    pub fn answer(&self, code: ResponseCode, records: &[Record], bytes_max: usize) -> Vec<u8> {
         let mut flags = FLAG_RESPONSE
             | FLAG_RECURSION_AVAILABLE
             | (self.flags & FLAG_RECURSION_DESIRED)
             | (code.number() & 0xf);
-        if matches!(code, Code::NoError | Code::NoSuchName) {
+        if matches!(code, ResponseCode::NoError | ResponseCode::NoSuchName) {
             flags |= FLAG_AUTHORITATIVE;
         }
         let opt = self.edns.map(|_| opt_record(code));
@@ -158,8 +158,8 @@ impl Query {
     }
 
     /// Builds the SERVFAIL response for when no upstream server answers.
-    pub fn failed(&self) -> Vec<u8> {
-        self.answer(Code::ServerFailure, &[], MESSAGE_BYTES_MAX)
+    pub fn failure_response(&self) -> Vec<u8> {
+        self.answer(ResponseCode::ServerFailure, &[], MESSAGE_BYTES_MAX)
     }
 
     /// Returns the address in a reverse lookup: `4.3.2.1.in-addr.arpa`, or 32 hexadecimal digits
@@ -188,8 +188,8 @@ impl Query {
         forwarded
     }
 
-    /// Checks that an upstream packet answers this query as forwarded under `id`, and returns it
-    /// with the client's ID.
+    /// Checks that an upstream packet is the response to this query, which was forwarded with the
+    /// ID `id`. Returns the packet with the client's original ID restored.
     pub fn accept(&self, packet: &[u8], id: u16) -> Option<Vec<u8>> {
         let header = packet.get(..HEADER_BYTES)?;
         let flags = u16::from_be_bytes([header[2], header[3]]);
@@ -197,11 +197,11 @@ impl Query {
             return None;
         }
         let questions = u16::from_be_bytes([header[4], header[5]]);
-        let same = packet
+        let is_same_question = packet
             .get(HEADER_BYTES..HEADER_BYTES + self.question.len())
             .is_some_and(|question| question.eq_ignore_ascii_case(&self.question));
         // An error response may omit the question.
-        if !(same && questions == 1 || questions == 0 && flags & 0xf != 0) {
+        if !(is_same_question && questions == 1 || questions == 0 && flags & 0xf != 0) {
             return None;
         }
         let mut answer = packet.to_vec();
@@ -252,7 +252,7 @@ fn wire_name(name: &str) -> Vec<u8> {
 }
 
 /// Builds a response with only a header, for a query whose question could not be parsed.
-fn header_only_response(id: u16, flags: u16, code: Code) -> Vec<u8> {
+fn header_only_response(id: u16, flags: u16, code: ResponseCode) -> Vec<u8> {
     let flags = FLAG_RESPONSE
         | FLAG_RECURSION_AVAILABLE
         | (flags & (OPCODE_MASK | FLAG_RECURSION_DESIRED))
@@ -263,7 +263,7 @@ fn header_only_response(id: u16, flags: u16, code: Code) -> Vec<u8> {
     bytes
 }
 
-fn opt_record(code: Code) -> Vec<u8> {
+fn opt_record(code: ResponseCode) -> Vec<u8> {
     let mut record = vec![0];
     record.extend_from_slice(&TYPE_OPT.to_be_bytes());
     record.extend_from_slice(&(EDNS_UDP_BYTES_MAX as u16).to_be_bytes());
@@ -321,21 +321,21 @@ fn push_label(name: &mut String, label: &[u8]) {
 fn read_edns(packet: &[u8], mut offset: usize, records: usize) -> Option<Option<Edns>> {
     let mut edns = None;
     for _ in 0..records {
-        let owner = offset;
+        let name_offset = offset;
         offset = skip_name(packet, offset)?;
-        let fixed = packet.get(offset..offset + 10)?;
-        let kind = u16::from_be_bytes([fixed[0], fixed[1]]);
-        let length = usize::from(u16::from_be_bytes([fixed[8], fixed[9]]));
+        let record_header = packet.get(offset..offset + 10)?;
+        let kind = u16::from_be_bytes([record_header[0], record_header[1]]);
+        let length = usize::from(u16::from_be_bytes([record_header[8], record_header[9]]));
         packet.get(offset + 10..offset + 10 + length)?;
         offset += 10 + length;
         if kind == TYPE_OPT {
             // There may be only one OPT record, and its name must be the root.
-            if edns.is_some() || packet[owner] != 0 {
+            if edns.is_some() || packet[name_offset] != 0 {
                 return None;
             }
             edns = Some(Edns {
-                udp_bytes: usize::from(u16::from_be_bytes([fixed[2], fixed[3]])),
-                version: fixed[5],
+                udp_bytes: usize::from(u16::from_be_bytes([record_header[2], record_header[3]])),
+                version: record_header[5],
             });
         }
     }
@@ -388,7 +388,7 @@ mod tests {
 
     fn read(packet: &[u8]) -> Query {
         match parse(packet) {
-            Parsed::Query(query) => query,
+            ParseResult::Query(query) => query,
             other => panic!("{other:?}"),
         }
     }
@@ -402,7 +402,7 @@ mod tests {
             ("tasks.web.net", TYPE_A, 512)
         );
         let answer = query.answer(
-            Code::NoError,
+            ResponseCode::NoError,
             &[Record::Address {
                 address: Ipv4Addr::new(10, 0, 1, 3).into(),
                 ttl_seconds: 5,
@@ -437,7 +437,7 @@ mod tests {
         ] {
             let query = read(&question("web", TYPE_A, edns));
             assert_eq!(query.udp_bytes_max(), bytes_max);
-            let answer = query.answer(Code::NoError, &records, query.udp_bytes_max());
+            let answer = query.answer(ResponseCode::NoError, &records, query.udp_bytes_max());
             assert!(answer.len() <= bytes_max, "{} {bytes_max}", answer.len());
             assert_eq!(
                 answer[2] & 2 == 0,
@@ -482,16 +482,16 @@ mod tests {
             ("another opcode", with_byte(2, 0x28), 4),
         ] {
             match parse(&packet) {
-                Parsed::Refuse(answer) => {
+                ParseResult::Refuse(answer) => {
                     assert_eq!((answer[3] & 0xf, answer[2] & 0x80), (code, 0x80), "{case}")
                 }
                 other => panic!("{case}: {other:?}"),
             }
         }
-        assert_eq!(parse(&with_byte(2, 0x80)), Parsed::Drop, "an answer");
-        assert_eq!(parse(&good[..11]), Parsed::Drop, "incomplete header");
+        assert_eq!(parse(&with_byte(2, 0x80)), ParseResult::Drop, "an answer");
+        assert_eq!(parse(&good[..11]), ParseResult::Drop, "incomplete header");
         match parse(&with_byte(good.len() - 5, 1)) {
-            Parsed::Refuse(answer) => assert_eq!(
+            ParseResult::Refuse(answer) => assert_eq!(
                 (answer[3] & 0xf, answer[answer.len() - 6]),
                 (0, 1),
                 "BADVERS is 16: 0 in the header, 1 in OPT"
@@ -523,11 +523,11 @@ mod tests {
                 packet.truncate((random() % 64) as usize + 4);
                 packet
             };
-            if let Parsed::Query(query) = parse(&packet) {
+            if let ParseResult::Query(query) = parse(&packet) {
                 queries += 1;
                 assert!(
                     query
-                        .answer(Code::NoSuchName, &[], query.udp_bytes_max())
+                        .answer(ResponseCode::NoSuchName, &[], query.udp_bytes_max())
                         .len()
                         <= EDNS_UDP_BYTES_MAX
                 );

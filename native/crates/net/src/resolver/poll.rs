@@ -49,12 +49,12 @@ impl Poll {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
-        let failed = EventFlags::ERR | EventFlags::HUP;
+        let error_flags = EventFlags::ERR | EventFlags::HUP;
         let ready = |event: &Event| {
             let (flags, data) = (event.flags, event.data);
             Readiness {
                 token: data.u64(),
-                read: flags.intersects(EventFlags::IN | failed),
+                read: flags.intersects(EventFlags::IN | error_flags),
             }
         };
         Ok(events.iter().map(ready).collect())

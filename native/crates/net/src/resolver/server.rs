@@ -2,10 +2,12 @@
 //! containers, and the queries forwarded upstream.
 
 use super::lock;
-use super::packet::{MESSAGE_BYTES_MAX, Parsed, parse};
+use super::packet::{MESSAGE_BYTES_MAX, ParseResult, parse};
 use super::poll::{Poll, Readiness, Waker};
 use super::sockets;
-use super::upstream::{Pending, Progress, ReplyTo, UpstreamQuery, framed, unframed};
+use super::upstream::{
+    PendingQuery, Progress, ReplyTo, UpstreamQuery, add_length_prefix, first_message,
+};
 use super::zones::{Answer, Upstreams, Zones};
 use rustix::event::epoll::EventFlags;
 use std::collections::{BTreeSet, HashMap};
@@ -51,7 +53,7 @@ pub struct Server {
 impl Server {
     /// Starts the thread in the calling thread's network namespace.
     pub fn start(tables: Arc<Mutex<Zones>>) -> io::Result<Self> {
-        let (commands, received) = mpsc::channel();
+        let (commands, incoming) = mpsc::channel();
         let waker = Arc::new(Waker::new()?);
         let poll = Poll::new()?;
         poll.add(&waker.as_ref(), WAKE_TOKEN, EventFlags::IN)?;
@@ -69,7 +71,7 @@ impl Server {
         let thread_waker = Arc::clone(&waker);
         let thread = thread::Builder::new()
             .name("resolver".into())
-            .spawn(move || event_loop.run(&received, &thread_waker))?;
+            .spawn(move || event_loop.run(&incoming, &thread_waker))?;
         Ok(Self {
             commands,
             waker,
@@ -95,7 +97,8 @@ impl Drop for Server {
     }
 }
 
-/// The socket behind a poll token. The string in the first two variants is the container ID.
+/// The socket that a poll token identifies. The string in the first two variants is the container
+/// ID.
 enum Source {
     Datagrams(String, UdpSocket),
     Listener(String, TcpListener),
@@ -127,9 +130,9 @@ struct Connection {
     input: Vec<u8>,
     output: Vec<u8>,
     /// The number of this connection's queries that are waiting for an upstream server.
-    waiting: usize,
+    pending_queries: usize,
     /// Whether the client has closed its write side.
-    finished: bool,
+    input_closed: bool,
     deadline: Instant,
 }
 
@@ -259,7 +262,7 @@ impl EventLoop {
         let Some(source) = self.take(event.token) else {
             return;
         };
-        let kept = match source {
+        let retained_source = match source {
             Source::Datagrams(ref container, ref socket) => {
                 self.serve_datagrams(event.token, container, socket);
                 Some(source)
@@ -276,7 +279,7 @@ impl EventLoop {
                 self.advance_upstream(event.token, upstream_query)
             }
         };
-        if let Some(source) = kept {
+        if let Some(source) = retained_source {
             self.put(event.token, source);
         }
         self.send_completed();
@@ -285,8 +288,8 @@ impl EventLoop {
     fn serve_datagrams(&mut self, token: u64, container: &str, socket: &UdpSocket) {
         for _ in 0..PACKETS_PER_EVENT_MAX {
             let mut buffer = std::mem::take(&mut self.buffer);
-            let received = socket.recv_from(&mut buffer);
-            if let Ok((length, peer)) = received
+            let incoming = socket.recv_from(&mut buffer);
+            if let Ok((length, peer)) = incoming
                 && let Reply::Now(bytes) = self.reply(
                     container,
                     &buffer[..length],
@@ -297,10 +300,10 @@ impl EventLoop {
                 )
             {
                 // Ignore send errors: the client retries, as it would for a lost datagram.
-                let _lost = socket.send_to(&bytes, peer);
+                let _send_result = socket.send_to(&bytes, peer);
             }
             self.buffer = buffer;
-            if received.is_err() {
+            if incoming.is_err() {
                 return;
             }
         }
@@ -309,9 +312,9 @@ impl EventLoop {
     /// Answers a query, or forwards it upstream.
     fn reply(&mut self, container: &str, packet: &[u8], reply_to: ReplyTo) -> Reply {
         let query = match parse(packet) {
-            Parsed::Query(query) => query,
-            Parsed::Refuse(answer) => return Reply::Now(answer),
-            Parsed::Drop => return Reply::Never,
+            ParseResult::Query(query) => query,
+            ParseResult::Refuse(answer) => return Reply::Now(answer),
+            ParseResult::Drop => return Reply::Never,
         };
         let random = &mut self.random;
         let answer = lock(&self.tables).answer(container, &query, &mut || random.next());
@@ -323,11 +326,14 @@ impl EventLoop {
                 };
                 Reply::Now(query.answer(code, &records, bytes_max))
             }
-            Answer::Forward(_) if !self.can_forward(container) => Reply::Now(query.failed()),
+            Answer::Forward(_) if !self.can_forward(container) => {
+                Reply::Now(query.failure_response())
+            }
             Answer::Forward(Upstreams { servers, inside }) => {
                 let namespace = self.namespaces.get(container).filter(|_| inside).cloned();
                 let container = container.to_owned();
-                let pending = Pending::new(container, query, packet, reply_to, servers, namespace);
+                let pending =
+                    PendingQuery::new(container, query, packet, reply_to, servers, namespace);
                 self.forward(pending);
                 Reply::Later
             }
@@ -341,11 +347,11 @@ impl EventLoop {
         total < OUTSTANDING_MAX && for_container < OUTSTANDING_PER_CONTAINER_MAX
     }
 
-    fn forward(&mut self, pending: Pending) {
+    fn forward(&mut self, pending: PendingQuery) {
         let reply_to = pending.reply_to;
-        let answer = match pending.ask(Instant::now()) {
+        let answer = match pending.send_to_next_server(Instant::now()) {
             Ok(upstream_query) => {
-                let failure_response = upstream_query.pending.failed();
+                let failure_response = upstream_query.pending.failure_response();
                 if self.insert(Source::UpstreamQuery(Box::new(upstream_query))) {
                     return;
                 }
@@ -385,13 +391,13 @@ impl EventLoop {
                 ReplyTo::Datagram { socket, peer } => {
                     if let Some(Source::Datagrams(_, socket)) = self.sources.get(&socket) {
                         // Ignore send errors: the client retries, as it would for a lost datagram.
-                        let _lost = socket.send_to(&answer, peer);
+                        let _send_result = socket.send_to(&answer, peer);
                     }
                 }
                 ReplyTo::Connection { token } => {
                     if let Some(Source::Connection(connection)) = self.sources.get_mut(&token) {
-                        connection.waiting -= 1;
-                        connection.output.extend(framed(&answer));
+                        connection.pending_queries -= 1;
+                        connection.output.extend(add_length_prefix(&answer));
                         if !connection.flush(&self.poll, token) {
                             self.take(token);
                         }
@@ -422,8 +428,8 @@ impl EventLoop {
                 stream,
                 input: Vec::new(),
                 output: Vec::new(),
-                waiting: 0,
-                finished: false,
+                pending_queries: 0,
+                input_closed: false,
                 deadline,
             };
             if self.insert(Source::Connection(connection)) {
@@ -436,12 +442,12 @@ impl EventLoop {
     /// Reads and answers the queries on a TCP connection. Returns false if it should be closed.
     fn serve_connection(&mut self, event: Readiness, connection: &mut Connection) -> bool {
         // With its input closed and no output pending, a connection can only be woken by an error.
-        if connection.finished && connection.output.is_empty() {
+        if connection.input_closed && connection.output.is_empty() {
             return false;
         }
-        if event.read && !connection.finished {
+        if event.read && !connection.input_closed {
             match connection.stream.read(&mut self.buffer) {
-                Ok(0) => connection.finished = true,
+                Ok(0) => connection.input_closed = true,
                 Ok(count) => {
                     connection.input.extend_from_slice(&self.buffer[..count]);
                     connection.deadline = Instant::now() + CONNECTION_IDLE_MAX;
@@ -454,19 +460,19 @@ impl EventLoop {
                 Err(_) => return false,
             }
         }
-        while let Some(packet) = unframed(&connection.input).map(<[u8]>::to_vec) {
+        while let Some(packet) = first_message(&connection.input).map(<[u8]>::to_vec) {
             connection.input.drain(..2 + packet.len());
             match self.reply(
                 &connection.container,
                 &packet,
                 ReplyTo::Connection { token: event.token },
             ) {
-                Reply::Now(answer) => connection.output.extend(framed(&answer)),
-                Reply::Later => connection.waiting += 1,
+                Reply::Now(answer) => connection.output.extend(add_length_prefix(&answer)),
+                Reply::Later => connection.pending_queries += 1,
                 Reply::Never => return false,
             }
             if connection.output.len() > OUTPUT_BYTES_MAX
-                || connection.waiting > OUTSTANDING_PER_CONTAINER_MAX
+                || connection.pending_queries > OUTSTANDING_PER_CONTAINER_MAX
             {
                 return false;
             }
@@ -500,12 +506,12 @@ impl Connection {
                 Err(_) => return false,
             }
         }
-        if self.finished && self.output.is_empty() && self.waiting == 0 {
+        if self.input_closed && self.output.is_empty() && self.pending_queries == 0 {
             return false;
         }
         // epoll always reports errors, even with an empty interest set.
         let mut interest = EventFlags::empty();
-        interest.set(EventFlags::IN, !self.finished);
+        interest.set(EventFlags::IN, !self.input_closed);
         interest.set(EventFlags::OUT, !self.output.is_empty());
         poll.change(&self.stream, token, interest).is_ok()
     }

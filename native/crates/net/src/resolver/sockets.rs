@@ -66,8 +66,9 @@ pub fn hold(namespace: &OwnedFd) -> io::Result<()> {
     })
 }
 
-/// Drops the resolver address's ICMP unreachable messages. While the core restarts, a client
-/// retries after a timeout but gives up after a refusal.
+/// Drops the ICMP unreachable messages that come from the resolver's address. This keeps lookups
+/// working while the core restarts, because a client retries after a timeout but gives up after a
+/// refusal.
 fn drop_refusals(transaction: &mut Transaction) {
     transaction.table();
     transaction.base_chain("refusals", OUTBOUND_BEFORE_CONNTRACK);
@@ -105,21 +106,20 @@ fn redirect_queries(transaction: &mut Transaction, (udp, tcp): (u16, u16)) {
     }
 }
 
-/// Opens a UDP socket with a fresh source port for one query, which makes forged responses harder
-/// to send.
-pub fn udp_to(server: SocketAddr) -> io::Result<UdpSocket> {
-    let any: IpAddr = match server {
+/// Opens a UDP socket with a new source port for one query, which makes responses harder to forge.
+pub fn connect_udp(server: SocketAddr) -> io::Result<UdpSocket> {
+    let wildcard_address: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let socket = UdpSocket::bind((any, 0))?;
+    let socket = UdpSocket::bind((wildcard_address, 0))?;
     socket.set_nonblocking(true)?;
     socket.connect(server)?;
     Ok(socket)
 }
 
 /// Starts a non-blocking TCP connection. The socket becomes writable once it is established.
-pub fn tcp_to(server: SocketAddr) -> io::Result<TcpStream> {
+pub fn connect_tcp(server: SocketAddr) -> io::Result<TcpStream> {
     let family = match server {
         SocketAddr::V4(_) => AddressFamily::INET,
         SocketAddr::V6(_) => AddressFamily::INET6,

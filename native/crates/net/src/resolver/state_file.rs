@@ -83,7 +83,10 @@ fn decode(bytes: &[u8]) -> Result<Zones, String> {
     let saved: Tables<ZoneMessage, ClientMessage> =
         serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     if saved.version != VERSION {
-        return Err(format!("version {} instead of {VERSION}", saved.version));
+        return Err(format!(
+            "unsupported version {}, expected {VERSION}",
+            saved.version
+        ));
     }
     let mut tables = Zones::default();
     for zone in saved.zones {

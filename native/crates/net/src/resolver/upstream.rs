@@ -1,7 +1,7 @@
 //! Forwards a query to the upstream servers, one after another, over the transport on which it
 //! arrived (UDP or TCP).
 
-use super::packet::{Code, MESSAGE_BYTES_MAX, Query};
+use super::packet::{MESSAGE_BYTES_MAX, Query, ResponseCode};
 use super::sockets;
 use crate::namespace;
 use rustix::event::epoll::EventFlags;
@@ -22,7 +22,7 @@ pub enum ReplyTo {
 }
 
 /// A client query that is being forwarded.
-pub struct Pending {
+pub struct PendingQuery {
     pub container: String,
     pub query: Query,
     pub reply_to: ReplyTo,
@@ -36,7 +36,7 @@ pub struct Pending {
 
 /// A query in flight to one upstream server.
 pub struct UpstreamQuery {
-    pub pending: Pending,
+    pub pending: PendingQuery,
     pub deadline: Instant,
     id: u16,
     socket: Socket,
@@ -60,7 +60,7 @@ pub enum Progress {
     Failed,
 }
 
-impl Pending {
+impl PendingQuery {
     pub fn new(
         container: String,
         query: Query,
@@ -81,13 +81,15 @@ impl Pending {
     }
 
     /// Returns the response for the client when no server answers.
-    pub fn failed(&self) -> Vec<u8> {
-        self.refusal.clone().unwrap_or_else(|| self.query.failed())
+    pub fn failure_response(&self) -> Vec<u8> {
+        self.refusal
+            .clone()
+            .unwrap_or_else(|| self.query.failure_response())
     }
 
-    /// Sends the query to the next reachable server. If none is left, returns the response for the
-    /// client as the error.
-    pub fn ask(mut self, now: Instant) -> Result<UpstreamQuery, Vec<u8>> {
+    /// Sends the query to the next reachable server. If no server is left, returns `Err` with the
+    /// response to send to the client.
+    pub fn send_to_next_server(mut self, now: Instant) -> Result<UpstreamQuery, Vec<u8>> {
         while let Some(server) = self.servers.next() {
             if let Ok((id, socket)) = self.send(server) {
                 return Ok(UpstreamQuery {
@@ -98,7 +100,7 @@ impl Pending {
                 });
             }
         }
-        Err(self.failed())
+        Err(self.failure_response())
     }
 
     /// Runs `open` in the namespace that upstream queries are sent from.
@@ -114,13 +116,13 @@ impl Pending {
         let message = self.query.forward(&self.packet, id);
         let socket = match self.reply_to {
             ReplyTo::Datagram { .. } => {
-                let socket = self.in_namespace(|| sockets::udp_to(server))?;
+                let socket = self.in_namespace(|| sockets::connect_udp(server))?;
                 socket.send(&message)?;
                 Socket::Udp(socket)
             }
             ReplyTo::Connection { .. } => Socket::Tcp {
-                stream: self.in_namespace(|| sockets::tcp_to(server))?,
-                output: framed(&message),
+                stream: self.in_namespace(|| sockets::connect_tcp(server))?,
+                output: add_length_prefix(&message),
                 input: Vec::new(),
             },
         };
@@ -178,7 +180,7 @@ impl UpstreamQuery {
                 }
                 let received = stream.read(buffer)?;
                 input.extend_from_slice(&buffer[..received]);
-                match unframed(input) {
+                match first_message(input) {
                     Some(message) => self
                         .pending
                         .query
@@ -206,13 +208,13 @@ impl AsFd for UpstreamQuery {
 /// NXDOMAIN is a final answer.
 fn is_refusal(answer: &[u8]) -> bool {
     let code = answer.get(3).map_or(0, |byte| u16::from(byte & 0xf));
-    [Code::ServerFailure, Code::Refused]
+    [ResponseCode::ServerFailure, ResponseCode::Refused]
         .iter()
         .any(|refusal| refusal.number() == code)
 }
 
 /// Prefixes a message with its length, as DNS over TCP requires.
-pub fn framed(message: &[u8]) -> Vec<u8> {
+pub fn add_length_prefix(message: &[u8]) -> Vec<u8> {
     let message = &message[..message.len().min(MESSAGE_BYTES_MAX)];
     let length = u16::try_from(message.len()).expect("the message was truncated to the limit");
     let mut bytes = Vec::with_capacity(2 + message.len());
@@ -222,7 +224,7 @@ pub fn framed(message: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the first complete message in a TCP stream.
-pub fn unframed(stream: &[u8]) -> Option<&[u8]> {
+pub fn first_message(stream: &[u8]) -> Option<&[u8]> {
     let header = stream.get(..2)?;
     stream.get(2..2 + usize::from(u16::from_be_bytes([header[0], header[1]])))
 }

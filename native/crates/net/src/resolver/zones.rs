@@ -2,7 +2,8 @@
 //! module does no I/O.
 
 use super::packet::{
-    CLASS_ANY, CLASS_IN, Code, Query, Record, TYPE_A, TYPE_AAAA, TYPE_ANY, TYPE_PTR, is_valid_name,
+    CLASS_ANY, CLASS_IN, Query, Record, ResponseCode, TYPE_A, TYPE_AAAA, TYPE_ANY, TYPE_PTR,
+    is_valid_name,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -86,7 +87,10 @@ pub struct Upstreams {
 /// How to handle a query.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer {
-    Reply { code: Code, records: Vec<Record> },
+    Reply {
+        code: ResponseCode,
+        records: Vec<Record>,
+    },
     Forward(Upstreams),
 }
 
@@ -156,10 +160,10 @@ impl Zones {
     ) -> Answer {
         let reply = |code, records| Answer::Reply { code, records };
         let Some(client) = self.clients.get(container_id) else {
-            return reply(Code::Refused, Vec::new());
+            return reply(ResponseCode::Refused, Vec::new());
         };
         if query.class != CLASS_IN && query.class != CLASS_ANY {
-            return reply(Code::NotImplemented, Vec::new());
+            return reply(ResponseCode::NotImplemented, Vec::new());
         }
         if let Some(address) = query.reverse_address() {
             if let Some(name) = self
@@ -174,7 +178,7 @@ impl Zones {
                     })
                     .into_iter()
                     .collect();
-                return reply(Code::NoError, records);
+                return reply(ResponseCode::NoError, records);
             }
         } else if let Some(name) = self
             .networks(client)
@@ -193,11 +197,14 @@ impl Zones {
                 address,
                 ttl_seconds: name.ttl_seconds,
             };
-            return reply(Code::NoError, addresses.into_iter().map(record).collect());
+            return reply(
+                ResponseCode::NoError,
+                addresses.into_iter().map(record).collect(),
+            );
         }
         if client.upstreams.is_empty() {
             // Without an upstream server, the resolver cannot know whether the name exists.
-            reply(Code::ServerFailure, Vec::new())
+            reply(ResponseCode::ServerFailure, Vec::new())
         } else {
             Answer::Forward(Upstreams {
                 servers: client.upstreams.clone(),
@@ -226,7 +233,7 @@ impl Zone {
         }
         let network_name = message.network_name.to_ascii_lowercase();
         let mut names: HashMap<String, Name> = HashMap::with_capacity(message.records.len());
-        let mut best: HashMap<IpAddr, (bool, usize, Reverse<bool>, usize)> = HashMap::new();
+        let mut best_ranks: HashMap<IpAddr, (bool, usize, Reverse<bool>, usize)> = HashMap::new();
         let mut skipped = Vec::new();
         let normalized_name =
             |entry: &RecordMessage| entry.name.trim_end_matches('.').to_ascii_lowercase();
@@ -253,10 +260,11 @@ impl Zone {
                 let rank = (
                     name.starts_with("tasks."),
                     addresses.len(),
-                    Reverse(is_task(&name)),
+                    Reverse(is_task_name(&name)),
                     index,
                 );
-                best.entry(*address)
+                best_ranks
+                    .entry(*address)
                     .and_modify(|current| *current = rank.min(*current))
                     .or_insert(rank);
             }
@@ -268,7 +276,7 @@ impl Zone {
                 },
             );
         }
-        let reverse = best
+        let reverse = best_ranks
             .into_iter()
             .map(|(address, (.., index))| (address, normalized_name(&message.records[index])))
             .collect();
@@ -296,9 +304,9 @@ impl Zone {
     /// valid DNS name.
     fn reverse_name(&self, address: IpAddr) -> Option<String> {
         let name = self.reverse.get(&address)?;
-        let full = format!("{name}.{}", self.network_name);
-        Some(if is_valid_name(&full) {
-            full
+        let qualified_name = format!("{name}.{}", self.network_name);
+        Some(if is_valid_name(&qualified_name) {
+            qualified_name
         } else {
             name.clone()
         })
@@ -307,7 +315,7 @@ impl Zone {
 
 /// Returns whether a name is a task name: `SERVICE.SLOT.ID`, or `SERVICE.NODE.ID` for a global
 /// service.
-fn is_task(name: &str) -> bool {
+fn is_task_name(name: &str) -> bool {
     const ID_DIGITS: usize = 25;
     let mut labels = name.rsplitn(3, '.');
     let id = labels.next().unwrap_or_default();
@@ -337,7 +345,7 @@ fn shuffle(addresses: &mut [IpAddr], random: &mut impl FnMut() -> u32) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::packet::{Parsed, parse};
+    use super::super::packet::{ParseResult, parse};
     use super::*;
 
     fn query(name: &str, kind: u16) -> Query {
@@ -348,7 +356,7 @@ mod tests {
         }
         packet.extend([0, 0, kind as u8, 0, 1]);
         match parse(&packet) {
-            Parsed::Query(query) => query,
+            ParseResult::Query(query) => query,
             other => panic!("{other:?}"),
         }
     }

@@ -54,8 +54,8 @@ fn delete_container(context: &Context<'_>, id: &str, force: bool) -> Result<(), 
     };
     match container.status() {
         Status::Stopped => {}
-        // The `create` command no longer holds the lock, so it was killed. There is no running init
-        // to protect.
+        // The `create` command was killed, because it no longer holds the lock. The container
+        // process never started, so init can be killed without `--force`.
         Status::Creating => kill_init(&container)?,
         _ if force => kill_init(&container)?,
         status => {
@@ -83,7 +83,9 @@ fn kill_init(container: &Container) -> Result<(), CliError> {
     if !process::readable(&pidfd, FROZEN_AFTER_MS).context(&operation)? {
         // Init may be frozen in another cgroup. Moving it back to the container's cgroup lets it
         // exit. Ignore errors, because it may have exited already.
-        if let (Some((driver, path)), Some(init)) = (container.group(), &container.record.init) {
+        if let (Some((driver, path)), Some(init)) =
+            (container.cgroup_location(), &container.record.init)
+        {
             drop(driver.attach(path, init.pid));
         }
         if !process::readable(&pidfd, KILL_TIMEOUT_MS).context(&operation)? {
@@ -95,7 +97,7 @@ fn kill_init(container: &Container) -> Result<(), CliError> {
 
 /// Removes the cgroup and state of a stopped container, and runs its poststop hooks.
 pub fn remove(context: &Context<'_>, container: &Container) -> Result<(), CliError> {
-    if let Some((driver, path)) = container.group() {
+    if let Some((driver, path)) = container.cgroup_location() {
         driver.remove(path)?;
     }
     if let Some(scope) = container.scope()

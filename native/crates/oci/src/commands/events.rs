@@ -104,10 +104,11 @@ fn parse_duration(text: &str) -> Option<Duration> {
     let mut rest = text;
     let mut total = Duration::ZERO;
     while !rest.is_empty() {
-        let digits = rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?;
+        let digits =
+            rest.find(|character: char| !character.is_ascii_digit() && character != '.')?;
         let (number, after) = rest.split_at(digits);
         let letters = after
-            .find(|letter: char| letter.is_ascii_digit() || letter == '.')
+            .find(|character: char| character.is_ascii_digit() || character == '.')
             .unwrap_or(after.len());
         let (unit, after) = after.split_at(letters);
         let seconds = match unit {

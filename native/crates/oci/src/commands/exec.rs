@@ -26,7 +26,7 @@ pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     exec(context, parsed).map_err(|err| CliError {
         message: format!("exec failed: {}", err.message),
         exit_code: EXIT_FAILED,
-        bare: false,
+        unprefixed: false,
     })
 }
 
@@ -61,7 +61,7 @@ fn exec(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
         .all("cgroup")
         .map(SubCgroup::parse)
         .collect::<Result<Vec<_>, _>>()?;
-    let (driver, cgroup) = container.group().unwrap_or((&Disabled, ""));
+    let (driver, cgroup) = container.cgroup_location().unwrap_or((&Disabled, ""));
     log.debug(|| format!("nsexec container setup: entering {}", container.record.id));
     if let Some(affinity) = &process_spec.exec_cpu_affinity {
         let mask = scheduling::cpu_mask("initial", &affinity.initial)?;

@@ -67,12 +67,12 @@ fn signal_container(container: &Container, signal: i32, all: bool) -> Result<(),
 
 fn has_processes(container: &Container) -> bool {
     container
-        .group()
+        .cgroup_location()
         .is_some_and(|(driver, path)| !driver.pids(path).is_empty())
 }
 
 fn signal_all(container: &Container, signal: i32) -> Result<(), CliError> {
-    if let Some((driver, path)) = container.group() {
+    if let Some((driver, path)) = container.cgroup_location() {
         driver.kill_all(path, signal)?;
     }
     Ok(())

@@ -29,10 +29,10 @@ pub fn create(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
 /// Creates and starts a container. Unless detached, also waits for it to exit and removes it.
 pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     cloned_binary::ensure(context)?;
-    run_sealed(context, parsed).map_err(|err| with_command_prefix(context, "run", err))
+    run_container(context, parsed).map_err(|err| with_command_prefix(context, "run", err))
 }
 
-fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
+fn run_container(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let request = Request::read(parsed, false)?;
     let foreground = if request.detach {
         None
@@ -63,7 +63,7 @@ fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
             // runc's init writes this error directly to the container's standard error, and scripts
             // match the exact line, so print it without a prefix.
             if start_error.failure.operation.starts_with(REFUSED) {
-                return CliError::bare(start_error.failure.to_string());
+                return CliError::unprefixed(start_error.failure.to_string());
             }
             to_start_error(start_error)
         })?;
@@ -99,7 +99,7 @@ fn run_sealed(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError
 }
 
 fn with_command_prefix(context: &Context<'_>, command: &str, err: CliError) -> CliError {
-    if err.bare {
+    if err.unprefixed {
         return err;
     }
     CliError {

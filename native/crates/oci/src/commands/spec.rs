@@ -18,9 +18,9 @@ const FILE: &str = "config.json";
 pub fn run(parsed: &ParsedArgs) -> Result<u8, CliError> {
     let path = absolute(parsed.text("bundle").unwrap_or("."))?.join(FILE);
     let text = if parsed.is_enabled("rootless") {
-        rootless(&sample(unified()), effective_ids())?
+        rootless(&sample(is_cgroup_v2()), effective_ids())?
     } else {
-        sample(unified())
+        sample(is_cgroup_v2())
     };
     let written = std::fs::OpenOptions::new()
         .write(true)
@@ -37,7 +37,7 @@ pub fn run(parsed: &ParsedArgs) -> Result<u8, CliError> {
     }
 }
 
-fn unified() -> bool {
+fn is_cgroup_v2() -> bool {
     Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
 }
 
@@ -45,8 +45,8 @@ fn effective_ids() -> (u32, u32) {
     (geteuid().as_raw(), getegid().as_raw())
 }
 
-fn sample(unified: bool) -> String {
-    let cgroup = if unified {
+fn sample(is_cgroup_v2: bool) -> String {
+    let cgroup = if is_cgroup_v2 {
         ",\n\t\t\t{\n\t\t\t\t\"type\": \"cgroup\"\n\t\t\t}"
     } else {
         ""

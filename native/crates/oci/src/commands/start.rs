@@ -28,14 +28,14 @@ pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
             .into());
         }
     }
-    release(&container)?;
+    release_init(&container)?;
     poststart(&container)?;
     Ok(0)
 }
 
 /// Tells init to execute the container's command. If the seccomp filter uses notifications, its
 /// listener is passed to the seccomp agent.
-fn release(container: &Container) -> Result<(), CliError> {
+fn release_init(container: &Container) -> Result<(), CliError> {
     let saved_config = match container.record.filtered {
         true => Some(container.state_dir.read_for_exec(true)?),
         false => None,
@@ -62,10 +62,10 @@ fn release(container: &Container) -> Result<(), CliError> {
 }
 
 /// Converts a start failure to a CLI error. As in runc, the exit code is the generic failure code.
-pub fn to_start_error(failed: StartError) -> CliError {
+pub fn to_start_error(start_error: StartError) -> CliError {
     CliError::new(format!(
         "unable to start container process: {}",
-        failed.failure
+        start_error.failure
     ))
 }
 

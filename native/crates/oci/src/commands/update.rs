@@ -132,7 +132,7 @@ fn parse_size(text: &str) -> Option<i64> {
         return Some(-1);
     }
     let digits = text
-        .find(|letter: char| !letter.is_ascii_digit() && letter != '.')
+        .find(|character: char| !character.is_ascii_digit() && character != '.')
         .unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let unit = unit.strip_prefix(' ').unwrap_or(unit).to_ascii_lowercase();

@@ -182,7 +182,7 @@ fn unsupported_features_are_rejected_with_the_field_name() {
         assert!(refused.operation.contains("schemata"), "{refused}");
     }
     fs::remove_dir_all(fake.0.join("info")).expect("a poor machine");
-    let of = |change: fn(&mut IntelRdt)| {
+    let for_pid = |change: fn(&mut IntelRdt)| {
         let mut wanted = IntelRdt::default();
         change(&mut wanted);
         wanted
@@ -190,15 +190,18 @@ fn unsupported_features_are_rejected_with_the_field_name() {
     for (field, wanted) in [
         (
             "l3CacheSchema",
-            of(|rdt| rdt.l3_cache_schema = "L3:0=1".into()),
+            for_pid(|rdt| rdt.l3_cache_schema = "L3:0=1".into()),
         ),
         (
             "memBwSchema",
-            of(|rdt| rdt.mem_bw_schema = "MB:0=10".into()),
+            for_pid(|rdt| rdt.mem_bw_schema = "MB:0=10".into()),
         ),
-        ("enableMonitoring", of(|rdt| rdt.enable_monitoring = true)),
-        ("enableCMT", of(|rdt| rdt.enable_cmt = true)),
-        ("enableMBM", of(|rdt| rdt.enable_mbm = true)),
+        (
+            "enableMonitoring",
+            for_pid(|rdt| rdt.enable_monitoring = true),
+        ),
+        ("enableCMT", for_pid(|rdt| rdt.enable_cmt = true)),
+        ("enableMBM", for_pid(|rdt| rdt.enable_mbm = true)),
     ] {
         let refused = fake.plan(&wanted).expect_err(field);
         assert!(refused.operation.contains(field), "{refused}");

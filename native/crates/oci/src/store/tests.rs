@@ -18,7 +18,7 @@ impl Drop for Scratch {
 
 fn record(id: &str) -> Record {
     let creator =
-        ProcessIdentity::of(i32::try_from(std::process::id()).expect("pid")).expect("self");
+        ProcessIdentity::for_pid(i32::try_from(std::process::id()).expect("pid")).expect("self");
     Record {
         oci_version: "1.2.1".into(),
         id: id.into(),

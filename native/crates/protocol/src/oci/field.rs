@@ -11,14 +11,14 @@ const SAFE_INTEGER_MAX: f64 = 9_007_199_254_740_991.0;
 /// A type that can be a field of a configuration.
 pub trait Field: Sized {
     /// Deserializes a non-null value.
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error>;
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error>;
 }
 
 /// Deserializes a field, mapping null to the default value.
 pub fn read_or_default<'de, D: Deserializer<'de>, T: Field + Default>(
-    from: D,
+    deserializer: D,
 ) -> Result<T, D::Error> {
-    Ok(Option::<FieldValue<T>>::deserialize(from)?.map_or_else(T::default, |read| read.0))
+    Ok(Option::<FieldValue<T>>::deserialize(deserializer)?.map_or_else(T::default, |read| read.0))
 }
 
 /// Returns whether a field has its default value, in which case it is not serialized.
@@ -29,16 +29,16 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 struct FieldValue<T>(T);
 
 impl<'de, T: Field> Deserialize<'de> for FieldValue<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        T::read(from).map(Self)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        T::read(deserializer).map(Self)
     }
 }
 
 macro_rules! impl_field_via_deserialize {
     ($($kind:ty),*) => {$(
         impl Field for $kind {
-            fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                Self::deserialize(from)
+            fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                Self::deserialize(deserializer)
             }
         }
     )*};
@@ -46,14 +46,14 @@ macro_rules! impl_field_via_deserialize {
 impl_field_via_deserialize!(bool, u16, u32, i32, String);
 
 impl<T: Field> Field for Option<T> {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        T::read(from).map(Some)
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        T::read(deserializer).map(Some)
     }
 }
 
 impl<T: Field> Field for Vec<T> {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Ok(Vec::<FieldValue<T>>::deserialize(from)?
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Vec::<FieldValue<T>>::deserialize(deserializer)?
             .into_iter()
             .map(|read| read.0)
             .collect())
@@ -61,11 +61,13 @@ impl<T: Field> Field for Vec<T> {
 }
 
 impl<T: Field> Field for BTreeMap<String, T> {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Ok(BTreeMap::<String, FieldValue<T>>::deserialize(from)?
-            .into_iter()
-            .map(|(key, read)| (key, read.0))
-            .collect())
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(
+            BTreeMap::<String, FieldValue<T>>::deserialize(deserializer)?
+                .into_iter()
+                .map(|(key, read)| (key, read.0))
+                .collect(),
+        )
     }
 }
 
@@ -103,16 +105,16 @@ impl Visitor<'_> for IntegerVisitor {
 }
 
 impl Field for i128 {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let expected = "a whole number";
-        from.deserialize_any(IntegerVisitor { expected })
+        deserializer.deserialize_any(IntegerVisitor { expected })
     }
 }
 
 impl Field for u64 {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let expected = "a whole number that is not negative";
-        let value = from.deserialize_any(IntegerVisitor { expected })?;
+        let value = deserializer.deserialize_any(IntegerVisitor { expected })?;
         if value < 0 {
             let found = Unexpected::Signed(i64::try_from(value).unwrap_or(i64::MIN));
             return Err(D::Error::invalid_value(found, &expected));
@@ -123,10 +125,10 @@ impl Field for u64 {
 }
 
 impl Field for i64 {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // `i64::MAX` as JavaScript writes it.
         const ROUNDED_MAX: i128 = 9_223_372_036_854_776_000;
-        let value = i128::read(from)?;
+        let value = i128::read(deserializer)?;
         let exact = if value <= ROUNDED_MAX {
             value.min(Self::MAX.into())
         } else {
@@ -137,13 +139,13 @@ impl Field for i64 {
 }
 
 /// Deserializes a resource limit. A value that is negative or too large for a u64 means unlimited.
-pub fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    Ok(u64::try_from(i128::read(from)?).unwrap_or(u64::MAX))
+pub fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    Ok(u64::try_from(i128::read(deserializer)?).unwrap_or(u64::MAX))
 }
 
 /// Deserializes a 64-bit pattern. A negative number is read as its two's complement, and null as 0.
-pub fn wrapping<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    let value = Option::<FieldValue<i128>>::deserialize(from)?.map_or(0, |read| read.0);
+pub fn wrapping<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    let value = Option::<FieldValue<i128>>::deserialize(deserializer)?.map_or(0, |read| read.0);
     Ok(match i64::try_from(value) {
         Ok(value) => value.cast_unsigned(),
         Err(_) => u64::try_from(value).unwrap_or(u64::MAX),
@@ -169,8 +171,8 @@ macro_rules! part {
         }
 
         impl crate::oci::field::Field for $name {
-            fn read<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                serde::Deserialize::deserialize(from)
+            fn read<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                serde::Deserialize::deserialize(deserializer)
             }
         }
     };
