@@ -91,7 +91,9 @@ describe("diff and commit", () => {
   test("a variable that the container unset stays unset in the committed image", async () => {
     await run("unset", ["-e", "OWN=1", "-e", "STAGE"], "localhost/app", "true");
     await node.docker("commit", "unset", "localhost/unset");
-    expect(await inspect("localhost/unset", "Config.Env")).toEqual(["OWN=1", "STAGE"]);
+    // The Docker CLI sends the variables in random order.
+    const variables = (await inspect("localhost/unset", "Config.Env")) as string[];
+    expect(variables.toSorted()).toEqual(["OWN=1", "STAGE"]);
     expect(await run("from-unset", [], "localhost/unset", 'echo "$OWN,$STAGE"')).toBe("1,");
   });
 });
