@@ -30,9 +30,9 @@ fn main() {
         for _ in 0..TOTAL_BYTES / READ_BYTES {
             framer.push(black_box(&block), &mut |pieces| {
                 record.clear();
-                let ending = record::ending(Stream::Stdout, "", Timestamp::now());
+                let record_suffix = record::record_suffix(Stream::Stdout, "", Timestamp::now());
                 for piece in pieces {
-                    record::append_record(&mut record, piece, &ending);
+                    record::append_record(&mut record, piece, &record_suffix);
                 }
                 black_box(&record);
             });

@@ -7,7 +7,7 @@ use bundle::{Bundle, requires_root};
 use serde_json::{Value, json};
 use shoal_net::link;
 use shoal_net::netlink::constants as nl;
-use shoal_net::netlink::message::{Message, link_fixed};
+use shoal_net::netlink::message::{Message, link_header};
 use shoal_net::netlink::socket::NetlinkSocket;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
@@ -33,7 +33,7 @@ impl Veth {
         let name = |end| format!("sh{}{end}{number}", std::process::id());
         let (host, peer) = (name("a"), name("b"));
         let mut socket = NetlinkSocket::open().expect("a netlink socket");
-        let fixed = link_fixed(nl::AF_UNSPEC, 0, 0, 0);
+        let fixed = link_header(nl::AF_UNSPEC, 0, 0, 0);
         let make = Message::new(nl::RTM_NEWLINK, nl::NLM_F_CREATE | nl::NLM_F_EXCL, &fixed)
             .string(nl::IFLA_IFNAME, &host)
             .attribute(nl::IFLA_ADDRESS, &MAC)

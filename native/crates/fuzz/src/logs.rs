@@ -1,7 +1,7 @@
 //! Fuzzes the conversion of container output to log records.
 
 use shoal_logs::framer::{Framer, PIECE_BYTES_MAX};
-use shoal_logs::record::{Stream, Timestamp, append_record, ending};
+use shoal_logs::record::{Stream, Timestamp, append_record, record_suffix};
 
 /// Checks that the pieces do not depend on how the input is chunked, respect the size limit and
 /// lose no bytes, and that each record is one line of JSON.
@@ -22,7 +22,7 @@ pub fn log_framing(bytes: &[u8]) {
         unchunked
     );
     assert_eq!(unchunked.concat(), text);
-    let end = ending(
+    let end = record_suffix(
         Stream::Stdout,
         "",
         Timestamp {

@@ -7,7 +7,7 @@ use crate::limits::{COPY_BYTES, ENTRIES_MAX, TAR_BYTES_MAX};
 use crate::paths;
 use crate::tar::{Entry, Kind, Time};
 use crate::tar_writer::{TarWriter, write_error};
-use crate::walk::{self, Found, read_error};
+use crate::walk::{self, WalkItem, read_error};
 use crate::{Escaped, LayerError, sys};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -59,7 +59,7 @@ pub fn write(
     let write_tar = |out: &mut dyn Write| {
         let mut archive = Archive::new(out, as_diff);
         walk::walk(layers, as_diff, &[], &mut |path, found| {
-            if omits_root && path.is_empty() && matches!(found, Found::Entry { .. }) {
+            if omits_root && path.is_empty() && matches!(found, WalkItem::Entry { .. }) {
                 return Ok(());
             }
             archive.add(path, found)
@@ -109,7 +109,7 @@ pub fn write_subtree(
             archive.add(&archive_path, found)
         })?;
     } else {
-        let found = Found::Entry {
+        let found = WalkItem::Entry {
             parent: parent.as_fd(),
             name: last,
             status,
@@ -167,7 +167,7 @@ impl<W: Write> Archive<W> {
         })
     }
 
-    fn add(&mut self, path: &[u8], found: Found<'_>) -> Result<(), LayerError> {
+    fn add(&mut self, path: &[u8], found: WalkItem<'_>) -> Result<(), LayerError> {
         if self.tar.entries() >= ENTRIES_MAX || self.tar.bytes() > TAR_BYTES_MAX {
             return Err(LayerError::Invalid(format!(
                 "at {}, the archive exceeds the layer limit of {ENTRIES_MAX} entries or {TAR_BYTES_MAX} bytes",
@@ -175,7 +175,7 @@ impl<W: Write> Archive<W> {
             )));
         }
         match found {
-            Found::Whiteout => {
+            WalkItem::Whiteout => {
                 let name_start = path
                     .iter()
                     .rposition(|byte| *byte == b'/')
@@ -184,10 +184,10 @@ impl<W: Write> Archive<W> {
                     [&path[..name_start], b".wh.", &path[name_start..]].concat(),
                 ))
             }
-            Found::Opaque => self
+            WalkItem::Opaque => self
                 .tar
                 .entry(&whiteout_entry([path, b"/.wh..wh..opq"].concat())),
-            Found::Entry {
+            WalkItem::Entry {
                 parent,
                 name,
                 status,

@@ -9,7 +9,7 @@ use crate::dir_cache::{DirCache, IMPLIED_MODE, write_error};
 use crate::limits::ENTRIES_MAX;
 use crate::paths::{self, Marker};
 use crate::sparse::Segment;
-use crate::tar::{Entry, Kind, Tar, Time};
+use crate::tar::{Entry, Kind, TarReader, Time};
 use crate::writeback::{self, Progress};
 use crate::{Escaped, LayerError, sys};
 use rustix::fs::{AtFlags, Stat};
@@ -84,7 +84,7 @@ fn extract_all(
     devices: Devices,
     progress: &mut Progress,
 ) -> Result<Extracted, LayerError> {
-    let mut tar = Tar::new(source, allow_missing_trailer);
+    let mut tar = TarReader::new(source, allow_missing_trailer);
     let mut entries = 0;
     let mut file_bytes = 0u64;
     while let Some(mut entry) = tar.next()? {
@@ -142,7 +142,7 @@ fn extract_all(
 
 /// Writes the content of the current entry directly from the decompression buffer.
 fn write_content(
-    tar: &mut Tar<&mut impl BufRead>,
+    tar: &mut TarReader<&mut impl BufRead>,
     entry: &Entry,
     file: &mut File,
     progress: &mut Progress,

@@ -196,7 +196,7 @@ fn open_within(root: &Path, path: &str) -> Result<OwnedFd, LayerError> {
 /// number of entries. With `allow_missing_trailer`, the archive may end without its two zero
 /// blocks.
 pub fn scan(source: &mut impl io::Read, allow_missing_trailer: bool) -> Result<u64, Failure> {
-    let mut tar = tar::Tar::new(io::BufReader::new(source), allow_missing_trailer);
+    let mut tar = tar::TarReader::new(io::BufReader::new(source), allow_missing_trailer);
     let mut entries = 0;
     let mut next = || -> Result<bool, LayerError> {
         let Some(entry) = tar.next()? else {

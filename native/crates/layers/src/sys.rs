@@ -130,7 +130,7 @@ pub fn remove_file(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<()> {
 }
 
 /// Converts IDs for chown, where `u32::MAX` means "leave unchanged".
-fn owner(uid: u32, gid: u32) -> (Option<Uid>, Option<Gid>) {
+fn to_chown_ids(uid: u32, gid: u32) -> (Option<Uid>, Option<Gid>) {
     (
         (uid != u32::MAX).then(|| Uid::from_raw(uid)),
         (gid != u32::MAX).then(|| Gid::from_raw(gid)),
@@ -139,7 +139,7 @@ fn owner(uid: u32, gid: u32) -> (Option<Uid>, Option<Gid>) {
 
 /// Sets a file's owner without following symlinks.
 pub fn set_owner(parent: BorrowedFd<'_>, name: &[u8], uid: u32, gid: u32) -> io::Result<()> {
-    let (uid, gid) = owner(uid, gid);
+    let (uid, gid) = to_chown_ids(uid, gid);
     Ok(fs::chownat(parent, name, uid, gid, NO_FOLLOW)?)
 }
 
@@ -149,7 +149,7 @@ pub fn set_mode(parent: BorrowedFd<'_>, name: &[u8], mode: u32) -> io::Result<()
     Ok(fs::chmodat(parent, name, mode, AtFlags::empty())?)
 }
 
-fn both_times(time: Time) -> Timestamps {
+fn to_timestamps(time: Time) -> Timestamps {
     let time = Timespec {
         tv_sec: time.seconds,
         tv_nsec: time.nanoseconds.into(),
@@ -162,19 +162,19 @@ fn both_times(time: Time) -> Timestamps {
 
 /// Sets a file's access and modification times without following symlinks.
 pub fn set_time(parent: BorrowedFd<'_>, name: &[u8], time: Time) -> io::Result<()> {
-    let times = both_times(time);
+    let times = to_timestamps(time);
     Ok(fs::utimensat(parent, name, &times, NO_FOLLOW)?)
 }
 
 /// Sets the owner of an open file.
 pub fn set_fd_owner(file: BorrowedFd<'_>, uid: u32, gid: u32) -> io::Result<()> {
-    let (uid, gid) = owner(uid, gid);
+    let (uid, gid) = to_chown_ids(uid, gid);
     Ok(fs::fchown(file, uid, gid)?)
 }
 
 /// Sets the access and modification times of an open file.
 pub fn set_fd_time(file: BorrowedFd<'_>, time: Time) -> io::Result<()> {
-    Ok(fs::futimens(file, &both_times(time))?)
+    Ok(fs::futimens(file, &to_timestamps(time))?)
 }
 
 /// Sets an extended attribute of an open file.

@@ -46,7 +46,7 @@ pub struct Entry {
 }
 
 /// Reads the entries of a tar archive. Unread content is skipped.
-pub struct Tar<R> {
+pub struct TarReader<R> {
     source: R,
     /// The number of unread content bytes in the current entry. `padding` bytes follow them.
     content: u64,
@@ -56,7 +56,7 @@ pub struct Tar<R> {
     allow_missing_trailer: bool,
 }
 
-impl<R: BufRead> Tar<R> {
+impl<R: BufRead> TarReader<R> {
     pub fn new(source: R, allow_missing_trailer: bool) -> Self {
         Self {
             source,
@@ -118,7 +118,7 @@ impl<R: BufRead> Tar<R> {
                     };
                     set_content_size(size);
                     let sparse = match (flag, pax_sparse) {
-                        (b'S', _) => Some(self.old_sparse(&block, &path)?),
+                        (b'S', _) => Some(self.read_gnu_sparse_map(&block, &path)?),
                         (_, Some(sparse_records)) if kind == Kind::File => {
                             Some(self.pax_sparse(sparse_records, &path)?)
                         }
@@ -184,19 +184,23 @@ impl<R: BufRead> Tar<R> {
 
     /// Reads a sparse map in the old GNU format: 4 segments in the header, and 21 in each extension
     /// block.
-    fn old_sparse(&mut self, block: &[u8; BLOCK_BYTES], path: &[u8]) -> Result<Sparse, LayerError> {
+    fn read_gnu_sparse_map(
+        &mut self,
+        block: &[u8; BLOCK_BYTES],
+        path: &[u8],
+    ) -> Result<Sparse, LayerError> {
         let mut map = Map::default();
         let header = Header(block);
         let size = header.number(483, 12, "real size")?;
         header.sparse_parts(386, 4, &mut map)?;
-        let mut more = block[482] != 0;
-        while more {
+        let mut is_extended = block[482] != 0;
+        while is_extended {
             let mut next = [0; BLOCK_BYTES];
             self.source
                 .read_exact(&mut next)
                 .map_err(LayerError::Read)?;
             Header(&next).sparse_parts(0, 21, &mut map)?;
-            more = next[504] != 0;
+            is_extended = next[504] != 0;
         }
         Sparse::new(path, size, map.finish().unwrap_or_default(), self.content)
     }
@@ -304,7 +308,7 @@ impl Header<'_> {
     /// Verifies the checksum, which is the sum of all bytes with the checksum field read as spaces.
     /// Some old writers summed signed bytes.
     fn check(&self) -> Result<(), LayerError> {
-        let expected = octal(&self.0[148..156]);
+        let expected = parse_octal(&self.0[148..156]);
         let mut block = *self.0;
         block[148..156].fill(b' ');
         let bytes = || block.into_iter();
@@ -393,7 +397,7 @@ impl Header<'_> {
             let append = |value, byte: &u8| (value << 8) | i128::from(*byte);
             i64::try_from(field[1..].iter().fold(first, append)).ok()
         } else {
-            octal(field).and_then(|value| i64::try_from(value).ok())
+            parse_octal(field).and_then(|value| i64::try_from(value).ok())
         };
         value.ok_or_else(|| self.invalid_field(field_name))
     }
@@ -407,7 +411,7 @@ impl Header<'_> {
 }
 
 /// Parses octal digits padded with spaces or NULs. An empty field is 0.
-fn octal(field: &[u8]) -> Option<u64> {
+fn parse_octal(field: &[u8]) -> Option<u64> {
     let rest = field.iter().skip_while(|byte| **byte == b' ');
     let mut digits = rest.take_while(|byte| !matches!(byte, b' ' | 0));
     digits.try_fold(0u64, |value, digit| {

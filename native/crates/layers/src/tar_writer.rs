@@ -208,7 +208,7 @@ fn format_time(time: Time) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tar::Tar;
+    use crate::tar::TarReader;
 
     fn entry(path: &[u8]) -> Entry {
         Entry {
@@ -278,7 +278,7 @@ mod tests {
         }
         let (bytes, _, length) = writer.finish().unwrap();
         assert_eq!(bytes.len() as u64, length);
-        let mut tar = Tar::new(&bytes[..], false);
+        let mut tar = TarReader::new(&bytes[..], false);
         for entry in &entries {
             assert_eq!(tar.next().unwrap().as_ref(), Some(entry));
         }

@@ -20,7 +20,7 @@ const OPAQUE: &[u8] = b"trusted.overlay.opaque";
 const INDIRECTION_XATTRS: [&[u8]; 2] = [b"trusted.overlay.redirect", b"trusted.overlay.metacopy"];
 
 /// What the walk finds at a path.
-pub enum Found<'a> {
+pub enum WalkItem<'a> {
     /// A file or directory. If several layers have the directory, this is the topmost one.
     Entry {
         parent: BorrowedFd<'a>,
@@ -34,7 +34,7 @@ pub enum Found<'a> {
 }
 
 /// The callback for each result. Paths have no leading `/`, and the root's path is empty.
-pub type Visit<'a> = dyn FnMut(&[u8], Found<'_>) -> Result<(), LayerError> + 'a;
+pub type Visit<'a> = dyn FnMut(&[u8], WalkItem<'_>) -> Result<(), LayerError> + 'a;
 
 /// Walks a stack of directories, ordered topmost first. With `as_diff`, whiteouts and opaque
 /// markers are visited too. The directories listed in `skipped_dirs` are visited without their
@@ -42,17 +42,17 @@ pub type Visit<'a> = dyn FnMut(&[u8], Found<'_>) -> Result<(), LayerError> + 'a;
 pub fn walk(
     layers: Vec<OwnedFd>,
     as_diff: bool,
-    unread: &[String],
+    skipped_dirs: &[String],
     visit: &mut Visit<'_>,
 ) -> Result<(), LayerError> {
     let Some(top) = layers.first() else {
         return Err(LayerError::Invalid("there is no layer".into()));
     };
-    let failed = |error| LayerError::Write("reading the root".into(), error);
+    let map_error = |error| LayerError::Write("reading the root".into(), error);
     let status = sys::status(top.as_fd(), b".")
-        .map_err(failed)?
-        .ok_or_else(|| failed(io::Error::from_raw_os_error(libc::ENOENT)))?;
-    let root = Found::Entry {
+        .map_err(map_error)?
+        .ok_or_else(|| map_error(io::Error::from_raw_os_error(libc::ENOENT)))?;
+    let root = WalkItem::Entry {
         parent: top.as_fd(),
         name: b".",
         status,
@@ -60,7 +60,7 @@ pub fn walk(
     visit(b"", root)?;
     let mut walker = Walker {
         as_diff,
-        unread,
+        skipped_dirs,
         path: Vec::new(),
         visit,
     };
@@ -69,7 +69,7 @@ pub fn walk(
 
 struct Walker<'a, 'b> {
     as_diff: bool,
-    unread: &'a [String],
+    skipped_dirs: &'a [String],
     path: Vec<u8>,
     visit: &'a mut Visit<'b>,
 }
@@ -121,20 +121,23 @@ impl Walker<'_, '_> {
         };
         if is_whiteout(&status) {
             return if self.as_diff {
-                (self.visit)(&self.path, Found::Whiteout)
+                (self.visit)(&self.path, WalkItem::Whiteout)
             } else {
                 Ok(())
             };
         }
         self.check_self_contained(top, name, &status)?;
-        let found = Found::Entry {
+        let found = WalkItem::Entry {
             parent: top,
             name,
             status,
         };
         (self.visit)(&self.path, found)?;
-        let is_unread = self.unread.iter().any(|path| path.as_bytes() == self.path);
-        if status.st_mode & libc::S_IFMT != libc::S_IFDIR || is_unread {
+        let is_skipped = self
+            .skipped_dirs
+            .iter()
+            .any(|path| path.as_bytes() == self.path);
+        if status.st_mode & libc::S_IFMT != libc::S_IFDIR || is_skipped {
             return Ok(());
         }
         let mut merged = Vec::new();
@@ -153,7 +156,7 @@ impl Walker<'_, '_> {
                 .map_err(|error| self.read_error(error))?
                 .is_some_and(|value| value == b"y");
             if merged.is_empty() && opaque && self.as_diff {
-                (self.visit)(&self.path, Found::Opaque)?;
+                (self.visit)(&self.path, WalkItem::Opaque)?;
             }
             merged.push(opened);
             if opaque {

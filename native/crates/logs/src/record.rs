@@ -44,12 +44,12 @@ pub struct Timestamp {
 impl Timestamp {
     /// Returns the current wall-clock time.
     pub fn now() -> Self {
-        let since = SystemTime::now()
+        let since_epoch = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         Self {
-            seconds: i64::try_from(since.as_secs()).unwrap_or(i64::MAX),
-            nanoseconds: since.subsec_nanos(),
+            seconds: i64::try_from(since_epoch.as_secs()).unwrap_or(i64::MAX),
+            nanoseconds: since_epoch.subsec_nanos(),
         }
     }
 
@@ -94,7 +94,7 @@ fn civil_from_days(days: i64) -> (i64, i64, i64) {
 
 /// Builds the part of a record that follows the log text. It is shared by all pieces of one read.
 /// `attributes` is either empty or the result of `attributes()`.
-pub fn ending(stream: Stream, attributes: &str, now: Timestamp) -> String {
+pub fn record_suffix(stream: Stream, attributes: &str, now: Timestamp) -> String {
     format!(
         "\",\"stream\":\"{}\",{attributes}\"time\":\"{}\"}}\n",
         stream.name(),
@@ -121,10 +121,10 @@ pub fn attributes(pairs: &BTreeMap<String, String>) -> String {
 }
 
 /// Appends the record for one piece. `record_suffix` is the result of `record_suffix()`.
-pub fn append_record(out: &mut Vec<u8>, piece: &[u8], ending: &str) {
+pub fn append_record(out: &mut Vec<u8>, piece: &[u8], record_suffix: &str) {
     out.extend_from_slice(b"{\"log\":\"");
     escape(out, piece);
-    out.extend_from_slice(ending.as_bytes());
+    out.extend_from_slice(record_suffix.as_bytes());
 }
 
 /// Escapes text for JSON as Docker's encoder does. HTML characters and line separators become
@@ -161,11 +161,11 @@ fn escape_bytes(out: &mut Vec<u8>, text: &[u8]) {
     while position < text.len() {
         let stride = &text[position..text.len().min(position + STRIDE_BYTES)];
         // The check has no branches, so that it can be vectorized.
-        let special = stride
+        let has_escapes = stride
             .iter()
-            .fold(false, |found, byte| found | is_special(*byte));
+            .fold(false, |found, byte| found | needs_escaping(*byte));
         position += stride.len();
-        if !special {
+        if !has_escapes {
             continue;
         }
         out.extend_from_slice(&text[unescaped_start..position - stride.len()]);
@@ -184,7 +184,7 @@ fn escape_bytes(out: &mut Vec<u8>, text: &[u8]) {
 }
 
 /// Returns whether a byte needs escaping.
-const fn is_special(byte: u8) -> bool {
+const fn needs_escaping(byte: u8) -> bool {
     byte < 0x20 || matches!(byte, b'"' | b'\\' | b'<' | b'>' | b'&')
 }
 
@@ -195,20 +195,20 @@ static ESCAPES: [([u8; 8], u8); 256] = {
     while position < 256 {
         let byte = position as u8;
         table[position].0[0] = byte;
-        if is_special(byte) {
-            let short = match byte {
+        if needs_escaping(byte) {
+            let short_escape = match byte {
                 b'\n' => b'n',
                 b'\r' => b'r',
                 b'"' | b'\\' => byte,
                 _ => 0,
             };
-            table[position] = if short == 0 {
+            table[position] = if short_escape == 0 {
                 (
                     [b'\\', b'u', b'0', b'0', hex(byte >> 4), hex(byte), 0, 0],
                     6,
                 )
             } else {
-                ([b'\\', short, 0, 0, 0, 0, 0, 0], 2)
+                ([b'\\', short_escape, 0, 0, 0, 0, 0, 0], 2)
             };
         }
         position += 1;

@@ -132,8 +132,8 @@ pub fn add_endpoint(
     container: &OwnedFd,
     endpoint: &Endpoint<'_>,
 ) -> Result<(), SandboxError> {
-    let bridge = require_own(host, device)?;
-    refuse_foreign_port(host, endpoint.port)?;
+    let bridge = require_managed_bridge(host, device)?;
+    find_managed_port(host, endpoint.port)?;
     let flags = port_flags(host, endpoint.isolated)?;
     let Host {
         namespace, socket, ..
@@ -153,7 +153,7 @@ pub fn add_endpoint(
 /// Removes a container's veth pair. A missing pair is not an error.
 pub fn remove_endpoint(host: &mut Host, port: &str) -> Result<(), SandboxError> {
     let port = types::interface_name(port)?;
-    match refuse_foreign_port(host, port)? {
+    match find_managed_port(host, port)? {
         Some(found) => Ok(link::remove(&mut host.socket, found.index)?),
         None => Ok(()),
     }
@@ -174,7 +174,10 @@ pub fn port_flags(host: &Host, isolated: bool) -> Result<PortFlags, SandboxError
 /// Returns all bridges of this core, sorted by name.
 pub fn all(host: &mut Host) -> Result<Vec<HostBridgeSnapshot>, NetlinkError> {
     let links = link::all(&mut host.socket)?;
-    let mut bridges: Vec<&Link> = links.iter().filter(|link| is_own(host, link)).collect();
+    let mut bridges: Vec<&Link> = links
+        .iter()
+        .filter(|link| is_managed_bridge(host, link))
+        .collect();
     if bridges.is_empty() {
         return Ok(Vec::new());
     }
@@ -212,7 +215,7 @@ pub fn all(host: &mut Host) -> Result<Vec<HostBridgeSnapshot>, NetlinkError> {
 }
 
 /// Returns a bridge of this core, which an earlier operation must have created.
-pub fn require_own(host: &mut Host, device: &str) -> Result<Link, SandboxError> {
+pub fn require_managed_bridge(host: &mut Host, device: &str) -> Result<Link, SandboxError> {
     find(host, types::interface_name(device)?)?.ok_or_else(|| {
         SandboxError::Missing(format!("the host has no bridge {device}; add it first"))
     })
@@ -221,7 +224,7 @@ pub fn require_own(host: &mut Host, device: &str) -> Result<Link, SandboxError> 
 /// Returns the bridge of this name, or a conflict if another interface has the name.
 fn find(host: &mut Host, device: &str) -> Result<Option<Link>, SandboxError> {
     match link::find(&mut host.socket, device)? {
-        Some(link) if !is_own(host, &link) => Err(name_in_use(device)),
+        Some(link) if !is_managed_bridge(host, &link) => Err(name_in_use(device)),
         found => Ok(found),
     }
 }
@@ -229,7 +232,7 @@ fn find(host: &mut Host, device: &str) -> Result<Option<Link>, SandboxError> {
 /// Returns whether a link is one of this core's bridges. A bridge without an alias also counts: the
 /// alias is set by a separate request after the bridge is created, and the core may have crashed in
 /// between.
-fn is_own(host: &Host, link: &Link) -> bool {
+fn is_managed_bridge(host: &Host, link: &Link) -> bool {
     link.kind == "bridge"
         && link.group == GROUP
         && link.alias.as_ref().is_none_or(|alias| *alias == host.owner)
@@ -245,7 +248,7 @@ fn is_container_veth(link: &Link) -> bool {
     link.kind == "veth" && link.group == GROUP && link.alias.is_none()
 }
 
-fn refuse_foreign_port(host: &mut Host, port: &str) -> Result<Option<Link>, SandboxError> {
+fn find_managed_port(host: &mut Host, port: &str) -> Result<Option<Link>, SandboxError> {
     match link::find(&mut host.socket, port)? {
         Some(link) if !is_container_veth(&link) => Err(name_in_use(port)),
         found => Ok(found),

@@ -7,8 +7,8 @@ use crate::netfilter::expressions::{
     STATE_ESTABLISHED_OR_RELATED, STATUS_REDIRECTED, TCP_FLAGS, interface_key,
 };
 use crate::netfilter::transaction::{
-    AFTER_ROUTING, BEFORE_ROUTING, CHAIN, Data, Element, FORWARDED, INBOUND_BEFORE_CONNTRACK,
-    INTERFACE, Kind, LOCAL_OUTPUT, PORT, PROTOCOL_PORT, Transaction,
+    AFTER_ROUTING, BEFORE_ROUTING, CHAIN, Data, DataType, Element, FORWARDED,
+    INBOUND_BEFORE_CONNTRACK, INTERFACE, LOCAL_OUTPUT, PORT, PROTOCOL_PORT, Transaction,
 };
 use crate::netlink::socket::NetlinkError;
 use crate::operations::{BridgeMode, Protocol};
@@ -64,14 +64,14 @@ impl<A: Address> BridgeRules<A> {
 }
 
 /// Creates the IPv4 table, or restores its fixed rules. The elements of its sets are kept.
-pub fn structure(transaction: &mut Transaction) {
+pub fn define_table(transaction: &mut Transaction) {
     transaction.table();
     // Drop forged packets that arrive with a loopback address. The kernel does not drop them,
     // because bridges route loopback addresses so that replies reach local clients.
     transaction.base_chain("arrived", INBOUND_BEFORE_CONNTRACK);
     transaction.rule("arrived", |rule| {
         rule.meta(0, Meta::InputName)
-            .differs(0, &interface_key("lo"))
+            .not_equals(0, &interface_key("lo"))
             .load(0, IP_DESTINATION)
             .equals(0, &[127])
             .verdict(NF_DROP)
@@ -106,7 +106,7 @@ pub fn structure(transaction: &mut Transaction) {
 }
 
 /// Creates the IPv6 table, or restores its fixed rules.
-pub fn structure_ipv6(transaction: &mut Transaction) {
+pub fn define_ipv6_table(transaction: &mut Transaction) {
     transaction.table();
     add_published_rules::<Ipv6Addr>(transaction, IPV6_DESTINATION);
     add_forward_rules(transaction);
@@ -129,25 +129,25 @@ pub fn adopt<A: Address>(filter: &mut Filter) -> Result<(), NetlinkError> {
     old.retain(|element| {
         Port::<A>::from_key(&element.key).is_some_and(|port| port.address.is_none())
     });
-    let moved = |element: &Element| {
+    let to_wildcard_element = |element: &Element| {
         Some(Element::new(
             Port::<A>::from_key(&element.key)?.key(),
             element.data.clone(),
         ))
     };
-    let new: Vec<Element> = old.iter().filter_map(moved).collect();
+    let new: Vec<Element> = old.iter().filter_map(to_wildcard_element).collect();
     filter.commit(A::FAMILY, |transaction| {
-        structure_for_family::<A>(transaction);
+        define_table_for_family::<A>(transaction);
         transaction.remove(PUBLISHED, &old);
         transaction.put(PUBLISHED_ON_ALL, &new);
     })
 }
 
-fn structure_for_family<A: Address>(transaction: &mut Transaction) {
+fn define_table_for_family<A: Address>(transaction: &mut Transaction) {
     if A::IS_IPV6 {
-        structure_ipv6(transaction)
+        define_ipv6_table(transaction)
     } else {
-        structure(transaction)
+        define_table(transaction)
     }
 }
 
@@ -170,7 +170,7 @@ pub fn put_bridge<A: Address>(
     let from_subnet = |rule: Expressions| rule.load(0, source).in_subnet(0, rules.gateway);
     filter.commit(A::FAMILY, |transaction| {
         if !is_present {
-            structure_for_family::<A>(transaction);
+            define_table_for_family::<A>(transaction);
         }
         for (set, elements) in &existing {
             transaction.remove(set, elements);
@@ -190,7 +190,7 @@ pub fn put_bridge<A: Address>(
             transaction.rule(&chain, |rule| {
                 from_subnet(rule)
                     .meta(0, Meta::OutputName)
-                    .differs(0, &name)
+                    .not_equals(0, &name)
                     .masquerade()
             });
         }
@@ -223,9 +223,10 @@ pub fn bridges<A: Address>(
     if !is_present::<A>(filter)? {
         return Ok(HashMap::new());
     }
-    let read = |element: Element| Some((element.key, BridgeRules::parse(&element.comment?)?));
+    let parse_element =
+        |element: Element| Some((element.key, BridgeRules::parse(&element.comment?)?));
     let elements = filter.elements(A::FAMILY, BRIDGES)?;
-    Ok(elements.into_iter().filter_map(read).collect())
+    Ok(elements.into_iter().filter_map(parse_element).collect())
 }
 
 /// Returns the elements that refer to a bridge, each with the name of its set.
@@ -253,13 +254,15 @@ fn bridge_chain_name(device: &str) -> String {
 fn jump_to_bridge_chains(transaction: &mut Transaction) {
     transaction.set(BRIDGES, INTERFACE, Some(CHAIN));
     for device in [Meta::InputName, Meta::OutputName] {
-        transaction.rule(NAT_CHAIN, |rule| rule.meta(0, device).follow(BRIDGES, 0));
+        transaction.rule(NAT_CHAIN, |rule| {
+            rule.meta(0, device).jump_by_map(BRIDGES, 0)
+        });
     }
 }
 
 /// Adds the map of published ports and its lookups: first for the destination address, then for all addresses.
 fn add_published_rules<A: Address>(transaction: &mut Transaction, destination: Field) {
-    let address = Kind::address::<A>();
+    let address = DataType::address::<A>();
     let (key, target) = (PROTOCOL_PORT.and(address), address.and(PORT));
     transaction.set(PUBLISHED, key, Some(target));
     transaction.set(PUBLISHED_ON_ALL, PROTOCOL_PORT, Some(target));
@@ -283,12 +286,12 @@ fn add_forward_rules(transaction: &mut Transaction) {
     transaction.rule(FORWARD_CHAIN, |rule| {
         rule.meta(0, Meta::InputName)
             .meta(4, Meta::OutputName)
-            .is_in(CONNECTED, 0)
+            .in_set(CONNECTED, 0)
             .verdict(NF_ACCEPT)
     });
     for device in [Meta::InputName, Meta::OutputName] {
         transaction.rule(FORWARD_CHAIN, |rule| {
-            rule.meta(0, device).is_in(INTERNAL, 0).verdict(NF_DROP)
+            rule.meta(0, device).in_set(INTERNAL, 0).verdict(NF_DROP)
         });
     }
     for device in [
@@ -328,7 +331,7 @@ fn add_forward_rules(transaction: &mut Transaction) {
 fn has_bits(rule: Expressions, key: Connection, bits: u32) -> Expressions {
     rule.connection(0, key)
         .mask(0, &bits.to_ne_bytes())
-        .differs(0, &[0; 4])
+        .not_equals(0, &[0; 4])
 }
 
 /// Matches Shoal's interfaces by device group or by name prefix.

@@ -55,7 +55,7 @@ pub struct HostFirewall {
     own_port: Option<u32>,
     /// The legacy iptables tables and the bridges of other programs, as of the previous call. They
     /// are polled because they produce no nf_tables notifications.
-    polled: ([Option<[u8; INFO_BYTES]>; 2], BTreeSet<String>),
+    last_polled: ([Option<[u8; INFO_BYTES]>; 2], BTreeSet<String>),
 }
 
 impl HostFirewall {
@@ -70,17 +70,17 @@ impl HostFirewall {
             links: NetlinkSocket::open()?,
             netfilter: sockets().ok(),
             own_port,
-            polled: Default::default(),
+            last_polled: Default::default(),
         })
     }
 
     pub fn changes(&mut self) -> Result<Changes, NetlinkError> {
-        let polled = (legacy_tables(), self.foreign_bridges()?);
+        let last_polled = (legacy_tables(), self.foreign_bridges()?);
         let mut changes = Changes {
-            host: polled != self.polled,
+            host: last_polled != self.last_polled,
             ..Changes::default()
         };
-        self.polled = polled;
+        self.last_polled = last_polled;
         let Some((_, notifications)) = &mut self.netfilter else {
             return Ok(changes);
         };
@@ -105,7 +105,7 @@ impl HostFirewall {
         let links = link::all(&mut self.links)?.into_iter();
         Ok(State {
             interfaces: links
-                .filter(|link| is_own(link) && link.master.is_none())
+                .filter(|link| is_shoal_link(link) && link.master.is_none())
                 .map(|link| link.name)
                 .collect(),
             foreign_bridges: self.foreign_bridges()?,
@@ -120,7 +120,7 @@ impl HostFirewall {
         });
         let links = self.links.dump(&request, link::parse)?.into_iter();
         Ok(links
-            .filter(|link| link.kind == "bridge" && !is_own(link))
+            .filter(|link| link.kind == "bridge" && !is_shoal_link(link))
             .map(|link| link.name)
             .collect())
     }
@@ -132,13 +132,13 @@ impl HostFirewall {
         let request = Message::netfilter(nf::SUBSYSTEM_NFTABLES, NFT_MSG_GETCHAIN, 0, 0);
         match socket.dump(&request, filtering_table) {
             // The kernel has no nf_tables.
-            Err(error) if error.is(libc::EINVAL) => Ok(BTreeSet::new()),
+            Err(error) if error.has_errno(libc::EINVAL) => Ok(BTreeSet::new()),
             tables => Ok(tables?.into_iter().collect()),
         }
     }
 }
 
-fn is_own(link: &Link) -> bool {
+fn is_shoal_link(link: &Link) -> bool {
     link.group == GROUP
         || (link.kind == "veth" && link.name.starts_with(DEVICE_PREFIX) && link.alias.is_some())
 }

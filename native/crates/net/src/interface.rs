@@ -53,7 +53,7 @@ impl Sysctl {
 /// netlink socket in the container's namespace.
 pub fn configure(
     container: &OwnedFd,
-    inner: &mut NetlinkSocket,
+    container_socket: &mut NetlinkSocket,
     endpoint: &Endpoint<'_>,
     mtu: u32,
 ) -> Result<(), SandboxError> {
@@ -72,21 +72,21 @@ pub fn configure(
             .iter()
             .try_for_each(|sysctl| sysctl.apply(name)))
     })??;
-    let end = require(inner, name)?;
-    if !end.up || end.mtu != mtu {
-        inner.request(&link::change(end.index).u32(nl::IFLA_MTU, mtu))?;
+    let container_link = require(container_socket, name)?;
+    if !container_link.up || container_link.mtu != mtu {
+        container_socket.request(&link::change(container_link.index).u32(nl::IFLA_MTU, mtu))?;
     }
-    link::set_address(inner, end.index, endpoint.address)?;
+    link::set_address(container_socket, container_link.index, endpoint.address)?;
     for &cidr in &endpoint.link_local {
-        inner.request(&link::add_address(end.index, cidr, cidr.address))?;
+        container_socket.request(&link::add_address(container_link.index, cidr, cidr.address))?;
     }
     if let Some(gateway) = endpoint.gateway {
-        inner.request(&route::default(gateway, end.index))?;
+        container_socket.request(&route::default(gateway, container_link.index))?;
     }
     if let Some((address, gateway)) = endpoint.ipv6 {
-        link::set_address(inner, end.index, address)?;
+        link::set_address(container_socket, container_link.index, address)?;
         if let Some(gateway) = gateway {
-            inner.request(&route::default(gateway, end.index))?;
+            container_socket.request(&route::default(gateway, container_link.index))?;
         }
     }
     Ok(())
@@ -95,10 +95,13 @@ pub fn configure(
 /// Updates neighbors that have cached a different MAC address for the interface's IP addresses.
 /// With `arp_notify` and `ndisc_notify`, the kernel sends a gratuitous ARP request and an
 /// unsolicited neighbor advertisement whenever the MAC address is set.
-pub fn announce(inner: &mut NetlinkSocket, endpoint: &Endpoint<'_>) -> Result<(), SandboxError> {
-    let index = require(inner, endpoint.name)?.index;
+pub fn announce(
+    container_socket: &mut NetlinkSocket,
+    endpoint: &Endpoint<'_>,
+) -> Result<(), SandboxError> {
+    let index = require(container_socket, endpoint.name)?.index;
     let set_mac = link::change(index).attribute(nl::IFLA_ADDRESS, &endpoint.mac.0);
-    Ok(inner.request(&set_mac)?)
+    Ok(container_socket.request(&set_mac)?)
 }
 
 #[cfg(test)]

@@ -41,26 +41,32 @@ pub fn add(
     else {
         return Ok(());
     };
-    sandbox.filter.commit(AF_INET6, services::structure_ipv6)?;
-    host.filter.commit(AF_INET6, host_filter::structure_ipv6)?;
+    sandbox
+        .filter
+        .commit(AF_INET6, services::define_ipv6_table)?;
+    host.filter
+        .commit(AF_INET6, host_filter::define_ipv6_table)?;
     namespace::inside(&sandbox.namespace, || settings::enable_ipv6_on(&[GATEWAY]))?;
     namespace::inside(&host.namespace, || {
         settings::enable_ipv6_on(&[&host_uplink.device])
     })?;
-    let outer = require(&mut host.socket, &host_uplink.device)?.index;
-    let inner = require(&mut sandbox.socket, GATEWAY)?.index;
+    let host_index = require(&mut host.socket, &host_uplink.device)?.index;
+    let sandbox_index = require(&mut sandbox.socket, GATEWAY)?.index;
     let (host_ip, sandbox_ip) = (
         link_address(HOST_ADDRESS),
         link_address(host_uplink.address),
     );
-    let (inside, outside) = (&mut sandbox.socket, &mut host.socket);
-    set_address(inside, inner, Cidr::single(sandbox_ip))?;
-    inside.request(&route::direct(Cidr::single(host_ip), inner))?;
-    inside.request(&route::default(host_ip, inner))?;
-    set_address(outside, outer, Cidr::single(host_ip))?;
-    outside.request(&route::direct(Cidr::single(sandbox_ip), outer))?;
+    let (inside, host_socket) = (&mut sandbox.socket, &mut host.socket);
+    set_address(inside, sandbox_index, Cidr::single(sandbox_ip))?;
+    inside.request(&route::direct(Cidr::single(host_ip), sandbox_index))?;
+    inside.request(&route::default(host_ip, sandbox_index))?;
+    set_address(host_socket, host_index, Cidr::single(host_ip))?;
+    host_socket.request(&route::direct(Cidr::single(sandbox_ip), host_index))?;
     Ok(route::add_unless_present(
-        outside, address, sandbox_ip, outer,
+        host_socket,
+        address,
+        sandbox_ip,
+        host_index,
     )?)
 }
 
@@ -78,8 +84,8 @@ pub fn read(
     let (Some(_), Some(device)) = (found, device) else {
         return Ok(found);
     };
-    let outer = require(&mut host.socket, device)?.index;
-    let uplink_addresses = link::addresses::<Ipv6Addr>(&mut host.socket, outer);
+    let host_index = require(&mut host.socket, device)?.index;
+    let uplink_addresses = link::addresses::<Ipv6Addr>(&mut host.socket, host_index);
     let has_rules = host_filter::is_present::<Ipv6Addr>(&mut host.filter)?;
     Ok(
         found

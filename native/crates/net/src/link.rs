@@ -3,7 +3,7 @@
 use crate::error::SandboxError;
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
-use crate::netlink::message::{Message, address_fixed, link_fixed};
+use crate::netlink::message::{Message, address_header, link_header};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
 use crate::types::{Address, Cidr, Mac, octets};
 use std::collections::HashMap;
@@ -65,14 +65,14 @@ pub fn remove(socket: &mut NetlinkSocket, index: u32) -> Result<(), NetlinkError
 
 /// Builds an `RTM_*` request for the link with this index. Use 0 to address no specific link.
 pub fn message(kind: u16, index: u32) -> Message {
-    Message::new(kind, 0, &link_fixed(nl::AF_UNSPEC, index, 0, 0))
+    Message::new(kind, 0, &link_header(nl::AF_UNSPEC, index, 0, 0))
 }
 
 /// Builds a request that creates a link with the given `IFF_*` flags. `data` adds the settings
 /// specific to its kind.
 pub fn create(name: &str, kind: &str, flags: u32, data: impl Fn(Message) -> Message) -> Message {
-    let fixed = link_fixed(nl::AF_UNSPEC, 0, flags, flags);
-    Message::new(nl::RTM_NEWLINK, nl::NLM_F_CREATE | nl::NLM_F_EXCL, &fixed)
+    let header = link_header(nl::AF_UNSPEC, 0, flags, flags);
+    Message::new(nl::RTM_NEWLINK, nl::NLM_F_CREATE | nl::NLM_F_EXCL, &header)
         .string(nl::IFLA_IFNAME, name)
         .nest(nl::IFLA_LINKINFO, |info| {
             info.string(nl::IFLA_INFO_KIND, kind)
@@ -82,8 +82,8 @@ pub fn create(name: &str, kind: &str, flags: u32, data: impl Fn(Message) -> Mess
 
 /// Builds a request that creates a veth pair. `settings` adds the peer's attributes.
 pub fn veth_pair(name: &str, peer: &str, settings: impl Fn(Message) -> Message) -> Message {
-    let fixed = link_fixed(nl::AF_UNSPEC, 0, 0, 0);
-    let peer = |end: Message| settings(end.raw(&fixed).string(nl::IFLA_IFNAME, peer));
+    let header = link_header(nl::AF_UNSPEC, 0, 0, 0);
+    let peer = |end: Message| settings(end.raw(&header).string(nl::IFLA_IFNAME, peer));
     create(name, "veth", 0, |data| data.nest(nl::VETH_INFO_PEER, peer))
 }
 
@@ -92,7 +92,7 @@ pub fn change(index: u32) -> Message {
     Message::new(
         nl::RTM_NEWLINK,
         0,
-        &link_fixed(nl::AF_UNSPEC, index, nl::IFF_UP, nl::IFF_UP),
+        &link_header(nl::AF_UNSPEC, index, nl::IFF_UP, nl::IFF_UP),
     )
 }
 
@@ -120,7 +120,7 @@ pub fn addresses_by_link<A: Address>(
 fn all_addresses<A: Address>(
     socket: &mut NetlinkSocket,
 ) -> Result<Vec<(u32, Cidr<A>, A)>, NetlinkError> {
-    let request = Message::new(nl::RTM_GETADDR, 0, &address_fixed(A::FAMILY, 0, 0));
+    let request = Message::new(nl::RTM_GETADDR, 0, &address_header(A::FAMILY, 0, 0));
     socket.dump(&request, |body| {
         let (&[family, prefix_length, _, _, index @ ..], rest) = body.split_first_chunk::<8>()?;
         let address = |kind| A::from_bytes(Attributes::new(rest).get(kind)?);
@@ -141,14 +141,17 @@ pub fn addresses<A: Address>(
     socket: &mut NetlinkSocket,
     index: u32,
 ) -> Result<Vec<Cidr<A>>, NetlinkError> {
-    let automatic = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let is_ipv6_link_local =
+        |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     let mut all = all_addresses::<A>(socket)?;
-    all.retain(|(owner, local, _)| *owner == index && !automatic(local.address.into()));
+    all.retain(|(link_index, local, _)| {
+        *link_index == index && !is_ipv6_link_local(local.address.into())
+    });
     Ok(all.into_iter().map(|(_, local, _)| local).collect())
 }
 
 /// Returns all IPv4 addresses in the namespace.
-pub fn own_addresses(socket: &mut NetlinkSocket) -> Result<Vec<Ipv4Addr>, NetlinkError> {
+pub fn local_addresses(socket: &mut NetlinkSocket) -> Result<Vec<Ipv4Addr>, NetlinkError> {
     let all = all_addresses(socket)?;
     Ok(all.into_iter().map(|(_, local, _)| local.address).collect())
 }
@@ -183,11 +186,11 @@ pub fn set_address<A: Address>(
 /// Builds a request that adds an address to a link. `peer` is the point-to-point peer, or the
 /// address itself if there is none.
 pub fn add_address<A: Address>(index: u32, cidr: Cidr<A>, peer: A) -> Message {
-    let fixed = address_fixed(A::FAMILY, cidr.prefix_length, index);
+    let header = address_header(A::FAMILY, cidr.prefix_length, index);
     // Skip duplicate address detection.
     let flags = if A::IS_IPV6 { libc::IFA_F_NODAD } else { 0 };
     let create_or_replace = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
-    let message = Message::new(nl::RTM_NEWADDR, create_or_replace, &fixed)
+    let message = Message::new(nl::RTM_NEWADDR, create_or_replace, &header)
         .u32(nl::IFA_FLAGS, flags)
         .attribute(nl::IFA_LOCAL, &octets(cidr.address))
         .attribute(nl::IFA_ADDRESS, &octets(peer));
@@ -207,14 +210,14 @@ pub fn remove_address<A: Address>(
     index: u32,
     cidr: Cidr<A>,
 ) -> Result<(), NetlinkError> {
-    let fixed = address_fixed(A::FAMILY, cidr.prefix_length, index);
+    let header = address_header(A::FAMILY, cidr.prefix_length, index);
     let request =
-        Message::new(nl::RTM_DELADDR, 0, &fixed).attribute(nl::IFA_LOCAL, &octets(cidr.address));
+        Message::new(nl::RTM_DELADDR, 0, &header).attribute(nl::IFA_LOCAL, &octets(cidr.address));
     ignore(libc::EADDRNOTAVAIL, socket.request(&request))
 }
 
 pub(crate) fn parse(body: &[u8]) -> Option<Link> {
-    let (fixed, rest) = body.split_at_checked(16)?;
+    let (header, rest) = body.split_at_checked(16)?;
     let attributes = Attributes::new(rest);
     let info = attributes.nest(nl::IFLA_LINKINFO);
     let kind = info
@@ -231,9 +234,9 @@ pub(crate) fn parse(body: &[u8]) -> Option<Link> {
             port: data.be16(nl::IFLA_VXLAN_PORT)?,
         })
     });
-    let flags = u32::from_ne_bytes(fixed[8..12].try_into().ok()?);
+    let flags = u32::from_ne_bytes(header[8..12].try_into().ok()?);
     Some(Link {
-        index: u32::from_ne_bytes(fixed[4..8].try_into().ok()?),
+        index: u32::from_ne_bytes(header[4..8].try_into().ok()?),
         name: attributes.string(nl::IFLA_IFNAME)?.to_owned(),
         up: flags & nl::IFF_UP != 0,
         running: flags & nl::IFF_RUNNING != 0,

@@ -44,13 +44,13 @@ pub fn add_endpoint(
         Some(parent) => parent_on_host(host, name, parent)?,
         None => placeholder_parent(&mut sandbox.socket)?,
     };
-    let mut inner = namespace::inside(container, NetlinkSocket::open)?;
-    let existing = link::find(&mut inner, endpoint.name)?;
+    let mut container_socket = namespace::inside(container, NetlinkSocket::open)?;
+    let existing = link::find(&mut container_socket, endpoint.name)?;
     match &existing {
         Some(found_link) if found_link.kind == KIND => {}
         Some(_) => return Err(veth::name_conflict_error(endpoint.name)),
         None => {
-            let from = match config.parent {
+            let parent_socket = match config.parent {
                 Some(_) => &mut host.socket,
                 None => &mut sandbox.socket,
             };
@@ -58,32 +58,33 @@ pub fn add_endpoint(
             let interface = link::create(endpoint.name, KIND, 0, mode)
                 .u32(nl::IFLA_LINK, parent.index)
                 .attribute(nl::IFLA_ADDRESS, &endpoint.mac.0);
-            from.request(&interface.namespace(container))?;
+            parent_socket.request(&interface.namespace(container))?;
         }
     }
-    let end = require(&mut inner, endpoint.name)?;
+    let end = require(&mut container_socket, endpoint.name)?;
     // In passthru mode, the kernel assigns the parent's MAC address.
     if end.mac != Some(endpoint.mac) {
-        inner.request(&link::change(end.index).attribute(nl::IFLA_ADDRESS, &endpoint.mac.0))?;
+        container_socket
+            .request(&link::change(end.index).attribute(nl::IFLA_ADDRESS, &endpoint.mac.0))?;
     }
     let mtu = endpoint.mtu.min(parent.mtu);
-    if let Err(error) = interface::configure(container, &mut inner, endpoint, mtu) {
+    if let Err(error) = interface::configure(container, &mut container_socket, endpoint, mtu) {
         if existing.is_none() {
-            link::remove(&mut inner, end.index)?;
+            link::remove(&mut container_socket, end.index)?;
         }
         return Err(error);
     }
     // In passthru mode, setting the MAC address would change the parent interface.
     if existing.is_none() && config.mode != MacvlanMode::Passthru {
-        interface::announce(&mut inner, endpoint)?;
+        interface::announce(&mut container_socket, endpoint)?;
     }
     let address = endpoint.address.address;
-    let note = format!("{} {container_id} {}", endpoint.port, endpoint.name);
+    let description = format!("{} {container_id} {}", endpoint.port, endpoint.name);
     let has_same_address = |element: &Element| element.key.starts_with(&address.octets());
     Ok(services::add_container(
         sandbox,
         address,
-        note,
+        description,
         has_same_address,
     )?)
 }
@@ -122,9 +123,9 @@ pub fn remove_endpoints(
 ) -> Result<(), SandboxError> {
     for (port, id, name) in recorded_endpoints(sandbox)? {
         if is_selected(&port)
-            && let Some((mut inner, found)) = find_interface(container, &id, &name)?
+            && let Some((mut container_socket, found)) = find_interface(container, &id, &name)?
         {
-            link::remove(&mut inner, found.index)?;
+            link::remove(&mut container_socket, found.index)?;
         }
     }
     Ok(())
@@ -187,8 +188,8 @@ fn vlan_users(link: &Link) -> Option<Vec<String>> {
         .strip_prefix(' ')?;
     let users: Vec<String> = users.split(' ').map(str::to_owned).collect();
     // An operator's own alias may also begin with the product's name.
-    let is_marked = users.iter().all(|user| user.starts_with(SANDBOX_PREFIX));
-    (link.kind == VLAN && is_marked).then_some(users)
+    let lists_only_sandboxes = users.iter().all(|user| user.starts_with(SANDBOX_PREFIX));
+    (link.kind == VLAN && lists_only_sandboxes).then_some(users)
 }
 
 fn set_vlan_users(host: &mut Host, index: u32, users: &[String]) -> Result<(), SandboxError> {
@@ -229,9 +230,9 @@ fn find_interface(
     let Some(Ok(opened)) = container(id).map(|path| namespace::open(&path)) else {
         return Ok(None);
     };
-    let mut inner = namespace::inside(&opened, NetlinkSocket::open)?;
-    let found = link::find(&mut inner, name)?.filter(|link| link.kind == KIND);
-    Ok(found.map(|link| (inner, link)))
+    let mut container_socket = namespace::inside(&opened, NetlinkSocket::open)?;
+    let found = link::find(&mut container_socket, name)?.filter(|link| link.kind == KIND);
+    Ok(found.map(|link| (container_socket, link)))
 }
 
 /// Returns the port, container ID and interface name of each recorded endpoint.

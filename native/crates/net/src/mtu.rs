@@ -16,21 +16,21 @@ pub fn set(
     sandbox: &mut NamedNetns,
     mtu: u32,
     ports: &[ConnectedPort],
-    container: ContainerNamespace<'_>,
+    find_container_netns: ContainerNamespace<'_>,
 ) -> Result<(), SandboxError> {
     let socket = &mut sandbox.socket;
     for ConnectedPort { port, container_id } in ports {
         let Some(port) = link::find(socket, port)? else {
             continue;
         };
-        if let Some(path) = container(container_id) {
+        if let Some(path) = find_container_netns(container_id) {
             set_in_container(&path, &port, mtu)?;
         }
-        set_link(socket, port.index, mtu)?;
+        set_link_mtu(socket, port.index, mtu)?;
     }
     for name in [BRIDGE, VXLAN] {
         let index = require(socket, name)?.index;
-        set_link(socket, index, mtu)?;
+        set_link_mtu(socket, index, mtu)?;
     }
     Ok(())
 }
@@ -43,17 +43,17 @@ fn set_in_container(path: &Path, port: &Link, mtu: u32) -> Result<(), SandboxErr
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
-    let mut inner = namespace::inside(&namespace, NetlinkSocket::open)?;
-    for end in link::all(&mut inner)? {
-        if port.peer == Some(end.index) && end.peer == Some(port.index) {
-            set_link(&mut inner, end.index, mtu)?;
+    let mut container_socket = namespace::inside(&namespace, NetlinkSocket::open)?;
+    for container_link in link::all(&mut container_socket)? {
+        if port.peer == Some(container_link.index) && container_link.peer == Some(port.index) {
+            set_link_mtu(&mut container_socket, container_link.index, mtu)?;
         }
     }
     Ok(())
 }
 
 /// Sets a link's MTU. It is not an error if the link was just removed with its container.
-fn set_link(socket: &mut NetlinkSocket, index: u32, mtu: u32) -> Result<(), NetlinkError> {
+fn set_link_mtu(socket: &mut NetlinkSocket, index: u32, mtu: u32) -> Result<(), NetlinkError> {
     let request = link::message(nl::RTM_SETLINK, index).u32(nl::IFLA_MTU, mtu);
     ignore(libc::ENODEV, socket.request(&request))
 }

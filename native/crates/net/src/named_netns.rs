@@ -49,7 +49,7 @@ impl NamedNetnsDir {
         mount_change(&directory, MountPropagationFlags::PRIVATE)?;
         let netns_dir = Self { directory };
         for name in netns_dir.entries()? {
-            if name.starts_with(SANDBOX_PREFIX) && !is_pin(&netns_dir.path(&name))? {
+            if name.starts_with(SANDBOX_PREFIX) && !is_netns_mount(&netns_dir.path(&name))? {
                 netns_dir.remove(&name)?;
             }
         }
@@ -60,7 +60,7 @@ impl NamedNetnsDir {
     pub fn names(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for name in self.entries()? {
-            if is_pin(&self.path(&name))? {
+            if is_netns_mount(&self.path(&name))? {
                 names.push(name);
             }
         }
@@ -71,7 +71,7 @@ impl NamedNetnsDir {
     /// Returns the inode of the namespace pinned under this name, or `None` if there is none.
     pub fn inode(&self, name: &str) -> io::Result<Option<u64>> {
         let path = self.path(name);
-        if !is_pin(&path)? {
+        if !is_netns_mount(&path)? {
             return Ok(None);
         }
         Ok(Some(fs::metadata(&path)?.ino()))
@@ -115,7 +115,7 @@ impl NamedNetnsDir {
     /// Unpins a namespace. A missing one is not an error.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.path(name);
-        while is_pin(&path)? {
+        while is_netns_mount(&path)? {
             unmount(&path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?;
         }
         // The mount point of a pin is an empty file. Anything else was not created here.
@@ -161,7 +161,7 @@ pub fn is_valid_name(name: &str) -> bool {
 }
 
 /// Returns whether a namespace is mounted at the path.
-fn is_pin(path: &Path) -> io::Result<bool> {
+fn is_netns_mount(path: &Path) -> io::Result<bool> {
     let file = match fs::File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),

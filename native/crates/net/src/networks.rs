@@ -12,7 +12,7 @@ use crate::named_netns::{self, NamedNetns};
 use crate::namespace::{self, ContainerNamespace};
 use crate::operations::{EndpointAdd, EndpointIpv6, Operation, VxlanAdd};
 use crate::peer_run;
-use crate::port_run::{self, PortRun};
+use crate::port_run::{self, PortBatch};
 use crate::ports::{PortSnapshot, Ports};
 use crate::ports_ipv6::Ipv6Ports;
 use crate::sandbox;
@@ -80,10 +80,10 @@ impl Networks {
         let mut stale = StaleFlows::default();
         while failures.len() < operations.len() {
             let rest = &operations[failures.len()..];
-            let run: Vec<&Operation> = peer_run::leading_batch(rest);
+            let peer_batch: Vec<&Operation> = peer_run::leading_batch(rest);
             let ports = port_run::leading_batch(rest);
             if !ports.is_empty() {
-                let mut batch = PortRun {
+                let mut batch = PortBatch {
                     host: &mut self.host,
                     sandboxes: &mut self.sandboxes,
                     ipv4: &mut self.ports,
@@ -91,7 +91,7 @@ impl Networks {
                     stale: &mut stale,
                 };
                 failures.append(&mut batch.apply(&ports));
-            } else if run.is_empty() {
+            } else if peer_batch.is_empty() {
                 let outcome = match &rest[0] {
                     Ok(operation) => self
                         .apply_one(operation, container, &mut stale)
@@ -100,7 +100,11 @@ impl Networks {
                 };
                 failures.push(outcome.err());
             } else {
-                failures.append(&mut peer_run::apply(&mut self.sandboxes, &run, &mut stale));
+                failures.append(&mut peer_run::apply(
+                    &mut self.sandboxes,
+                    &peer_batch,
+                    &mut stale,
+                ));
             }
         }
         // Existing connections keep their old targets until their conntrack entries are deleted.
@@ -244,7 +248,7 @@ impl Networks {
                 // Require encryption before creating the device, so that no packet is ever sent in
                 // plaintext.
                 if add.encrypted {
-                    self.encryption.guard(host, add.port)?;
+                    self.encryption.require_encryption(host, add.port)?;
                 }
                 add_vxlan(host, sandboxes, add)
             }

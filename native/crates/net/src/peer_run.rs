@@ -13,28 +13,30 @@ use shoal_protocol::Failure;
 /// Returns the leading operations that change peer entries of the same sandbox.
 pub fn leading_batch(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
     let mut sandbox = None;
-    let read = operations.iter().map_while(|read| read.as_ref().ok());
-    read.take_while(|next| {
-        matches!(
-            next,
-            Operation::FdbPut(_)
-                | Operation::FdbRemove(_)
-                | Operation::NeighbourPut { .. }
-                | Operation::NeighbourRemove { .. }
-        ) && *sandbox.get_or_insert(next.sandbox()) == next.sandbox()
-    })
-    .collect()
+    let parsed = operations.iter().map_while(|parsed| parsed.as_ref().ok());
+    parsed
+        .take_while(|next| {
+            matches!(
+                next,
+                Operation::FdbPut(_)
+                    | Operation::FdbRemove(_)
+                    | Operation::NeighbourPut { .. }
+                    | Operation::NeighbourRemove { .. }
+            ) && *sandbox.get_or_insert(next.sandbox()) == next.sandbox()
+        })
+        .collect()
 }
 
 /// Applies changes to one sandbox's peer entries, and returns the result of each.
 pub fn apply(
     sandboxes: &mut Sandboxes,
-    run: &[&Operation],
+    operations_in_batch: &[&Operation],
     stale: &mut StaleFlows,
 ) -> Vec<Option<Failure>> {
-    let outcomes = send(sandboxes, run, stale);
-    let mut failures = outcomes.unwrap_or_else(|error| vec![Some(error.failure("")); run.len()]);
-    for (failure, operation) in failures.iter_mut().zip(run) {
+    let outcomes = send(sandboxes, operations_in_batch, stale);
+    let mut failures =
+        outcomes.unwrap_or_else(|error| vec![Some(error.failure("")); operations_in_batch.len()]);
+    for (failure, operation) in failures.iter_mut().zip(operations_in_batch) {
         if let Some(failure) = failure {
             failure.operation = operation.describe();
         }
@@ -46,10 +48,10 @@ pub fn apply(
 /// `Err` means that the whole batch failed.
 fn send(
     sandboxes: &mut Sandboxes,
-    run: &[&Operation],
+    operations_in_batch: &[&Operation],
     stale: &mut StaleFlows,
 ) -> Result<Vec<Option<Failure>>, SandboxError> {
-    let name = run[0].sandbox();
+    let name = operations_in_batch[0].sandbox();
     let found = match sandboxes.get(name)? {
         Some(sandbox) => link::find(&mut sandbox.socket, VXLAN)?.zip(Some(sandbox)),
         None => None,
@@ -59,11 +61,11 @@ fn send(
         let missing = |candidate: &&Operation| {
             (!candidate.is_removal()).then(|| Failure::not_found("", &reason))
         };
-        return Ok(run.iter().map(missing).collect());
+        return Ok(operations_in_batch.iter().map(missing).collect());
     };
-    let mut failures = vec![None; run.len()];
+    let mut failures = vec![None; operations_in_batch.len()];
     let mut requests = Vec::new();
-    for (position, operation) in run.iter().enumerate() {
+    for (position, operation) in operations_in_batch.iter().enumerate() {
         match peers::message(operation, vxlan.index) {
             Ok(message) => requests.push((position, message)),
             Err(reason) => failures[position] = Some(Failure::invalid("", reason)),
@@ -71,11 +73,13 @@ fn send(
     }
     let (positions, messages): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
     for (position, rejection) in positions.into_iter().zip(sandbox.socket.batch(&messages)?) {
-        if let Operation::NeighbourRemove { address, .. } = run[position] {
+        if let Operation::NeighbourRemove { address, .. } = operations_in_batch[position] {
             stale.addresses(name, address.parse().ok());
         }
         failures[position] = rejection
-            .filter(|error| !(run[position].is_removal() && error.is(libc::ENOENT)))
+            .filter(|error| {
+                !(operations_in_batch[position].is_removal() && error.has_errno(libc::ENOENT))
+            })
             .map(|error| SandboxError::from(error).failure(""));
     }
     Ok(failures)

@@ -4,7 +4,7 @@
 
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
-use crate::netlink::message::{Message, neighbour_fixed};
+use crate::netlink::message::{Message, neighbour_header};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::operations::Operation;
 use crate::types::{self, Address, Mac, octets};
@@ -22,14 +22,14 @@ pub fn message(operation: &Operation, vxlan: u32) -> Result<Message, String> {
             IpAddr::V4(_) => nl::AF_INET,
             IpAddr::V6(_) => nl::AF_INET6,
         };
-        Message::new(kind, flags, &neighbour_fixed(family, vxlan, state, 0))
+        Message::new(kind, flags, &neighbour_header(family, vxlan, state, 0))
             .attribute(nl::NDA_DST, &octets(address))
     };
     Ok(match operation {
         Operation::FdbPut(entry) | Operation::FdbRemove(entry) => {
             let state = nl::NUD_PERMANENT | nl::NUD_NOARP;
-            let fixed = neighbour_fixed(nl::AF_BRIDGE, vxlan, state, nl::NTF_SELF);
-            Message::new(kind, flags, &fixed)
+            let header = neighbour_header(nl::AF_BRIDGE, vxlan, state, nl::NTF_SELF);
+            Message::new(kind, flags, &header)
                 .attribute(nl::NDA_LLADDR, &entry.mac.parse::<Mac>()?.0)
                 .attribute(nl::NDA_DST, &Ipv4Addr::read(&entry.remote)?.octets())
         }
@@ -43,7 +43,7 @@ pub fn message(operation: &Operation, vxlan: u32) -> Result<Message, String> {
 }
 
 /// Returns the sorted static forwarding entries of the VXLAN device.
-pub fn forwards(
+pub fn fdb_entries(
     socket: &mut NetlinkSocket,
     vxlan: u32,
 ) -> Result<Vec<(Mac, Ipv4Addr)>, NetlinkError> {
@@ -74,7 +74,7 @@ pub fn neighbours(
 }
 
 fn dump_request(family: u8) -> Message {
-    Message::new(nl::RTM_GETNEIGH, 0, &neighbour_fixed(family, 0, 0, 0))
+    Message::new(nl::RTM_GETNEIGH, 0, &neighbour_header(family, 0, 0, 0))
 }
 
 fn neighbour<A: Address>(body: &[u8], vxlan: u32) -> Option<(IpAddr, Mac)> {
@@ -85,13 +85,13 @@ fn neighbour<A: Address>(body: &[u8], vxlan: u32) -> Option<(IpAddr, Mac)> {
 /// Parses a permanent entry of this device and family into its flags, MAC address and attributes.
 /// Returns `None` for any other entry.
 fn entry(body: &[u8], family: u8, index: u32) -> Option<(u8, Mac, Attributes<'_>)> {
-    let (fixed, rest) = body.split_at_checked(12)?;
-    let owner = u32::from_ne_bytes(fixed[4..8].try_into().ok()?);
-    let state = u16::from_ne_bytes([fixed[8], fixed[9]]);
-    if fixed[0] != family || owner != index || state & nl::NUD_PERMANENT == 0 {
+    let (header, rest) = body.split_at_checked(12)?;
+    let link_index = u32::from_ne_bytes(header[4..8].try_into().ok()?);
+    let state = u16::from_ne_bytes([header[8], header[9]]);
+    if header[0] != family || link_index != index || state & nl::NUD_PERMANENT == 0 {
         return None;
     }
     let attributes = Attributes::new(rest);
     let mac = Mac(attributes.get(nl::NDA_LLADDR)?.try_into().ok()?);
-    Some((fixed[10], mac, attributes))
+    Some((header[10], mac, attributes))
 }

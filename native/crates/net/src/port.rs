@@ -38,7 +38,7 @@ impl<A: Address> Port<A> {
     /// registers.
     pub fn key(&self) -> Vec<u8> {
         let address = self.address.map(octets).unwrap_or_default();
-        [inner_key(self.protocol, self.number), address].concat()
+        [sandbox_port_key(self.protocol, self.number), address].concat()
     }
 
     pub fn from_key(key: &[u8]) -> Option<Self> {
@@ -65,8 +65,8 @@ impl<A: Address> fmt::Display for Port<A> {
 }
 
 /// Encodes a protocol and port as a key for a sandbox's packet filter.
-pub fn inner_key(protocol: Protocol, inner: u16) -> Vec<u8> {
-    let [high, low] = inner.to_be_bytes();
+pub fn sandbox_port_key(protocol: Protocol, port_number: u16) -> Vec<u8> {
+    let [high, low] = port_number.to_be_bytes();
     vec![protocol.number(), 0, 0, 0, high, low, 0, 0]
 }
 

@@ -20,7 +20,7 @@ const BATCH_PORTS_MAX: usize = 1024;
 pub type BatchResult = Result<Vec<Result<(), SandboxError>>, SandboxError>;
 
 /// The state that a batch changes.
-pub struct PortRun<'a> {
+pub struct PortBatch<'a> {
     pub host: &'a mut Host,
     pub sandboxes: &'a mut Sandboxes,
     pub ipv4: &'a mut Ports,
@@ -32,8 +32,9 @@ pub struct PortRun<'a> {
 pub fn leading_batch(operations: &[Result<Operation, Failure>]) -> Vec<&Operation> {
     let mut kind = None;
     let mut seen = HashSet::new();
-    let read = operations.iter().map_while(|read| read.as_ref().ok());
-    read.take(BATCH_PORTS_MAX)
+    let parsed = operations.iter().map_while(|parsed| parsed.as_ref().ok());
+    parsed
+        .take(BATCH_PORTS_MAX)
         .take_while(|next| {
             let (Operation::PortPut(PortPut {
                 protocol,
@@ -59,22 +60,22 @@ pub fn leading_batch(operations: &[Result<Operation, Failure>]) -> Vec<&Operatio
         .collect()
 }
 
-impl PortRun<'_> {
+impl PortBatch<'_> {
     /// Applies the operations that `leading_batch` returned, and returns the failure of each.
-    pub fn apply(&mut self, run: &[&Operation]) -> Vec<Option<Failure>> {
-        let results = match self.batch(run) {
+    pub fn apply(&mut self, port_operations: &[&Operation]) -> Vec<Option<Failure>> {
+        let results = match self.batch(port_operations) {
             Ok(results) => results,
-            Err(error) if run.len() == 1 => vec![Err(error)],
+            Err(error) if port_operations.len() == 1 => vec![Err(error)],
             // Retry each operation separately, so that one broken network does not fail the ports
             // of other networks.
             Err(_) => {
-                return run
+                return port_operations
                     .iter()
                     .flat_map(|single| self.apply(&[single]))
                     .collect();
             }
         };
-        let failures = results.into_iter().zip(run);
+        let failures = results.into_iter().zip(port_operations);
         failures
             .map(|(result, operation)| {
                 result
@@ -84,12 +85,12 @@ impl PortRun<'_> {
             .collect()
     }
 
-    fn batch(&mut self, run: &[&Operation]) -> BatchResult {
+    fn batch(&mut self, port_operations: &[&Operation]) -> BatchResult {
         // Both are indexed by address family: IPv4, then IPv6.
         let mut puts = [Vec::new(), Vec::new()];
         let mut removals = [Vec::new(), Vec::new()];
-        let mut families = Vec::with_capacity(run.len());
-        for operation in run {
+        let mut families = Vec::with_capacity(port_operations.len());
+        for operation in port_operations {
             let family = |address: &Option<String>| {
                 usize::from(address.as_ref().is_some_and(|text| text.contains(':')))
             };
@@ -113,7 +114,7 @@ impl PortRun<'_> {
             stale,
         } = self;
         // IPv4 goes first, because its wildcard socket reserves the port for both families.
-        let results = if run[0].is_removal() {
+        let results = if port_operations[0].is_removal() {
             [
                 ipv4.remove(host, sandboxes, &removals[0], stale)?,
                 ipv6.remove(host, &removals[1])?,

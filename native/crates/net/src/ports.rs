@@ -10,7 +10,7 @@ use crate::netfilter::transaction::{Data, Element};
 use crate::netlink::constants::AF_INET;
 use crate::netlink::socket::NetlinkError;
 use crate::operations::{PortPut, PortRemove, Protocol, Target};
-use crate::port::{Port, inner_key};
+use crate::port::{Port, sandbox_port_key};
 use crate::port_run::BatchResult;
 use crate::reservation::{self, Reservation};
 use crate::sandboxes::Sandboxes;
@@ -84,7 +84,7 @@ impl Ports {
         }
         let uplinks = uplink::all(host)?;
         let before = published(host)?;
-        let mut used = inner_ports(&before);
+        let mut used = used_sandbox_ports(&before);
         let mut changes = Vec::new();
         let mut by_sandbox: BTreeMap<&str, Vec<SandboxPort>> = BTreeMap::new();
         let mut plan = |requested: &&PortPut| {
@@ -112,22 +112,22 @@ impl Ports {
             let host_uplink = find_uplink(&uplinks, requested.sandbox.as_deref(), &targets)?;
             self.reserve(host, port)?;
             let after = host_uplink.map(|host_uplink| {
-                let inner = inner_port(&before, &used, port, host_uplink.address);
-                let inner = SocketAddrV4::new(host_uplink.address, inner);
-                used.insert((port.protocol, inner));
+                let destination = choose_sandbox_port(&before, &used, port, host_uplink.address);
+                let destination = SocketAddrV4::new(host_uplink.address, destination);
+                used.insert((port.protocol, destination));
                 if port.protocol == Protocol::Udp {
-                    stale.port(&host_uplink.sandbox, inner, &targets);
+                    stale.port(&host_uplink.sandbox, destination, &targets);
                 }
                 by_sandbox
                     .entry(&host_uplink.sandbox)
                     .or_default()
                     .push(SandboxPort {
                         protocol: port.protocol,
-                        number: inner.port(),
+                        number: destination.port(),
                         targets,
                         keeps_client: requested.keeps_client,
                     });
-                inner
+                destination
             });
             changes.push(Change::new(&before, port, after));
             Ok(())
@@ -234,10 +234,10 @@ impl Ports {
         // Cache per sandbox: each chain's target map or single target, and the ports that preserve
         // the client's address.
         let mut sandbox_cache = HashMap::new();
-        for (port, inner) in published::<Ipv4Addr>(host)? {
+        for (port, destination) in published::<Ipv4Addr>(host)? {
             let host_uplink = uplinks
                 .iter()
-                .find(|host_uplink| host_uplink.address == *inner.ip());
+                .find(|host_uplink| host_uplink.address == *destination.ip());
             let mut targets = Vec::new();
             let mut keeps_client = false;
             if let Some(host_uplink) = host_uplink
@@ -245,29 +245,38 @@ impl Ports {
             {
                 let filter = &mut sandbox.filter;
                 if !sandbox_cache.contains_key(host_uplink.sandbox.as_str()) {
-                    let kept = filter.elements(AF_INET, CLIENT_PRESERVING_PORTS)?;
-                    let kept: HashSet<_> = kept.into_iter().map(|element| element.key).collect();
+                    let client_preserving = filter.elements(AF_INET, CLIENT_PRESERVING_PORTS)?;
+                    let client_preserving: HashSet<_> = client_preserving
+                        .into_iter()
+                        .map(|element| element.key)
+                        .collect();
                     sandbox_cache.insert(
                         host_uplink.sandbox.as_str(),
-                        (filter.lookups(AF_INET)?, filter.constants(AF_INET)?, kept),
+                        (
+                            filter.lookups(AF_INET)?,
+                            filter.constants(AF_INET)?,
+                            client_preserving,
+                        ),
                     );
                 }
-                let (maps, singles, kept) = &sandbox_cache[host_uplink.sandbox.as_str()];
-                keeps_client = kept.contains(&inner_key(port.protocol, inner.port()));
-                let chain = port_chain_name(port.protocol, inner.port());
+                let (maps, single_targets, client_preserving) =
+                    &sandbox_cache[host_uplink.sandbox.as_str()];
+                keeps_client = client_preserving
+                    .contains(&sandbox_port_key(port.protocol, destination.port()));
+                let chain = port_chain_name(port.protocol, destination.port());
                 if let Some(map) = maps.get(&chain) {
                     let elements = filter.elements(AF_INET, map)?;
                     let read = elements.iter().filter_map(parse_target::<Ipv4Addr>);
                     targets.extend(read.map(SocketAddr::from).map(TargetSnapshot::from));
                     targets.sort_unstable();
                 } else if let Some(&[a, b, c, d, high, low]) =
-                    singles.get(&chain).map(Vec::as_slice)
+                    single_targets.get(&chain).map(Vec::as_slice)
                 {
                     let target = SocketAddr::from(([a, b, c, d], u16::from_be_bytes([high, low])));
                     targets.push(target.into());
                 }
             } else if host_uplink.is_none() {
-                targets.push(SocketAddr::from(inner).into());
+                targets.push(SocketAddr::from(destination).into());
             }
             found.insert(port, (targets, keeps_client));
         }
@@ -350,14 +359,17 @@ pub fn published<A: Address>(host: &mut Host) -> Result<Published<A>, NetlinkErr
 /// Chooses the port number that represents a published port inside its sandbox. If the same number
 /// is published on two host addresses, each needs its own sandbox port. The current number is
 /// preferred, then the published number, then the highest free number.
-fn inner_port(
+fn choose_sandbox_port(
     published: &Published<Ipv4Addr>,
     used: &HashSet<(Protocol, SocketAddrV4)>,
     port: Port,
     sandbox: Ipv4Addr,
 ) -> u16 {
-    if let Some(inner) = published.get(&port).filter(|inner| *inner.ip() == sandbox) {
-        return inner.port();
+    if let Some(destination) = published
+        .get(&port)
+        .filter(|destination| *destination.ip() == sandbox)
+    {
+        return destination.port();
     }
     std::iter::once(port.number)
         .chain((1..=u16::MAX).rev())
@@ -366,10 +378,10 @@ fn inner_port(
 }
 
 /// Returns the sandbox ports that are in use.
-fn inner_ports(published: &Published<Ipv4Addr>) -> HashSet<(Protocol, SocketAddrV4)> {
+fn used_sandbox_ports(published: &Published<Ipv4Addr>) -> HashSet<(Protocol, SocketAddrV4)> {
     published
         .iter()
-        .map(|(port, inner)| (port.protocol, *inner))
+        .map(|(port, destination)| (port.protocol, *destination))
         .collect()
 }
 
@@ -410,35 +422,37 @@ fn find_uplink<'a>(
 
 fn put_targets(sandbox: &mut NamedNetns, ports: &[SandboxPort]) -> Result<(), SandboxError> {
     services::prepare(sandbox)?;
-    let port_key = |port: &SandboxPort| inner_key(port.protocol, port.number);
+    let port_key = |port: &SandboxPort| sandbox_port_key(port.protocol, port.number);
     let masqueraded = ports
         .iter()
         .filter(|port| !port.keeps_client)
         .map(port_key)
         .collect();
-    let no_longer_kept = find_all(sandbox, CLIENT_PRESERVING_PORTS, &masqueraded)?;
-    Ok(sandbox.filter.change(services::structure, |transaction| {
-        for port in ports {
-            let chain = port_chain_name(port.protocol, port.number);
-            let targets: Vec<_> = port.targets.iter().copied().map(target_bytes).collect();
-            let matcher = |rule: Expressions| rule.protocol(port.protocol);
-            // The kernel scans all sets to add one, so a map for every port of a large range would take quadratic time.
-            if let [target] = &targets[..] {
-                transaction.chain(&chain);
-                transaction.redirect_rule::<Ipv4Addr>(&chain, target, true, matcher);
-            } else {
-                transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, matcher);
+    let no_longer_preserving = find_all(sandbox, CLIENT_PRESERVING_PORTS, &masqueraded)?;
+    Ok(sandbox
+        .filter
+        .change(services::define_table, |transaction| {
+            for port in ports {
+                let chain = port_chain_name(port.protocol, port.number);
+                let targets: Vec<_> = port.targets.iter().copied().map(target_bytes).collect();
+                let matcher = |rule: Expressions| rule.protocol(port.protocol);
+                // The kernel scans all sets to add one, so a map for every port of a large range would take quadratic time.
+                if let [target] = &targets[..] {
+                    transaction.chain(&chain);
+                    transaction.redirect_rule::<Ipv4Addr>(&chain, target, true, matcher);
+                } else {
+                    transaction.round_robin::<Ipv4Addr>(&chain, &targets, true, matcher);
+                }
+                transaction.put_jump(PORTS, &port_key(port), &chain);
+                if port.keeps_client {
+                    transaction.put(
+                        CLIENT_PRESERVING_PORTS,
+                        &[Element::new(port_key(port), Data::None)],
+                    );
+                }
             }
-            transaction.put_jump(PORTS, &port_key(port), &chain);
-            if port.keeps_client {
-                transaction.put(
-                    CLIENT_PRESERVING_PORTS,
-                    &[Element::new(port_key(port), Data::None)],
-                );
-            }
-        }
-        transaction.remove(CLIENT_PRESERVING_PORTS, &no_longer_kept);
-    })?)
+            transaction.remove(CLIENT_PRESERVING_PORTS, &no_longer_preserving);
+        })?)
 }
 
 /// Returns the elements of a sandbox's set that have one of these keys.
@@ -471,9 +485,9 @@ fn apply_changes(
         if port.protocol == Protocol::Udp {
             stale.published(*port, *after);
         }
-        if let Some(inner) = before.filter(|_| before != after) {
-            let keys = unused.entry(*inner.ip()).or_default();
-            keys.insert(inner_key(port.protocol, inner.port()));
+        if let Some(destination) = before.filter(|_| before != after) {
+            let keys = unused.entry(*destination.ip()).or_default();
+            keys.insert(sandbox_port_key(port.protocol, destination.port()));
         }
     }
     for host_uplink in uplinks {
@@ -489,9 +503,9 @@ fn apply_changes(
 /// Removes the rules of the sandbox ports with these keys.
 fn remove_targets(sandbox: &mut NamedNetns, keys: &HashSet<Vec<u8>>) -> Result<(), NetlinkError> {
     let jumps = find_all(sandbox, PORTS, keys)?;
-    let kept = find_all(sandbox, CLIENT_PRESERVING_PORTS, keys)?;
+    let client_preserving = find_all(sandbox, CLIENT_PRESERVING_PORTS, keys)?;
     sandbox.filter.commit(AF_INET, |transaction| {
-        transaction.remove(CLIENT_PRESERVING_PORTS, &kept);
+        transaction.remove(CLIENT_PRESERVING_PORTS, &client_preserving);
         transaction.remove(PORTS, &jumps);
         for jump in &jumps {
             if let Data::Chain(chain) = &jump.data {
@@ -521,8 +535,8 @@ pub fn publish<A: Address>(host: &mut Host, changes: &[Change<A>]) -> Result<(),
     })
 }
 
-fn port_chain_name(protocol: Protocol, inner: u16) -> String {
-    format!("port-{inner}-{protocol}")
+fn port_chain_name(protocol: Protocol, destination: u16) -> String {
+    format!("port-{destination}-{protocol}")
 }
 
 /// Encodes an address and port as an nftables value. Each is padded to whole registers.
@@ -566,7 +580,7 @@ mod tests {
             (one, SocketAddrV4::new(sandbox, 80)),
             (port(None, 81), SocketAddrV4::new(sandbox, u16::MAX)),
         ]);
-        let used = inner_ports(&published);
+        let used = used_sandbox_ports(&published);
         for (port, at, expected) in [
             (one, sandbox, 80),
             (two, sandbox, u16::MAX - 1),
@@ -575,7 +589,7 @@ mod tests {
             (port(None, 82), sandbox, 82),
         ] {
             assert_eq!(
-                inner_port(&published, &used, port, at),
+                choose_sandbox_port(&published, &used, port, at),
                 expected,
                 "{port} {at}"
             );

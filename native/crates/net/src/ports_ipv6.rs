@@ -74,7 +74,8 @@ impl Ipv6Ports {
         };
         let results = requested.iter().map(plan).collect();
         if !changes.is_empty() {
-            host.filter.commit(AF_INET6, host_filter::structure_ipv6)?;
+            host.filter
+                .commit(AF_INET6, host_filter::define_ipv6_table)?;
             publish(host, &changes)?;
         }
         Ok(results)

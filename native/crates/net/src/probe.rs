@@ -14,7 +14,7 @@ const ICMP_HEADER_BYTES: usize = 8;
 const ECHO_REQUEST: u8 = 8;
 const ECHO_REPLY: u8 = 0;
 /// The number of attempts per target. Only targets that did not reply are retried.
-const ROUNDS: u32 = 2;
+const ATTEMPTS: u32 = 2;
 /// The maximum number of targets in one call.
 const TARGETS_MAX: usize = 10_000;
 /// The maximum timeout of one call.
@@ -84,17 +84,17 @@ pub fn ping(
     let socket = UdpSocket::from(socket);
     let identifier = RandomState::new().hash_one(0) as u16;
     let mut answered = vec![false; targets.len()];
-    for _ in 0..ROUNDS {
-        for (number, target) in (0u16..).zip(targets) {
-            if !answered[usize::from(number)] {
+    for _ in 0..ATTEMPTS {
+        for (sequence, target) in (0u16..).zip(targets) {
+            if !answered[usize::from(sequence)] {
                 // A packet that is too large or has no route simply counts as unanswered.
                 let _ = socket.send_to(
-                    &request(identifier, number, target.bytes),
+                    &request(identifier, sequence, target.bytes),
                     SocketAddrV4::new(target.address, 0),
                 );
             }
         }
-        collect_replies(&socket, identifier, &mut answered, timeout / ROUNDS)?;
+        collect_replies(&socket, identifier, &mut answered, timeout / ATTEMPTS)?;
         if answered.iter().all(|answered| *answered) {
             break;
         }
@@ -118,8 +118,8 @@ fn collect_replies(
         socket.set_read_timeout(Some(remaining))?;
         match socket.recv(&mut packet) {
             Ok(length) => {
-                if let Some(number) = parse_reply(&packet[..length], identifier)
-                    && let Some(answered) = answered.get_mut(usize::from(number))
+                if let Some(sequence) = parse_reply(&packet[..length], identifier)
+                    && let Some(answered) = answered.get_mut(usize::from(sequence))
                 {
                     *answered = true;
                 }
@@ -138,12 +138,12 @@ fn collect_replies(
 }
 
 /// Builds an ICMP echo request that fills an IP packet of `bytes` bytes.
-fn request(identifier: u16, number: u16, bytes: usize) -> Vec<u8> {
+fn request(identifier: u16, sequence: u16, bytes: usize) -> Vec<u8> {
     let length = bytes.saturating_sub(IP_HEADER_BYTES).max(ICMP_HEADER_BYTES);
     let mut message = vec![0; length];
     message[0] = ECHO_REQUEST;
     message[4..6].copy_from_slice(&identifier.to_be_bytes());
-    message[6..8].copy_from_slice(&number.to_be_bytes());
+    message[6..8].copy_from_slice(&sequence.to_be_bytes());
     let sum = checksum(&message);
     message[2..4].copy_from_slice(&sum.to_be_bytes());
     message

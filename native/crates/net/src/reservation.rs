@@ -22,7 +22,7 @@ pub fn reserve(port: Port) -> io::Result<Reservation> {
     let socket = match bind(port, false) {
         // Connections of a server that has exited may still be in TIME_WAIT, which should not block
         // the reservation.
-        Err(error) if in_use(&error) && port.protocol == Protocol::Tcp => {
+        Err(error) if is_address_in_use(&error) && port.protocol == Protocol::Tcp => {
             let probe = bind(port, true)?;
             if let Some(probe) = &probe {
                 net::listen(probe, 0)?;
@@ -41,7 +41,7 @@ pub fn reserve_ipv6(protocol: Protocol, address: Ipv6Addr, port: u16) -> io::Res
     Ok(Reservation { _socket: socket })
 }
 
-fn in_use(error: &io::Error) -> bool {
+fn is_address_in_use(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::EADDRINUSE)
 }
 

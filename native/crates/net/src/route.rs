@@ -2,7 +2,7 @@
 
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants as nl;
-use crate::netlink::message::{Message, route_fixed};
+use crate::netlink::message::{Message, route_header};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket, ignore};
 use crate::types::{Address, Cidr, octets};
 use std::net::Ipv4Addr;
@@ -40,7 +40,7 @@ pub fn remove(
     let request = Message::new(
         libc::RTM_DELROUTE,
         0,
-        &route_fixed(nl::AF_INET, to.prefix_length),
+        &route_header(nl::AF_INET, to.prefix_length),
     )
     .attribute(nl::RTA_DST, &to.address.octets())
     .attribute(nl::RTA_GATEWAY, &gateway.octets())
@@ -54,7 +54,7 @@ pub fn add_local(
     address: Ipv4Addr,
     device: u32,
 ) -> Result<(), NetlinkError> {
-    let mut header = route_fixed(nl::AF_INET, Ipv4Addr::BITS as u8);
+    let mut header = route_header(nl::AF_INET, Ipv4Addr::BITS as u8);
     // The fields are rtm_table, rtm_scope and rtm_type.
     (header[4], header[6], header[7]) =
         (libc::RT_TABLE_LOCAL, libc::RT_SCOPE_HOST, libc::RTN_LOCAL);
@@ -70,7 +70,7 @@ pub fn direct<A: Address>(to: Cidr<A>, device: u32) -> Message {
 }
 
 fn message<A: Address>(flags: u16, to: Cidr<A>, device: u32) -> Message {
-    let header = route_fixed(A::FAMILY, to.prefix_length);
+    let header = route_header(A::FAMILY, to.prefix_length);
     Message::new(nl::RTM_NEWROUTE, nl::NLM_F_CREATE | flags, &header)
         .attribute(nl::RTA_DST, &octets(to.address))
         .u32(nl::RTA_OIF, device)
@@ -78,7 +78,7 @@ fn message<A: Address>(flags: u16, to: Cidr<A>, device: u32) -> Message {
 
 /// Lists the IPv4 routes in the main table that have a single output device.
 pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Route>, NetlinkError> {
-    let request = Message::new(nl::RTM_GETROUTE, 0, &route_fixed(nl::AF_INET, 0));
+    let request = Message::new(nl::RTM_GETROUTE, 0, &route_header(nl::AF_INET, 0));
     socket.dump(&request, |body| {
         let (header, rest) = body.split_at_checked(12)?;
         let attributes = Attributes::new(rest);

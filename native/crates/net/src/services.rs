@@ -14,8 +14,8 @@ use crate::netfilter::expressions::{
     IPV6_DESTINATION, IPV6_SOURCE, Meta, interface_key,
 };
 use crate::netfilter::transaction::{
-    ADDRESS, AFTER_ROUTING, BEFORE_ROUTING, CHAIN, Data, Element, INBOUND_AFTER_CONNTRACK, Kind,
-    PROTOCOL_PORT, Transaction,
+    ADDRESS, AFTER_ROUTING, BEFORE_ROUTING, CHAIN, Data, DataType, Element,
+    INBOUND_AFTER_CONNTRACK, PROTOCOL_PORT, Transaction,
 };
 use crate::netlink::constants::{AF_INET, AF_INET6};
 use crate::netlink::socket::NetlinkError;
@@ -47,7 +47,7 @@ pub const HOST_GATEWAY: &str = "host-gateway";
 const EVERY_ADDRESS: [u8; 4] = [0; 4];
 
 /// Creates the IPv4 table of a sandbox with its fixed rules.
-pub fn structure(transaction: &mut Transaction) {
+pub fn define_table(transaction: &mut Transaction) {
     transaction.table();
     transaction.set(SERVICES, ADDRESS, Some(CHAIN));
     transaction.set(PORTS, PROTOCOL_PORT, Some(CHAIN));
@@ -56,43 +56,43 @@ pub fn structure(transaction: &mut Transaction) {
     transaction.set(MASQUERADED, ADDRESS, None);
     transaction.base_chain("arriving", BEFORE_ROUTING);
     transaction.rule("arriving", |rule| {
-        rule.load(0, IP_DESTINATION).follow(SERVICES, 0)
+        rule.load(0, IP_DESTINATION).jump_by_map(SERVICES, 0)
     });
     transaction.rule("arriving", |rule| {
         match_interface(rule, Meta::InputName, GATEWAY)
             .to_local_address()
             .protocol_and_port()
-            .follow(PORTS, 0)
+            .jump_by_map(PORTS, 0)
     });
     add_reply_rules(transaction);
     transaction.set(ROUTED, ADDRESS, Some(CHAIN));
     transaction.set(HOST_ADDRESSES, ADDRESS, None);
     transaction.base_chain("leaving", AFTER_ROUTING);
     transaction.rule("leaving", |rule| {
-        rule.put(0, &EVERY_ADDRESS).follow(ROUTED, 0)
+        rule.put(0, &EVERY_ADDRESS).jump_by_map(ROUTED, 0)
     });
     transaction.rule("leaving", |rule| {
         match_interface(rule, Meta::OutputName, GATEWAY).masquerade()
     });
     transaction.set(HOST_GATEWAY, ADDRESS, None);
     transaction.rule("leaving", |rule| {
-        rule.load(0, IP_SOURCE).is_in(HOST_GATEWAY, 0).masquerade()
+        rule.load(0, IP_SOURCE).in_set(HOST_GATEWAY, 0).masquerade()
     });
     // Link-local source addresses are always masqueraded, because every host uses the same ones.
     transaction.rule("leaving", |rule| {
         rule.load(0, IP_SOURCE)
             .mask(0, &[255, 255, 0, 0])
-            .differs(0, &[169, 254, 0, 0])
+            .not_equals(0, &[169, 254, 0, 0])
             .original_destination(0)
-            .is_in(MASQUERADED, 0)
+            .in_set(MASQUERADED, 0)
             .meta(0, Meta::Protocol)
             .original_port(1)
-            .is_in(CLIENT_PRESERVING_PORTS, 0)
+            .in_set(CLIENT_PRESERVING_PORTS, 0)
             .verdict(NF_ACCEPT)
     });
     transaction.rule("leaving", |rule| {
         rule.original_destination(0)
-            .is_in(MASQUERADED, 0)
+            .in_set(MASQUERADED, 0)
             .masquerade()
     });
     // Masquerade connections that were load-balanced back to the client itself. The client would
@@ -100,20 +100,20 @@ pub fn structure(transaction: &mut Transaction) {
     transaction.rule("leaving", |rule| {
         rule.load(0, IP_SOURCE)
             .load(1, IP_DESTINATION)
-            .is_in(CONTAINERS, 0)
+            .in_set(CONTAINERS, 0)
             .masquerade()
     });
 }
 
 /// Creates the IPv6 table of a sandbox with its fixed rules.
-pub fn structure_ipv6(transaction: &mut Transaction) {
-    let address = Kind::address::<Ipv6Addr>();
+pub fn define_ipv6_table(transaction: &mut Transaction) {
+    let address = DataType::address::<Ipv6Addr>();
     transaction.table();
     transaction.set(SERVICES, address, Some(CHAIN));
     transaction.set(CONTAINERS, address.and(address), None);
     transaction.base_chain("arriving", BEFORE_ROUTING);
     transaction.rule("arriving", |rule| {
-        rule.load(0, IPV6_DESTINATION).follow(SERVICES, 0)
+        rule.load(0, IPV6_DESTINATION).jump_by_map(SERVICES, 0)
     });
     transaction.base_chain("leaving", AFTER_ROUTING);
     transaction.rule("leaving", |rule| {
@@ -122,7 +122,7 @@ pub fn structure_ipv6(transaction: &mut Transaction) {
     transaction.rule("leaving", |rule| {
         rule.load(0, IPV6_SOURCE)
             .load(4, IPV6_DESTINATION)
-            .is_in(CONTAINERS, 0)
+            .in_set(CONTAINERS, 0)
             .masquerade()
     });
 }
@@ -145,7 +145,7 @@ fn add_reply_rules(transaction: &mut Transaction) {
         match_interface(rule, Meta::InputName, BRIDGE)
             .direction(Direction::ToClient)
             .connection(0, Connection::Mark)
-            .differs(0, &[0; 4])
+            .not_equals(0, &[0; 4])
             .set_frame(FRAME_DESTINATION, 0)
     });
 }
@@ -157,7 +157,7 @@ fn match_interface(rule: Expressions, key: Meta, name: &str) -> Expressions {
 /// Sets up routing and NAT in a sandbox. This runs once each time the sandbox is opened.
 pub fn prepare(sandbox: &mut NamedNetns) -> Result<(), SandboxError> {
     if !sandbox.filter.is_prepared() {
-        sandbox.filter.prepare(structure)?;
+        sandbox.filter.prepare(define_table)?;
         namespace::inside(&sandbox.namespace, settings::configure_sandbox)?;
     }
     Ok(())
@@ -175,7 +175,7 @@ pub fn set_routed(
     if jump_entries.is_empty() && host_addresses.is_none() {
         return Ok(());
     }
-    sandbox.filter.change(structure, |transaction| {
+    sandbox.filter.change(define_table, |transaction| {
         transaction.remove(ROUTED, &jump_entries);
         transaction.remove(HOST_ADDRESSES, &old_addresses);
         let Some(host_addresses) = host_addresses else {
@@ -190,7 +190,7 @@ pub fn set_routed(
         transaction.rule(ROUTED, |rule| {
             match_interface(rule, Meta::OutputName, GATEWAY)
                 .load(0, IP_DESTINATION)
-                .is_in(HOST_ADDRESSES, 0)
+                .in_set(HOST_ADDRESSES, 0)
                 .masquerade()
         });
         transaction.rule(ROUTED, |rule| {
@@ -219,14 +219,14 @@ pub fn put<A: Address>(
         // The bridge answers pings itself.
         let icmp = if A::IS_IPV6 { 58 } else { 1 };
         transaction.round_robin::<A>(&chain, &backends, false, |rule| {
-            rule.meta(0, Meta::Protocol).differs(0, &[icmp])
+            rule.meta(0, Meta::Protocol).not_equals(0, &[icmp])
         });
         transaction.put_jump(SERVICES, &octets(address), &chain);
     };
     let single = Cidr::single(address);
     let mut add = link::add_address(bridge.index, single, address);
     if A::IS_IPV6 {
-        sandbox.filter.commit(AF_INET6, structure_ipv6)?;
+        sandbox.filter.commit(AF_INET6, define_ipv6_table)?;
         sandbox.filter.commit(AF_INET6, change)?;
         // A preferred lifetime of 0 keeps the sandbox from using the address as a source. The valid
         // lifetime is infinite.
@@ -234,7 +234,7 @@ pub fn put<A: Address>(
         add = add.attribute(libc::IFA_CACHEINFO, &lifetimes);
     } else {
         prepare(sandbox)?;
-        sandbox.filter.change(structure, change)?;
+        sandbox.filter.change(define_table, change)?;
     }
     if !link::addresses(&mut sandbox.socket, bridge.index)?.contains(&single) {
         sandbox.socket.request(&add)?;
@@ -300,7 +300,7 @@ pub fn all<A: Address>(
 /// The entry is harmless afterwards and is never removed.
 pub fn add_container_ipv6(filter: &mut Filter, address: Ipv6Addr) -> Result<(), NetlinkError> {
     let pair = Element::new(address.octets().repeat(2), Data::None);
-    filter.commit(AF_INET6, structure_ipv6)?;
+    filter.commit(AF_INET6, define_ipv6_table)?;
     filter.commit(AF_INET6, |transaction| transaction.put(CONTAINERS, &[pair]))
 }
 
@@ -320,7 +320,7 @@ pub fn add_container(
     if removed == [added.clone()] {
         return Ok(Vec::new());
     }
-    sandbox.filter.change(structure, |transaction| {
+    sandbox.filter.change(define_table, |transaction| {
         transaction.remove(CONTAINERS, &removed);
         transaction.put(CONTAINERS, std::slice::from_ref(&added));
     })?;

@@ -111,7 +111,7 @@ pub fn read(
                 mtu: device.mtu,
             });
         }
-        snapshot.fdb = peers::forwards(socket, device.index)?
+        snapshot.fdb = peers::fdb_entries(socket, device.index)?
             .into_iter()
             .map(|(mac, remote)| FdbEntry {
                 mac: mac.to_string(),

@@ -104,7 +104,7 @@ impl StaleFlows {
             return Ok(());
         }
         let mut changes = Changes::default();
-        for host_address in link::own_addresses(&mut host.socket)? {
+        for host_address in link::local_addresses(&mut host.socket)? {
             let is_on_address =
                 |port: &Port| port.address.is_none_or(|address| address == host_address);
             for (port, sandbox) in self.host.iter().filter(|(port, _)| is_on_address(port)) {

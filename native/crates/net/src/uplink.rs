@@ -99,10 +99,10 @@ pub fn add(
     let bridge = config
         .bridge
         .as_deref()
-        .map(|name| host_bridge::require_own(host, name))
+        .map(|name| host_bridge::require_managed_bridge(host, name))
         .transpose()?;
     services::prepare(sandbox)?;
-    host.filter.prepare(host_filter::structure)?;
+    host.filter.prepare(host_filter::define_table)?;
     let existing = link::find(&mut host.socket, device)?;
     let sandbox_end = link::find(&mut sandbox.socket, GATEWAY)?;
     let is_reusable = match (&existing, &sandbox_end) {
@@ -153,7 +153,7 @@ pub fn add(
             transaction.put(set, after.as_slice());
         })?;
     }
-    let mut host_addresses = link::own_addresses(&mut host.socket)?;
+    let mut host_addresses = link::local_addresses(&mut host.socket)?;
     host_addresses.sort_unstable();
     host_addresses.dedup();
     services::set_routed(sandbox, config.routed.then_some(host_addresses.as_slice()))?;

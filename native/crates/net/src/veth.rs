@@ -5,7 +5,7 @@ use crate::interface::{self, Sysctl};
 use crate::link::{self, Link, require};
 use crate::namespace;
 use crate::netlink::constants as nl;
-use crate::netlink::message::{Message, link_fixed, neighbour_fixed};
+use crate::netlink::message::{Message, link_header, neighbour_header};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::types::{Cidr, Mac};
 use std::io;
@@ -92,7 +92,7 @@ pub fn connect(
             &Message::new(
                 nl::RTM_NEWNEIGH,
                 nl::NLM_F_CREATE | nl::NLM_F_REPLACE,
-                &neighbour_fixed(nl::AF_BRIDGE, port.index, nl::NUD_NOARP, nl::NTF_MASTER),
+                &neighbour_header(nl::AF_BRIDGE, port.index, nl::NUD_NOARP, nl::NTF_MASTER),
             )
             .attribute(nl::NDA_LLADDR, &endpoint.mac.0),
         )?;
@@ -159,7 +159,7 @@ pub fn set_flags(
     index: u32,
     flags: PortFlags,
 ) -> Result<(), NetlinkError> {
-    let request = Message::new(nl::RTM_SETLINK, 0, &link_fixed(nl::AF_BRIDGE, index, 0, 0));
+    let request = Message::new(nl::RTM_SETLINK, 0, &link_header(nl::AF_BRIDGE, index, 0, 0));
     socket.request(&request.nest(nl::IFLA_PROTINFO, |port| {
         port.u8(nl::IFLA_BRPORT_LEARNING, flags.learning.into())
             .u8(nl::IFLA_BRPORT_UNICAST_FLOOD, flags.unknown_unicast.into())

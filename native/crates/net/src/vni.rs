@@ -26,7 +26,7 @@ pub fn add_vxlan(
     let deadline = Instant::now() + VNI_WAIT;
     loop {
         match sandbox::add_vxlan(&mut host.socket, sandboxes.require(name)?, config, mtu) {
-            Err(SandboxError::Kernel(error)) if error.is(libc::EEXIST) => {
+            Err(SandboxError::Kernel(error)) if error.has_errno(libc::EEXIST) => {
                 if let Some(holder) = holder(host, sandboxes, name, config)? {
                     return Err(SandboxError::Conflict(format!(
                         "VNI {} on port {} is taken by {holder}; remove that first",

@@ -10,7 +10,7 @@ use crate::sys::{file, process};
 use shoal_net::link::{self, Link};
 use shoal_net::netlink::attributes::Attributes;
 use shoal_net::netlink::constants as nl;
-use shoal_net::netlink::message::{Message, address_fixed};
+use shoal_net::netlink::message::{Message, address_header};
 use shoal_net::netlink::socket::{NetlinkError, NetlinkSocket};
 use shoal_protocol::oci::NetDevice;
 use shoal_protocol::{Failure, FailureCode, WithContext};
@@ -125,7 +125,7 @@ impl Address {
     }
 
     fn request(&self, index: u32) -> Message {
-        let fixed = address_fixed(self.family, self.prefix_length, index);
+        let fixed = address_header(self.family, self.prefix_length, index);
         let flags = nl::NLM_F_CREATE | nl::NLM_F_REPLACE;
         let header = Message::new(nl::RTM_NEWADDR, flags, &fixed).u32(nl::IFA_FLAGS, self.flags);
         self.attributes

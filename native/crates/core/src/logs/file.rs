@@ -76,7 +76,7 @@ impl LogFile {
         let mut record = std::mem::take(&mut self.record);
         record.clear();
         let mut records = 0;
-        let ending = record::ending(stream, &self.attributes, now);
+        let record_suffix = record::record_suffix(stream, &self.attributes, now);
         for piece in pieces {
             if self
                 .size_max
@@ -87,7 +87,7 @@ impl LogFile {
                 records = 0;
                 self.rotate();
             }
-            record::append_record(&mut record, piece, &ending);
+            record::append_record(&mut record, piece, &record_suffix);
             records += 1;
             if record.len() >= BATCH_BYTES_MAX {
                 self.flush(&record, records);

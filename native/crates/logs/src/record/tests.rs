@@ -10,7 +10,7 @@ fn record_matches_dockers_encoding() {
     append_record(
         &mut to,
         b"a\"b\\<&>\t\x01\xff\xe2\x82\xac\x7f\xe2\x80\xa8\r\n",
-        &ending(Stream::Stderr, "", noon),
+        &record_suffix(Stream::Stderr, "", noon),
     );
     assert_eq!(
         String::from_utf8(to).expect("utf-8"),

@@ -23,7 +23,7 @@ impl Key {
         &self.0
     }
     /// Returns whether the kernel has redacted the key, as it does in lockdown mode.
-    pub fn is_hidden(&self) -> bool {
+    pub fn is_redacted(&self) -> bool {
         self.0 == [0; KEY_BYTES]
     }
 }

@@ -26,14 +26,14 @@ use keys::Secret;
 use serde::Serialize;
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
-use xfrm::{Direction, KnownState, State};
+use xfrm::{Direction, InstalledState, State};
 
 /// The chains in Shoal's table that drop unencrypted packets.
 const INBOUND_CHAIN: &str = "encrypted-arriving";
 const OUTBOUND_CHAIN: &str = "encrypted-leaving";
 /// The packet count after which an outbound state is recreated. The kernel expires a state after
 /// 2^32 packets, and the states are checked often enough to act before that.
-const SENT_MAX: u32 = 1 << 31;
+const SENT_PACKETS_MAX: u32 = 1 << 31;
 
 /// The desired encryption configuration of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -127,13 +127,13 @@ enum Step {
 
 impl Encryption {
     /// Makes the kernel drop all unencrypted packets to the port.
-    pub fn guard(&mut self, host: &mut Host, port: u16) -> Result<(), SandboxError> {
+    pub fn require_encryption(&mut self, host: &mut Host, port: u16) -> Result<(), SandboxError> {
         let socket = self.socket(host)?;
         let existing = policies(socket).map_err(explain_unsupported)?;
         for direction in [Direction::Inbound, Direction::Outbound] {
             let replace = existing.contains(&(direction, port));
             match socket.request(&xfrm::put_policy(direction, port, replace)) {
-                Err(error) if error.is(libc::EEXIST) => {
+                Err(error) if error.has_errno(libc::EEXIST) => {
                     return Err(SandboxError::Conflict(format!(
                         "the host already has an IPsec policy for UDP port {port}; remove it, or use another --data-path-port"
                     )));
@@ -141,7 +141,7 @@ impl Encryption {
                 other => other.map_err(explain_unsupported)?,
             }
         }
-        host.filter.change(host_filter::structure, |change| {
+        host.filter.change(host_filter::define_table, |change| {
             drop_unencrypted(change, port)
         })?;
         Ok(())
@@ -151,7 +151,7 @@ impl Encryption {
     /// removed last, so that no packet is lost.
     pub fn put(&mut self, host: &mut Host, desired: DesiredEncryption) -> Result<(), SandboxError> {
         self.applied = None;
-        self.guard(host, desired.port)?;
+        self.require_encryption(host, desired.port)?;
         let socket = self.socket(host)?;
         let steps = steps(&states(socket)?, &desired.states(), desired.local)?;
         apply_steps(socket, &steps)?;
@@ -175,7 +175,7 @@ impl Encryption {
         let socket = self.socket(host)?;
         let all: Vec<Step> = states(socket)?
             .into_iter()
-            .map(|known| Step::Remove(known.state))
+            .map(|installed| Step::Remove(installed.state))
             .collect();
         apply_steps(socket, &all)?;
         // Remove the policies last, because their presence shows that the cleanup is incomplete.
@@ -196,17 +196,19 @@ impl Encryption {
         if states.is_empty() && policies.is_empty() {
             return Ok(None);
         }
-        let guarded =
+        let has_drop_rules =
             host.filter.has_rules(INBOUND_CHAIN)? && host.filter.has_rules(OUTBOUND_CHAIN)?;
-        let intact = self.applied.as_ref().filter(|desired| {
-            guarded
+        let verified_config = self.applied.as_ref().filter(|desired| {
+            has_drop_rules
                 && policies.len() == 2
                 && policies.iter().all(|(_, port)| *port == desired.port)
                 && steps(&states, &desired.states(), desired.local)
                     .is_ok_and(|remaining| remaining.is_empty())
         });
         Ok(Some(
-            intact.map(DesiredEncryption::snapshot).unwrap_or_default(),
+            verified_config
+                .map(DesiredEncryption::snapshot)
+                .unwrap_or_default(),
         ))
     }
 
@@ -266,13 +268,13 @@ fn explain_unsupported(error: NetlinkError) -> NetlinkError {
 
 /// Computes the steps that turn the current states into the desired ones.
 fn steps(
-    current: &[KnownState],
+    current: &[InstalledState],
     desired_states: &[State],
     local: Ipv4Addr,
 ) -> Result<Vec<Step>, String> {
-    let known: HashMap<_, _> = current
+    let installed: HashMap<_, _> = current
         .iter()
-        .map(|known| ((known.state.to, known.state.number), known))
+        .map(|installed| ((installed.state.to, installed.state.number), installed))
         .collect();
     let mut desired: HashMap<(Ipv4Addr, u32), &State> =
         HashMap::with_capacity(desired_states.len());
@@ -286,7 +288,7 @@ fn steps(
                 other.from, state.from
             ));
         }
-        let existing_state = known.get(&id);
+        let existing_state = installed.get(&id);
         if existing_state.is_some_and(|existing_state| is_up_to_date(existing_state, state)) {
             continue;
         }
@@ -299,17 +301,19 @@ fn steps(
     let stale = |outbound: bool| {
         current
             .iter()
-            .filter(|known| !desired.contains_key(&(known.state.to, known.state.number)))
-            .filter(move |known| (known.state.from == local) == outbound)
-            .map(|known| Step::Remove(known.state.clone()))
+            .filter(|installed| {
+                !desired.contains_key(&(installed.state.to, installed.state.number))
+            })
+            .filter(move |installed| (installed.state.from == local) == outbound)
+            .map(|installed| Step::Remove(installed.state.clone()))
     };
     let removed: Vec<Step> = stale(true).chain(stale(false)).collect();
     Ok(added.into_iter().flatten().chain(removed).collect())
 }
 
-fn is_up_to_date(known: &KnownState, desired: &State) -> bool {
-    let same_key = known.state.key == desired.key || known.state.key.is_hidden();
-    known.state.from == desired.from && same_key && known.sent < SENT_MAX
+fn is_up_to_date(installed: &InstalledState, desired: &State) -> bool {
+    let same_key = installed.state.key == desired.key || installed.state.key.is_redacted();
+    installed.state.from == desired.from && same_key && installed.sent < SENT_PACKETS_MAX
 }
 
 fn apply_steps(socket: &mut NetlinkSocket, steps: &[Step]) -> Result<(), SandboxError> {
@@ -324,7 +328,7 @@ fn apply_steps(socket: &mut NetlinkSocket, steps: &[Step]) -> Result<(), Sandbox
     for (step, rejection) in steps.iter().zip(outcomes) {
         match (step, rejection) {
             // The state has already been removed.
-            (Step::Remove(_), Some(error)) if error.is(libc::ESRCH) => {}
+            (Step::Remove(_), Some(error)) if error.has_errno(libc::ESRCH) => {}
             (_, Some(error)) => return Err(explain_unsupported(error).into()),
             (_, None) => {}
         }
@@ -332,7 +336,7 @@ fn apply_steps(socket: &mut NetlinkSocket, steps: &[Step]) -> Result<(), Sandbox
     Ok(())
 }
 
-fn states(socket: &mut NetlinkSocket) -> Result<Vec<KnownState>, NetlinkError> {
+fn states(socket: &mut NetlinkSocket) -> Result<Vec<InstalledState>, NetlinkError> {
     socket.dump(&xfrm::all_states(), xfrm::read_state)
 }
 
@@ -357,7 +361,7 @@ fn drop_unencrypted(change: &mut Transaction, port: u16) {
     change.base_chain(OUTBOUND_CHAIN, OUTBOUND_BEFORE_CONNTRACK);
     change.rule(OUTBOUND_CHAIN, |rule| {
         to_port(rule)
-            .to_be_encrypted(0)
+            .load_ipsec_flag(0)
             .equals(0, &[0])
             .verdict(NF_DROP)
     });

@@ -65,7 +65,7 @@ fn messages_match_those_of_ip_xfrm() {
     );
     assert_eq!(
         read_state(&body(&add_state(&state))),
-        Some(KnownState { state, sent: 0 })
+        Some(InstalledState { state, sent: 0 })
     );
     for direction in [Direction::Inbound, Direction::Outbound] {
         let there = body(&put_policy(direction, 4790, true));
@@ -97,14 +97,14 @@ fn wanted(remotes: &[Ipv4Addr], secrets: &[u32], sending: u32) -> DesiredEncrypt
 }
 
 /// Returns the kernel's states after applying the steps.
-fn after(current: &[KnownState], steps: &[Step]) -> Vec<KnownState> {
+fn after(current: &[InstalledState], steps: &[Step]) -> Vec<InstalledState> {
     let mut known = current.to_vec();
     for step in steps {
         match step {
             Step::Add(state) => {
                 let place = |other: &State| (other.to, other.number) == (state.to, state.number);
                 assert!(!known.iter().any(|there| place(&there.state)), "taken");
-                known.push(KnownState {
+                known.push(InstalledState {
                     state: state.clone(),
                     sent: 0,
                 });
@@ -117,7 +117,7 @@ fn after(current: &[KnownState], steps: &[Step]) -> Vec<KnownState> {
 
 /// Returns whether a node with the states `to` can decrypt packets from a node with the states
 /// `from`.
-fn can_decrypt(from: &[KnownState], to: &[KnownState]) -> bool {
+fn can_decrypt(from: &[InstalledState], to: &[InstalledState]) -> bool {
     let sent: Vec<_> = from
         .iter()
         .filter(|known| (known.state.from, known.state.to) == (ONE, TWO))
@@ -173,11 +173,11 @@ fn a_state_with_a_different_key_or_too_many_packets_is_recreated() {
     let desired = wanted(&[TWO], &[1], 1);
     let current = after(&[], &steps(&[], &desired.states(), ONE).unwrap());
     let mut used = current.clone();
-    used[1].sent = SENT_MAX;
+    used[1].sent = SENT_PACKETS_MAX;
     let mut other = current.clone();
     other[0].state.key = desired.secrets[0].key(THREE, ONE);
     for (known, at) in [(&used, 1), (&other, 0)] {
-        let state = |list: &[KnownState]| list[at].state.clone();
+        let state = |list: &[InstalledState]| list[at].state.clone();
         assert_eq!(
             steps(known, &desired.states(), ONE).unwrap(),
             [Step::Remove(state(known)), Step::Add(state(&current))]

@@ -23,7 +23,7 @@ const XFRMA_ALG_AEAD: u16 = 18;
 const PROTOCOL_ESP: u8 = 50;
 const PROTOCOL_UDP: u8 = 17;
 /// The request ID that marks Shoal's states and policies: the bytes `shoa`.
-pub const OWNER: u32 = u32::from_be_bytes(*b"shoa");
+pub const SHOAL_REQID: u32 = u32::from_be_bytes(*b"shoa");
 const ALGORITHM: &[u8] = b"rfc4106(gcm(aes))";
 const ALGORITHM_NAME_BYTES: usize = 64;
 /// The length of the integrity check value that follows each packet.
@@ -58,7 +58,7 @@ pub struct State {
 
 /// A state read from the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KnownState {
+pub struct InstalledState {
     pub state: State,
     /// The number of packets sent with this state.
     pub sent: u32,
@@ -83,13 +83,13 @@ impl<const N: usize> StructBuilder<N> {
 
 /// Adds a state.
 pub fn add_state(state: &State) -> Message {
-    let fixed = StructBuilder::<STATE_BYTES>::new()
+    let header = StructBuilder::<STATE_BYTES>::new()
         .put(56, &state.to.octets())
         .put(72, &state.number.to_be_bytes())
         .put(76, &[PROTOCOL_ESP])
         .put(80, &state.from.octets())
         .unlimited(STATE_LIFETIME_OFFSET)
-        .put(208, &OWNER.to_ne_bytes())
+        .put(208, &SHOAL_REQID.to_ne_bytes())
         .put(212, &u16::from(nl::AF_INET).to_ne_bytes());
     let mut algorithm = ALGORITHM.to_vec();
     algorithm.resize(ALGORITHM_NAME_BYTES, 0);
@@ -97,30 +97,30 @@ pub fn add_state(state: &State) -> Message {
     algorithm.extend_from_slice(&key_bits.to_ne_bytes());
     algorithm.extend_from_slice(&CHECKSUM_BITS.to_ne_bytes());
     algorithm.extend_from_slice(state.key.bytes());
-    Message::new(XFRM_MSG_NEWSA, 0, &fixed.0).attribute(XFRMA_ALG_AEAD, &algorithm)
+    Message::new(XFRM_MSG_NEWSA, 0, &header.0).attribute(XFRMA_ALG_AEAD, &algorithm)
 }
 
 /// Removes a state.
 pub fn remove_state(state: &State) -> Message {
-    let fixed = StructBuilder::<24>::new()
+    let header = StructBuilder::<24>::new()
         .put(0, &state.to.octets())
         .put(16, &state.number.to_be_bytes())
         .put(20, &u16::from(nl::AF_INET).to_ne_bytes())
         .put(22, &[PROTOCOL_ESP]);
-    Message::new(XFRM_MSG_DELSA, 0, &fixed.0).attribute(XFRMA_SRCADDR, &address(state.from))
+    Message::new(XFRM_MSG_DELSA, 0, &header.0).attribute(XFRMA_SRCADDR, &address(state.from))
 }
 
 /// Requires encryption for UDP packets to a port, from any source. Without `replace`, an existing policy is an error.
 pub fn put_policy(direction: Direction, port: u16, replace: bool) -> Message {
     const PRIORITY: u32 = 1;
-    let fixed = StructBuilder::<POLICY_BYTES>::new()
+    let header = StructBuilder::<POLICY_BYTES>::new()
         .put(0, &selector(port))
         .unlimited(POLICY_LIFETIME_OFFSET)
         .put(152, &PRIORITY.to_ne_bytes())
         .put(160, &[direction as u8]);
     let template = StructBuilder::<TEMPLATE_BYTES>::new()
         .put(20, &[PROTOCOL_ESP])
-        .put(44, &OWNER.to_ne_bytes())
+        .put(44, &SHOAL_REQID.to_ne_bytes())
         // Allow every algorithm.
         .put(52, &[0xff; 12]);
     let kind = if replace {
@@ -128,15 +128,15 @@ pub fn put_policy(direction: Direction, port: u16, replace: bool) -> Message {
     } else {
         XFRM_MSG_NEWPOLICY
     };
-    Message::new(kind, 0, &fixed.0).attribute(XFRMA_TMPL, &template.0)
+    Message::new(kind, 0, &header.0).attribute(XFRMA_TMPL, &template.0)
 }
 
 /// Removes the policy of a port.
 pub fn remove_policy(direction: Direction, port: u16) -> Message {
-    let fixed = StructBuilder::<64>::new()
+    let header = StructBuilder::<64>::new()
         .put(0, &selector(port))
         .put(60, &[direction as u8]);
-    Message::new(XFRM_MSG_DELPOLICY, 0, &fixed.0)
+    Message::new(XFRM_MSG_DELPOLICY, 0, &header.0)
 }
 
 pub fn all_states() -> Message {
@@ -148,9 +148,9 @@ pub fn all_policies() -> Message {
 }
 
 /// Parses a state. Returns `None` if it does not belong to Shoal.
-pub fn read_state(body: &[u8]) -> Option<KnownState> {
-    let (fixed, rest) = body.split_at_checked(STATE_BYTES)?;
-    if fixed[76] != PROTOCOL_ESP || fixed[208..212] != OWNER.to_ne_bytes() {
+pub fn read_state(body: &[u8]) -> Option<InstalledState> {
+    let (header, rest) = body.split_at_checked(STATE_BYTES)?;
+    if header[76] != PROTOCOL_ESP || header[208..212] != SHOAL_REQID.to_ne_bytes() {
         return None;
     }
     let attributes = Attributes::new(rest);
@@ -164,11 +164,11 @@ pub fn read_state(body: &[u8]) -> Option<KnownState> {
                 .ok()
         })
         .unwrap_or([0; KEY_BYTES]);
-    Some(KnownState {
+    Some(InstalledState {
         state: State {
-            from: read_address(fixed, 80)?,
-            to: read_address(fixed, 56)?,
-            number: u32::from_be_bytes(fixed[72..76].try_into().ok()?),
+            from: read_address(header, 80)?,
+            to: read_address(header, 56)?,
+            number: u32::from_be_bytes(header[72..76].try_into().ok()?),
             key: Key::new(key),
         },
         sent: attributes.u32(XFRMA_REPLAY_VAL).unwrap_or(0),
@@ -177,15 +177,15 @@ pub fn read_state(body: &[u8]) -> Option<KnownState> {
 
 /// Parses a policy's direction and port. Returns `None` if it does not belong to Shoal.
 pub fn read_policy(body: &[u8]) -> Option<(Direction, u16)> {
-    let (fixed, rest) = body.split_at_checked(POLICY_BYTES)?;
+    let (header, rest) = body.split_at_checked(POLICY_BYTES)?;
     let template = Attributes::new(rest).get(XFRMA_TMPL)?;
-    if template.get(44..48)? != OWNER.to_ne_bytes() {
+    if template.get(44..48)? != SHOAL_REQID.to_ne_bytes() {
         return None;
     }
     let direction = [Direction::Inbound, Direction::Outbound]
         .into_iter()
-        .find(|known| *known as u8 == fixed[160])?;
-    Some((direction, u16::from_be_bytes([fixed[32], fixed[33]])))
+        .find(|candidate| *candidate as u8 == header[160])?;
+    Some((direction, u16::from_be_bytes([header[32], header[33]])))
 }
 
 /// Builds the selector for IPv4 UDP packets to a port.

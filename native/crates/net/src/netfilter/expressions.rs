@@ -133,16 +133,16 @@ impl Expressions {
     /// Loads the connection's original destination address.
     pub fn original_destination(self, register: u32) -> Self {
         const DESTINATION: u32 = 20;
-        self.original(register, DESTINATION)
+        self.load_original_tuple(register, DESTINATION)
     }
 
     /// Loads the connection's original destination port.
     pub fn original_port(self, register: u32) -> Self {
         const DESTINATION_PORT: u32 = 12;
-        self.original(register, DESTINATION_PORT)
+        self.load_original_tuple(register, DESTINATION_PORT)
     }
 
-    fn original(self, register: u32, key: u32) -> Self {
+    fn load_original_tuple(self, register: u32, key: u32) -> Self {
         self.add("ct", |data| {
             data.be32(1, REGISTER_BASE + register)
                 .be32(2, key)
@@ -156,7 +156,7 @@ impl Expressions {
     }
 
     /// Matches if the register does not start with these bytes.
-    pub fn differs(self, register: u32, bytes: &[u8]) -> Self {
+    pub fn not_equals(self, register: u32, bytes: &[u8]) -> Self {
         self.compare(register, 1, bytes)
     }
 
@@ -231,7 +231,7 @@ impl Expressions {
     }
 
     /// Matches if the set contains the value in the registers.
-    pub fn is_in(self, set: &str, register: u32) -> Self {
+    pub fn in_set(self, set: &str, register: u32) -> Self {
         self.add("lookup", |data| {
             data.string(1, set).be32(2, REGISTER_BASE + register)
         })
@@ -253,7 +253,7 @@ impl Expressions {
     }
 
     /// Jumps to the chain that the map associates with the value in the registers.
-    pub fn follow(self, set: &str, register: u32) -> Self {
+    pub fn jump_by_map(self, set: &str, register: u32) -> Self {
         self.add("lookup", |data| {
             data.string(1, set)
                 .be32(2, REGISTER_BASE + register)
@@ -345,7 +345,7 @@ impl Expressions {
     }
 
     /// Loads one byte that is 1 if IPsec will encrypt the packet.
-    pub fn to_be_encrypted(self, register: u32) -> Self {
+    pub fn load_ipsec_flag(self, register: u32) -> Self {
         const ENCRYPTED: u32 = 4;
         self.add("rt", |data| {
             data.be32(1, REGISTER_BASE + register).be32(2, ENCRYPTED)

@@ -26,8 +26,8 @@ pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Flow>, NetlinkError> {
     socket.dump(&message(nf::IPCTNL_MSG_CT_GET), |body| {
         let attributes = Attributes::new(body.get(4..)?);
         let reply = attributes.get(nf::CTA_TUPLE_REPLY)?;
-        let (protocol, _, to) = tuple(attributes.nest(nf::CTA_TUPLE_ORIG)?)?;
-        let (_, reply_source, _) = tuple(Attributes::new(reply))?;
+        let (protocol, _, to) = parse_tuple(attributes.nest(nf::CTA_TUPLE_ORIG)?)?;
+        let (_, reply_source, _) = parse_tuple(Attributes::new(reply))?;
         Some(Flow {
             protocol,
             to,
@@ -50,7 +50,7 @@ pub fn delete_flows(socket: &mut NetlinkSocket, flows: &[Flow]) -> Result<(), Ne
 }
 
 /// Parses a tuple into protocol, source and destination.
-fn tuple(attributes: Attributes<'_>) -> Option<(u8, SocketAddrV4, SocketAddrV4)> {
+fn parse_tuple(attributes: Attributes<'_>) -> Option<(u8, SocketAddrV4, SocketAddrV4)> {
     let ip = attributes.nest(nf::CTA_TUPLE_IP)?;
     let protocol = attributes.nest(nf::CTA_TUPLE_PROTO)?;
     let endpoint = |address, port| -> Option<SocketAddrV4> {

@@ -53,8 +53,8 @@ impl Filter {
 
     /// Atomically creates or updates the IPv4 table by running `define_table`. Contents other than
     /// the fixed rules are kept.
-    pub fn prepare(&mut self, structure: fn(&mut Transaction)) -> Result<(), NetlinkError> {
-        self.commit(AF_INET, structure)?;
+    pub fn prepare(&mut self, define_table: fn(&mut Transaction)) -> Result<(), NetlinkError> {
+        self.commit(AF_INET, define_table)?;
         self.prepared = true;
         Ok(())
     }
@@ -63,12 +63,12 @@ impl Filter {
     /// same transaction.
     pub fn change(
         &mut self,
-        structure: fn(&mut Transaction),
+        define_table: fn(&mut Transaction),
         change: impl Fn(&mut Transaction),
     ) -> Result<(), NetlinkError> {
         match self.commit(AF_INET, &change) {
-            Err(error) if error.is(libc::ENOENT) => self.commit(AF_INET, |transaction| {
-                structure(transaction);
+            Err(error) if error.has_errno(libc::ENOENT) => self.commit(AF_INET, |transaction| {
+                define_table(transaction);
                 change(transaction);
             }),
             other => other,

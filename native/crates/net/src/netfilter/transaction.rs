@@ -4,7 +4,7 @@
 use super::constants as nf;
 use super::expressions::Expressions;
 use crate::netlink::constants::NLM_F_CREATE;
-use crate::netlink::message::{Message, netfilter_fixed};
+use crate::netlink::message::{Message, netfilter_header};
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use crate::types::Address;
 use std::net::Ipv4Addr;
@@ -17,12 +17,12 @@ const ELEMENTS_PER_MESSAGE: usize = 500;
 /// The data type of a set's keys or values. It uses nft's type numbers, so that `nft list ruleset`
 /// displays them correctly.
 #[derive(Debug, Clone, Copy)]
-pub struct Kind {
+pub struct DataType {
     number: u32,
     bytes: u32,
 }
 
-impl Kind {
+impl DataType {
     const fn new(number: u32, bytes: u32) -> Self {
         Self { number, bytes }
     }
@@ -37,12 +37,12 @@ impl Kind {
     }
 }
 
-pub const COUNT: Kind = Kind::new(4, 4);
-pub const ADDRESS: Kind = Kind::address::<Ipv4Addr>();
-pub const INTERFACE: Kind = Kind::new(41, 16);
-pub const PORT: Kind = Kind::new(13, 4);
-pub const PROTOCOL_PORT: Kind = Kind::new(12, 4).and(PORT);
-pub const CHAIN: Kind = Kind::new(nf::NFT_DATA_VERDICT, 0);
+pub const COUNT: DataType = DataType::new(4, 4);
+pub const ADDRESS: DataType = DataType::address::<Ipv4Addr>();
+pub const INTERFACE: DataType = DataType::new(41, 16);
+pub const PORT: DataType = DataType::new(13, 4);
+pub const PROTOCOL_PORT: DataType = DataType::new(12, 4).and(PORT);
+pub const CHAIN: DataType = DataType::new(nf::NFT_DATA_VERDICT, 0);
 
 /// The value that a map associates with a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,15 +116,15 @@ pub struct Transaction {
     /// AF_INET or AF_INET6.
     family: u8,
     messages: Vec<Message>,
-    sets: u32,
+    set_count: u32,
 }
 
 impl Transaction {
     pub(super) fn begin(family: u8) -> Self {
         Self {
             family,
-            messages: vec![batch(nf::NFNL_MSG_BATCH_BEGIN)],
-            sets: 0,
+            messages: vec![batch_marker(nf::NFNL_MSG_BATCH_BEGIN)],
+            set_count: 0,
         }
     }
 
@@ -133,7 +133,7 @@ impl Transaction {
         if self.messages.len() == 1 {
             return Ok(());
         }
-        self.messages.push(batch(nf::NFNL_MSG_BATCH_END));
+        self.messages.push(batch_marker(nf::NFNL_MSG_BATCH_END));
         socket
             .transaction(&self.messages)
             .map_err(|(step, error)| NetlinkError {
@@ -213,7 +213,7 @@ impl Transaction {
     }
 
     /// Creates a set, or a map if `data` is given. An existing one keeps its elements.
-    pub fn set(&mut self, name: &str, key: Kind, data: Option<Kind>) {
+    pub fn set(&mut self, name: &str, key: DataType, data: Option<DataType>) {
         self.add_set(name, 0, key, data);
     }
 
@@ -232,7 +232,7 @@ impl Transaction {
         let Ok(count @ 1..) = u32::try_from(targets.len()) else {
             return;
         };
-        let address = Kind::address::<A>();
+        let address = DataType::address::<A>();
         let kind = if with_port {
             address.and(PORT)
         } else {
@@ -286,9 +286,9 @@ impl Transaction {
         self.elements(nf::NFT_MSG_DELSETELEM, set, None, elements);
     }
 
-    fn add_set(&mut self, name: &str, flags: u32, key: Kind, data: Option<Kind>) -> u32 {
-        self.sets += 1;
-        let set_id = self.sets;
+    fn add_set(&mut self, name: &str, flags: u32, key: DataType, data: Option<DataType>) -> u32 {
+        self.set_count += 1;
+        let set_id = self.set_count;
         self.push(nf::NFT_MSG_NEWSET, |message| {
             let map = if data.is_some() { nf::NFT_SET_MAP } else { 0 };
             let message = message
@@ -382,6 +382,6 @@ fn comment_bytes(comment: &str) -> Vec<u8> {
     bytes
 }
 
-fn batch(kind: u16) -> Message {
-    Message::new(kind, 0, &netfilter_fixed(0, nf::SUBSYSTEM_NFTABLES))
+fn batch_marker(kind: u16) -> Message {
+    Message::new(kind, 0, &netfilter_header(0, nf::SUBSYSTEM_NFTABLES))
 }

@@ -37,7 +37,7 @@ impl Message {
 
     /// Creates a request to a netfilter subsystem for an address family.
     pub fn netfilter(subsystem: u16, kind: u16, flags: u16, family: u8) -> Self {
-        Self::new(subsystem << 8 | kind, flags, &netfilter_fixed(family, 0))
+        Self::new(subsystem << 8 | kind, flags, &netfilter_header(family, 0))
     }
 
     /// Adds an attribute with these bytes.
@@ -109,13 +109,13 @@ impl Message {
 }
 
 /// Builds a `struct nfgenmsg` from an address family and a resource ID.
-pub fn netfilter_fixed(family: u8, resource: u16) -> [u8; 4] {
+pub fn netfilter_header(family: u8, resource: u16) -> [u8; 4] {
     let [high, low] = resource.to_be_bytes();
     [family, 0, high, low]
 }
 
 /// Builds a `struct ifinfomsg`. Only the flags whose bits are set in `change` are modified.
-pub fn link_fixed(family: u8, index: u32, flags: u32, change: u32) -> [u8; 16] {
+pub fn link_header(family: u8, index: u32, flags: u32, change: u32) -> [u8; 16] {
     let mut fixed = [0; 16];
     fixed[0] = family;
     fixed[4..8].copy_from_slice(&index.to_ne_bytes());
@@ -125,13 +125,13 @@ pub fn link_fixed(family: u8, index: u32, flags: u32, change: u32) -> [u8; 16] {
 }
 
 /// Builds a `struct ifaddrmsg` for an address with global scope.
-pub fn address_fixed(family: u8, prefix_length: u8, index: u32) -> [u8; 8] {
+pub fn address_header(family: u8, prefix_length: u8, index: u32) -> [u8; 8] {
     let [a, b, c, d] = index.to_ne_bytes();
     [family, prefix_length, 0, 0, a, b, c, d]
 }
 
 /// Builds a `struct rtmsg` for a route in the main table with global scope.
-pub fn route_fixed(family: u8, prefix_length: u8) -> [u8; 12] {
+pub fn route_header(family: u8, prefix_length: u8) -> [u8; 12] {
     let mut fixed = [0; 12];
     fixed[..2].copy_from_slice(&[family, prefix_length]);
     fixed[4..8].copy_from_slice(&[RT_TABLE_MAIN, RTPROT_STATIC, RT_SCOPE_UNIVERSE, RTN_UNICAST]);
@@ -139,7 +139,7 @@ pub fn route_fixed(family: u8, prefix_length: u8) -> [u8; 12] {
 }
 
 /// Builds a `struct ndmsg` for a neighbor or forwarding entry.
-pub fn neighbour_fixed(family: u8, index: u32, state: u16, flags: u8) -> [u8; 12] {
+pub fn neighbour_header(family: u8, index: u32, state: u16, flags: u8) -> [u8; 12] {
     let mut fixed = [0; 12];
     fixed[0] = family;
     fixed[4..8].copy_from_slice(&index.to_ne_bytes());
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn nested_attributes_round_trip() {
-        let message = Message::new(16, 0x400, &link_fixed(0, 7, 1, 1))
+        let message = Message::new(16, 0x400, &link_header(0, 7, 1, 1))
             .string(3, "br0")
             .nest(18, |nest| {
                 nest.string(1, "bridge").nest(2, |data| data.u32(5, 0))

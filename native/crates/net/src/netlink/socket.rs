@@ -45,7 +45,7 @@ impl From<io::Error> for NetlinkError {
 }
 
 impl NetlinkError {
-    pub fn is(&self, errno: i32) -> bool {
+    pub fn has_errno(&self, errno: i32) -> bool {
         self.errno == errno
     }
 }
@@ -53,7 +53,7 @@ impl NetlinkError {
 /// Treats the error `errno` as success and returns the default value.
 pub fn ignore<T: Default>(errno: i32, outcome: Result<T, NetlinkError>) -> Result<T, NetlinkError> {
     match outcome {
-        Err(error) if error.is(errno) => Ok(T::default()),
+        Err(error) if error.has_errno(errno) => Ok(T::default()),
         other => other,
     }
 }
@@ -140,10 +140,10 @@ impl NetlinkSocket {
 
     /// Passes the type, origin port and body of each queued notification to `on_message`. Returns
     /// true if the kernel dropped any notifications.
-    pub fn drain(&mut self, mut each: impl FnMut(u16, u32, &[u8])) -> io::Result<bool> {
+    pub fn drain(&mut self, mut on_message: impl FnMut(u16, u32, &[u8])) -> io::Result<bool> {
         let mut overflow = false;
         loop {
-            match self.receive(|reply| each(reply.kind, reply.port, reply.body)) {
+            match self.receive(|reply| on_message(reply.kind, reply.port, reply.body)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => return Ok(overflow),
                 Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => overflow = true,
@@ -173,12 +173,12 @@ impl NetlinkSocket {
             let last = chunk.len() - 1;
             // Errors are always reported, so acknowledging only the last request confirms that all
             // were processed.
-            let first = self.send(chunk, last, nl::NLM_F_ACK)?;
+            let first_sequence = self.send(chunk, last, nl::NLM_F_ACK)?;
             let mut errors = vec![None; chunk.len()];
             let mut done = false;
             while !done {
                 self.receive(|reply| {
-                    let offset = reply.sequence.wrapping_sub(first) as usize;
+                    let offset = reply.sequence.wrapping_sub(first_sequence) as usize;
                     if reply.kind == nl::NLMSG_ERROR && offset <= last {
                         errors[offset] = parse_error(&reply);
                         done |= offset == last;
@@ -196,12 +196,12 @@ impl NetlinkSocket {
     pub fn transaction(&mut self, messages: &[Message]) -> Result<(), (usize, NetlinkError)> {
         let ack_index = messages.len() - 2;
         let io = |error: io::Error| (0, error.into());
-        let first = self.send(messages, ack_index, nl::NLM_F_ACK).map_err(io)?;
+        let first_sequence = self.send(messages, ack_index, nl::NLM_F_ACK).map_err(io)?;
         let mut outcome = Ok(());
         let mut done = false;
         while !done {
             self.receive(|reply| {
-                let offset = reply.sequence.wrapping_sub(first) as usize;
+                let offset = reply.sequence.wrapping_sub(first_sequence) as usize;
                 if reply.kind == nl::NLMSG_ERROR && offset < messages.len() {
                     let rejection = parse_error(&reply);
                     // If the whole batch is rejected, the error refers to the first message and no
@@ -279,20 +279,20 @@ impl NetlinkSocket {
 
     /// Sends messages in one datagram, adding `flags` to the message at `flagged_index`. Returns
     /// the sequence number of the first message.
-    fn send(&mut self, messages: &[Message], flagged: usize, flags: u16) -> io::Result<u32> {
-        let first = self.sequence.wrapping_add(1);
+    fn send(&mut self, messages: &[Message], flagged_index: usize, flags: u16) -> io::Result<u32> {
+        let first_sequence = self.sequence.wrapping_add(1);
         let mut bytes = Vec::new();
         for (offset, message) in messages.iter().enumerate() {
             self.sequence = self.sequence.wrapping_add(1);
-            let flags = if offset == flagged { flags } else { 0 };
+            let flags = if offset == flagged_index { flags } else { 0 };
             message.write(&mut bytes, flags, self.sequence);
         }
         retry_on_intr(|| net::send(&self.fd, &bytes, SendFlags::empty()))?;
-        Ok(first)
+        Ok(first_sequence)
     }
 
     /// Receives one datagram and calls `on_message` for every message in it.
-    fn receive(&mut self, mut each: impl FnMut(Reply<'_>)) -> io::Result<()> {
+    fn receive(&mut self, mut on_message: impl FnMut(Reply<'_>)) -> io::Result<()> {
         // With TRUNC, the result is the datagram's full length even if it did not fit.
         let received =
             retry_on_intr(|| net::recv(&self.fd, self.buffer.as_mut_slice(), RecvFlags::TRUNC));
@@ -316,7 +316,7 @@ impl NetlinkSocket {
                     "the kernel's reply is truncated",
                 ));
             };
-            each(Reply {
+            on_message(Reply {
                 kind: u16::from_ne_bytes([rest[4], rest[5]]),
                 flags: u16::from_ne_bytes([rest[6], rest[7]]),
                 sequence: u32::from_ne_bytes([rest[8], rest[9], rest[10], rest[11]]),
@@ -358,8 +358,8 @@ fn parse_error(reply: &Reply<'_>) -> Option<NetlinkError> {
 
 /// Enables a netlink socket option.
 fn enable(fd: &OwnedFd, option: i32) -> io::Result<()> {
-    let (yes, bytes) = (1i32, size_of::<i32>() as libc::socklen_t);
-    let value = (&raw const yes).cast();
+    let (enabled, bytes) = (1i32, size_of::<i32>() as libc::socklen_t);
+    let value = (&raw const enabled).cast();
     // SAFETY: the value outlives the call, and `bytes` is its size.
     if unsafe { libc::setsockopt(fd.as_raw_fd(), libc::SOL_NETLINK, option, value, bytes) } < 0 {
         return Err(io::Error::last_os_error());

@@ -113,12 +113,12 @@ impl Resolver {
         for id in ids {
             failures.extend(self.listen(&mut listening, &id).err());
         }
-        let more = failures.len().saturating_sub(1);
+        let other_count = failures.len().saturating_sub(1);
         match failures.into_iter().next() {
             None => Ok(()),
-            Some(first) if more == 0 => Err(first),
+            Some(first) if other_count == 0 => Err(first),
             Some(first) => Err(Failure {
-                message: format!("{} (and {more} more failures)", first.message),
+                message: format!("{} (and {other_count} more failures)", first.message),
                 ..first
             }),
         }
