@@ -214,7 +214,7 @@ impl Creation<'_> {
                 no_pivot: request.no_pivot,
                 no_new_keyring: request.no_new_keyring,
                 scope,
-                while_mounting: &|pid| {
+                on_init_mounting: &|pid| {
                     if let Some(resctrl) = &self.resctrl {
                         resctrl.enter(pid)?;
                     }

@@ -149,7 +149,7 @@ pub fn missing(id: &str) -> Failure {
 
 /// Rejects an ID that does not match `[A-Za-z0-9_+-][A-Za-z0-9_+.-]*`.
 pub fn check_id(id: &str) -> Result<(), Failure> {
-    if id::is_name(id, ID_BYTES_MAX) {
+    if id::is_valid_id(id, ID_BYTES_MAX) {
         return Ok(());
     }
     /// The maximum number of characters of an invalid ID to include in the error.

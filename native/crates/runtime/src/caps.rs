@@ -78,13 +78,13 @@ pub fn warnings(sets: &Capabilities) -> Vec<String> {
 
 /// Returns the bit for a capability name, with or without the `CAP_` prefix.
 fn bit(name: &str) -> Option<u64> {
-    let short = match name.split_at_checked(PREFIX.len()) {
-        Some((prefix, short)) if prefix.eq_ignore_ascii_case(PREFIX) => short,
+    let unprefixed = match name.split_at_checked(PREFIX.len()) {
+        Some((prefix, unprefixed)) if prefix.eq_ignore_ascii_case(PREFIX) => unprefixed,
         _ => name,
     };
     let mut known = CapabilitySet::all().iter_names();
     known
-        .find(|(known, _)| known.eq_ignore_ascii_case(short))
+        .find(|(known, _)| known.eq_ignore_ascii_case(unprefixed))
         .map(|(_, capability)| capability.bits())
 }
 
@@ -110,9 +110,9 @@ fn to_set(mask: u64) -> CapabilitySet {
 /// Makes all permitted capabilities effective again. This is needed for the privileged steps that
 /// follow a change of user.
 pub(crate) fn raise() -> io::Result<()> {
-    let mut held = thread::capabilities(None)?;
-    held.effective = held.permitted;
-    Ok(thread::set_capabilities(None, held)?)
+    let mut current_sets = thread::capabilities(None)?;
+    current_sets.effective = current_sets.permitted;
+    Ok(thread::set_capabilities(None, current_sets)?)
 }
 
 /// Sets the effective, permitted, inheritable and ambient sets to `masks`, limited to the

@@ -89,7 +89,7 @@ impl ParentMessage {
 
 /// Init writes this to the `exec` pipe of `create::StartGate::Immediately` if the command cannot be
 /// executed.
-pub(crate) const NO_PROGRAM: &[u8] = b"x";
+pub(crate) const EXEC_FAILED_MARKER: &[u8] = b"x";
 
 /// The agent that handles seccomp notifications, and the container state that is sent to it.
 #[derive(Clone, Copy)]
@@ -151,13 +151,13 @@ pub(crate) fn join_cgroups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, F
     let Ok((length, mut attach_fds)) = socket::receive_with_fds(channel, &mut buffer) else {
         process::exit_now(1);
     };
-    let view = match &buffer[..length] {
+    let cgroup_tree = match &buffer[..length] {
         received if ParentMessage::Attached.is(received) => None,
         received if ParentMessage::AttachedWithView.is(received) => attach_fds.pop(),
         _ => process::exit_now(1),
     };
     self_attach::enter(attach_fds)?;
-    Ok(view)
+    Ok(cgroup_tree)
 }
 
 /// Requests the mount tree of a bind mount from the parent. Exits this process if the parent is
@@ -180,10 +180,14 @@ pub(crate) fn request_source(channel: BorrowedFd<'_>, index: usize) -> Result<Ow
 pub(crate) fn send_attached(
     channel: BorrowedFd<'_>,
     attach_fds: &[OwnedFd],
-    view: Option<&OwnedFd>,
+    cgroup_tree: Option<&OwnedFd>,
 ) -> io::Result<()> {
-    let fds: Vec<BorrowedFd<'_>> = attach_fds.iter().chain(view).map(AsFd::as_fd).collect();
-    let message = match view {
+    let fds: Vec<BorrowedFd<'_>> = attach_fds
+        .iter()
+        .chain(cgroup_tree)
+        .map(AsFd::as_fd)
+        .collect();
+    let message = match cgroup_tree {
         Some(_) => ParentMessage::AttachedWithView,
         None => ParentMessage::Attached,
     };
@@ -202,7 +206,7 @@ pub(crate) fn open_intermediate_pidfd(channel: BorrowedFd<'_>) -> OwnedFd {
 }
 
 /// Waits for the intermediate process to report this process's PID and exit. This process must not
-/// send anything earlier, because a parent that received a failure first would not know which PID
+/// send anything before that. If the parent received a failure first, it would not know which PID
 /// to reap.
 pub(crate) fn await_intermediate_exit(parent: BorrowedFd<'_>) {
     // If the intermediate process hangs, the process that is waiting for its message kills it.
@@ -210,8 +214,8 @@ pub(crate) fn await_intermediate_exit(parent: BorrowedFd<'_>) {
 }
 
 /// Reports a start failure to the parent and exits this process.
-pub(crate) fn exit_with_error(channel: BorrowedFd<'_>, failed: impl Into<StartError>) -> ! {
-    let StartError { failure, exit_code } = failed.into();
+pub(crate) fn exit_with_error(channel: BorrowedFd<'_>, start_error: impl Into<StartError>) -> ! {
+    let StartError { failure, exit_code } = start_error.into();
     send(channel, &InitMessage::Failed { failure, exit_code });
     process::exit_now(exit_code)
 }

@@ -29,7 +29,7 @@ pub enum StartGate<'a> {
     Socket { dir: BorrowedFd<'a>, name: &'a str },
     /// Through the channel, as soon as init is ready. Init prepares the command while it waits.
     /// `exec` is the write end of a pipe that closes when the command is executed. On failure, init
-    /// writes `NO_PROGRAM` to it first.
+    /// first writes `EXEC_FAILED_MARKER` to the pipe.
     Immediately { exec: BorrowedFd<'a> },
 }
 
@@ -55,7 +55,7 @@ pub struct Options<'a> {
     pub scope: Option<(&'a Scope, Vec<Property>)>,
     /// Called with init's PID while init sets up its mounts, so that the caller can work in
     /// parallel. An error fails the creation.
-    pub while_mounting: &'a dyn Fn(i32) -> Result<(), Failure>,
+    pub on_init_mounting: &'a dyn Fn(i32) -> Result<(), Failure>,
     /// The container's root filesystem, if it is already mounted (`root::detached`). Requires a new
     /// mount namespace and no user namespace.
     pub root: Option<OwnedFd>,
@@ -141,7 +141,7 @@ struct Rollback {
     has_empty_cgroup: bool,
     has_socket: bool,
     /// The host network devices that were moved into the container.
-    moved: Option<MovedDevices>,
+    moved_devices: Option<MovedDevices>,
 }
 
 /// Creates a container whose init then waits to be started. Everything is rolled back on failure.
@@ -154,8 +154,8 @@ pub fn create(plan: &Plan, options: &Options<'_>) -> Result<CreatedInit, Failure
             .children
             .into_iter()
             .for_each(process::kill_and_reap);
-        if let Some(moved) = rollback.moved {
-            moved.move_back();
+        if let Some(moved_devices) = rollback.moved_devices {
+            moved_devices.move_back();
         }
         if rollback.has_cgroup {
             // Ignore cleanup errors, so that the original failure is reported.
@@ -191,11 +191,10 @@ fn try_create(
     let sources = plan.files.sources(&Kernel)?;
     let labels = read_labels(&plan.spec.process)?;
     let joins = open_joins(plan)?;
-    let kinds = &plan.namespaces;
-    let network = options
-        .network
-        .as_ref()
-        .filter(|_| kinds.creates(libc::CLONE_NEWNET) && !kinds.has(libc::CLONE_NEWUSER));
+    let namespace_config = &plan.namespaces;
+    let network = options.network.as_ref().filter(|_| {
+        namespace_config.creates(libc::CLONE_NEWNET) && !namespace_config.has(libc::CLONE_NEWUSER)
+    });
     let has_hooks = plan.spec.hooks != Hooks::default() || !plan.spec.linux.net_devices.is_empty();
     let can_leave_host_mounts =
         options.root.is_some() && !options.no_pivot && !has_hooks && joins.is_empty();
@@ -240,7 +239,7 @@ fn try_create(
         root: duplicate(options.root.as_ref())?,
         network: duplicate(network)?,
         empty_mounts,
-        cloned: kinds.new & !libc::CLONE_NEWCGROUP & !deferred_namespaces,
+        cloned: namespace_config.new & !libc::CLONE_NEWCGROUP & !deferred_namespaces,
         joins: &joins,
         stdio: &options.stdio,
         channel: init_end,
@@ -272,8 +271,8 @@ fn try_create(
         // cause.
         return Err(early_failure(&channel).unwrap_or(failure));
     }
-    (options.while_mounting)(pid)?;
-    await_ready(plan, options, pid, &channel, &mut rollback.moved)?;
+    (options.on_init_mounting)(pid)?;
+    await_ready(plan, options, pid, &channel, &mut rollback.moved_devices)?;
     if plan.namespaces.has(libc::CLONE_NEWUSER) {
         rlimits::apply_to(pid, &plan.spec.process.rlimits)?;
     }
@@ -290,7 +289,7 @@ pub(crate) fn read_labels(process: &Process) -> Result<Labels, Failure> {
     if process.apparmor_profile.is_empty() && process.selinux_label.is_empty() {
         return Ok(Labels::default());
     }
-    Labels::read(process, Modules::of_host(&Kernel))
+    Labels::read(process, Modules::detect_on_host(&Kernel))
 }
 
 fn open_joins(plan: &Plan) -> Result<Vec<NamespaceFd>, Failure> {
@@ -316,8 +315,8 @@ fn clone_init(
     channel: &OwnedFd,
     children: &mut Vec<i32>,
 ) -> Result<i32, Failure> {
-    let kinds = &args.plan.namespaces;
-    let needs_intermediate = kinds.needs_intermediate_process();
+    let namespace_config = &args.plan.namespaces;
+    let needs_intermediate = namespace_config.needs_intermediate_process();
     let side = process::clone(&process::Clone {
         namespaces: if needs_intermediate { 0 } else { args.cloned },
         cgroup: args
@@ -327,7 +326,7 @@ fn clone_init(
             .filter(|_| !needs_intermediate),
         sibling: false,
     })
-    .map_err(|error| userns::cloning_failed(kinds, &error))?;
+    .map_err(|error| userns::cloning_failed(namespace_config, &error))?;
     let first_child = match side {
         process::Side::Parent(pid) => {
             // Let the child run on another CPU while this process sets up the cgroups.
@@ -355,7 +354,7 @@ fn configure_init(
     context: &MountContext,
     pid: i32,
     channel: &OwnedFd,
-    has_group: &mut bool,
+    has_cgroup: &mut bool,
 ) -> Result<(), Failure> {
     if let Some(score) = plan.spec.process.oom_score_adj {
         set_oom_score(pid, score)?;
@@ -368,14 +367,14 @@ fn configure_init(
             .context("notifying init of its ID mappings")?;
     }
     let driver = options.driver;
-    if !*has_group {
+    if !*has_cgroup {
         if let Some((scope, properties)) = &options.scope {
             expect_empty(driver, &plan.cgroup)?;
             scope.start(pid, properties)?;
-            *has_group = true;
+            *has_cgroup = true;
         }
         driver.create_with(&plan.cgroup, &plan.spec.linux.resources, options.access)?;
-        *has_group = true;
+        *has_cgroup = true;
     }
     let attach_fds = driver.attach_fds(&plan.cgroup, pid)?;
     let view = if attach_fds.is_empty() {
@@ -433,7 +432,7 @@ fn await_ready(
     options: &Options<'_>,
     pid: i32,
     channel: &OwnedFd,
-    moved: &mut Option<MovedDevices>,
+    moved_devices: &mut Option<MovedDevices>,
 ) -> Result<(), Failure> {
     let operation = "building the container";
     loop {
@@ -451,7 +450,7 @@ fn await_ready(
             Ok(Some(InitMessage::Mounted)) => {
                 let devices = &plan.spec.linux.net_devices;
                 if !devices.is_empty() {
-                    *moved = Some(net_devices::move_in(pid, devices)?);
+                    *moved_devices = Some(net_devices::move_in(pid, devices)?);
                 }
                 run_host_hooks(plan, options, pid)?;
                 ParentMessage::HooksDone

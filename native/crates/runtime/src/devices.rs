@@ -228,8 +228,8 @@ fn create_node_in(parent: Dir<'_>, name: &str, node: &Node, bind: bool) -> io::R
         Err(error) if is(&error, libc::EEXIST) => {
             let existing = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
             let found = calls.stat(existing.as_fd())?;
-            let same = (found.major, found.minor) == device;
-            if found.is(node.kind) && (same || node.kind == libc::S_IFIFO) {
+            let is_same_device = (found.major, found.minor) == device;
+            if found.is(node.kind) && (is_same_device || node.kind == libc::S_IFIFO) {
                 Ok(())
             } else {
                 Err(error)
@@ -244,9 +244,15 @@ fn create_node_in(parent: Dir<'_>, name: &str, node: &Node, bind: bool) -> io::R
 /// Bind-mounts the host device with the same path onto an empty file, after verifying that it is
 /// the requested device.
 fn bind_node(Dir { calls, fd }: Dir<'_>, name: &str, node: &Node) -> io::Result<()> {
-    let host = calls.open(&format!("/{}", node.path.join("/")), libc::O_PATH)?;
-    verify_device(calls, host.as_fd(), node.kind, node.major, node.minor)?;
-    bind_to_file(Dir { calls, fd }, name, host.as_fd(), 0o666)
+    let host_device = calls.open(&format!("/{}", node.path.join("/")), libc::O_PATH)?;
+    verify_device(
+        calls,
+        host_device.as_fd(),
+        node.kind,
+        node.major,
+        node.minor,
+    )?;
+    bind_to_file(Dir { calls, fd }, name, host_device.as_fd(), 0o666)
 }
 
 /// Bind-mounts an open file onto `name`, which is created if it is missing. Never follows a

@@ -8,18 +8,18 @@ use std::collections::HashSet;
 /// never empty. This process must already be in the container's root.
 pub(crate) fn complete(env: &[String], uid: u32) -> Vec<String> {
     let mut seen = HashSet::new();
-    let mut kept: Vec<String> = env
+    let mut variables: Vec<String> = env
         .iter()
         .rev()
         .filter(|entry| seen.insert(entry.split('=').next()))
         .filter(|entry| entry.as_str() != "HOME=")
         .cloned()
         .collect();
-    kept.reverse();
-    if !kept.iter().any(|entry| entry.starts_with("HOME=")) {
-        kept.push(format!("HOME={}", user::home(uid)));
+    variables.reverse();
+    if !variables.iter().any(|entry| entry.starts_with("HOME=")) {
+        variables.push(format!("HOME={}", user::home(uid)));
     }
-    kept
+    variables
 }
 
 #[cfg(test)]

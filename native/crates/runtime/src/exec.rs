@@ -31,7 +31,7 @@ pub struct ExecOptions<'a> {
     pub driver: &'a dyn Driver,
     pub cgroup: &'a str,
     /// The sub-cgroups of the container's cgroup that the process joins.
-    pub below: &'a [SubCgroup],
+    pub sub_cgroups: &'a [SubCgroup],
     /// The container ID, which is used to find its session keyring.
     pub container_id: &'a str,
     pub stdio: &'a Stdio,
@@ -143,11 +143,11 @@ fn enter(options: &ExecOptions<'_>, children: &mut Vec<i32>) -> Result<ExecProce
     let root = root.transpose()?;
     let null = options.stdio.null()?;
     // Only cgroup v2 supports cloning into a cgroup.
-    let cgroup = match options.below {
+    let cgroup = match options.sub_cgroups {
         [] => options.driver.join_target(options.cgroup, options.pid),
-        [below, ..] => options
+        [sub_cgroups, ..] => options
             .driver
-            .clone_target(&format!("{}/{}", options.cgroup, below.path)),
+            .clone_target(&format!("{}/{}", options.cgroup, sub_cgroups.path)),
     }?;
     let labels = create::read_labels(options.process)?;
     let args = ExecArgs {
@@ -206,9 +206,9 @@ fn namespaces_to_enter(options: &ExecOptions<'_>) -> Result<i32, Failure> {
     let mut namespace_flags = Namespaces::read(&options.spec.linux.namespaces)?.flags();
     if namespace_flags & libc::CLONE_NEWUSER != 0 {
         let read_user_namespace = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/user"));
-        let same = read_user_namespace("self")
+        let is_same_namespace = read_user_namespace("self")
             .and_then(|current| Ok(current == read_user_namespace(&options.pid.to_string())?));
-        if same.context("inspecting the container's user namespace")? {
+        if is_same_namespace.context("inspecting the container's user namespace")? {
             namespace_flags &= !libc::CLONE_NEWUSER;
         }
     }
@@ -229,12 +229,12 @@ fn configure_process(
     if let Some(score) = score {
         create::set_oom_score(pid, score)?;
     }
-    let attach_fds = if options.below.is_empty() {
+    let attach_fds = if options.sub_cgroups.is_empty() {
         options.driver.attach_fds(options.cgroup, pid)?
     } else {
         options
             .driver
-            .attach_below(options.cgroup, options.below, pid)?;
+            .attach_to_sub_cgroups(options.cgroup, options.sub_cgroups, pid)?;
         Vec::new()
     };
     // Ignore errors. If the process has failed, it has closed its end, and its report is read
@@ -246,11 +246,11 @@ fn configure_process(
 /// The entry point of the new process. Never returns.
 fn run(args: &ExecArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
-    let mut kept: Vec<RawFd> = args.options.stdio.fds();
-    kept.extend([args.channel.as_raw_fd(), args.options.pidfd.as_raw_fd()]);
-    kept.extend(args.root.iter().chain(&args.null).map(AsRawFd::as_raw_fd));
-    kept.extend(streams::preserved(args.options.preserve_fds));
-    streams::close_all_but(&mut kept);
+    let mut fds_to_keep: Vec<RawFd> = args.options.stdio.fds();
+    fds_to_keep.extend([args.channel.as_raw_fd(), args.options.pidfd.as_raw_fd()]);
+    fds_to_keep.extend(args.root.iter().chain(&args.null).map(AsRawFd::as_raw_fd));
+    fds_to_keep.extend(streams::preserved(args.options.preserve_fds));
+    streams::close_all_but(&mut fds_to_keep);
     let intermediate = args
         .needs_intermediate()
         .then(|| channel::open_intermediate_pidfd(channel));
@@ -260,11 +260,11 @@ fn run(args: &ExecArgs<'_>) -> ! {
             process::exit_now(0)
         }
         Ok(process::Side::Child) => {
-            let Err(failed) = execute_command(args);
+            let Err(start_error) = execute_command(args);
             if let Some(intermediate) = &intermediate {
                 channel::await_intermediate_exit(intermediate.as_fd());
             }
-            channel::exit_with_error(channel, failed)
+            channel::exit_with_error(channel, start_error)
         }
         Err(failure) => channel::exit_with_error(channel, failure),
     }
@@ -280,7 +280,7 @@ fn enter_namespaces(args: &ExecArgs<'_>) -> Result<process::Side, Failure> {
     if let Some(affinity) = affinity {
         scheduling::apply_affinity("initial", &affinity.initial)?;
     }
-    process::die_with_parent(libc::SIGKILL).context("setting the parent-death signal")?;
+    process::set_parent_death_signal(libc::SIGKILL).context("setting the parent-death signal")?;
     // The container can soon see this process, which still holds host memory and descriptors
     // (CVE-2016-9962).
     process::set_undumpable().context("making the process non-dumpable")?;
@@ -317,7 +317,7 @@ fn execute_command(args: &ExecArgs<'_>) -> NoReturn {
         stdio: options.stdio,
         null: null.as_ref().or(args.null.as_ref()),
         preserve_fds: options.preserve_fds,
-        limits_are_set: args.parent_sets_rlimits(),
+        parent_sets_rlimits: args.parent_sets_rlimits(),
         seccomp: options.seccomp,
         channel: args.channel.as_fd(),
         labels: &args.labels,
@@ -332,7 +332,7 @@ fn execute_command(args: &ExecArgs<'_>) -> NoReturn {
 /// needs /dev/null, returns the container's, provided that it is valid.
 fn set_up_process(args: &ExecArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     let options = args.options;
-    process::die_with_parent(libc::SIGKILL).context("setting the parent-death signal")?;
+    process::set_parent_death_signal(libc::SIGKILL).context("setting the parent-death signal")?;
     if args.parent_sets_rlimits() {
         channel::expect(args.channel.as_fd(), ParentMessage::Start);
         userns::become_root(&options.process.user)?;

@@ -51,19 +51,19 @@ fn check(hook: &oci::Hook) -> Result<(), String> {
 /// failure. The error identifies the hook and the cause. The caller must be single-threaded and
 /// must not have a signal handler that reaps children.
 pub fn run(name: &'static str, hooks: &[oci::Hook], state: &State) -> Result<(), Failure> {
-    Prepared::new(name, hooks, state)?.run()
+    PreparedHooks::new(name, hooks, state)?.run()
 }
 
 /// Hooks whose files are already open, so that a seccomp filter has to allow little more than
 /// starting a process.
-pub(crate) struct Prepared<'a> {
+pub(crate) struct PreparedHooks<'a> {
     name: &'static str,
-    hooks: Vec<(&'a oci::Hook, Files)>,
+    hooks: Vec<(&'a oci::Hook, HookStdio)>,
 }
 
 /// The standard streams of a hook. They are in-memory files instead of pipes, so that the runtime
 /// is not blocked by a hook that ignores stdin or leaves a daemon running.
-struct Files {
+struct HookStdio {
     stdin: File,
     stdout: File,
     stderr: File,
@@ -71,7 +71,7 @@ struct Files {
     output: File,
 }
 
-impl<'a> Prepared<'a> {
+impl<'a> PreparedHooks<'a> {
     /// Opens the files for the hooks of type `name`.
     pub(crate) fn new(
         name: &'static str,
@@ -82,7 +82,8 @@ impl<'a> Prepared<'a> {
         if !hooks.is_empty() {
             let json = serde_json::to_vec(state).expect("a state is plain data");
             for hook in hooks {
-                let files = Files::new(&json).context(format_args!("preparing {name} hooks"))?;
+                let files =
+                    HookStdio::new(&json).context(format_args!("preparing {name} hooks"))?;
                 prepared.push((hook, files));
             }
         }
@@ -108,7 +109,7 @@ impl<'a> Prepared<'a> {
     }
 }
 
-impl Files {
+impl HookStdio {
     fn new(state: &[u8]) -> io::Result<Self> {
         let mut stdin = File::from(file::memory_file(c"hook-state", state)?);
         stdin.rewind()?;
@@ -122,7 +123,7 @@ impl Files {
     }
 }
 
-fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
+fn run_one(hook: &oci::Hook, files: HookStdio) -> io::Result<Result<(), String>> {
     let mut output = files.output;
     let mut command = Command::new(&hook.path);
     if let Some((first, rest)) = hook.args.split_first() {
@@ -166,7 +167,7 @@ fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
             hook.timeout.unwrap_or(0)
         ),
         (false, Some(code), _) => format!("exit status {code}"),
-        (false, None, signal) => killed_by(signal.unwrap_or(0)),
+        (false, None, signal) => describe_fatal_signal(signal.unwrap_or(0)),
     };
     Ok(Err(if output_text.is_empty() {
         reason
@@ -176,7 +177,7 @@ fn run_one(hook: &oci::Hook, files: Files) -> io::Result<Result<(), String>> {
 }
 
 /// Describes the signal that killed a hook. The description makes a seccomp kill recognizable.
-fn killed_by(signal: i32) -> String {
+fn describe_fatal_signal(signal: i32) -> String {
     // SAFETY: the string that strsignal(3) returns is valid until the next call, and this process
     // is single-threaded.
     let description = unsafe {

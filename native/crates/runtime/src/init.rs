@@ -4,9 +4,9 @@
 //! Its parent (the monitor or the command line) is single-threaded, so the child can safely
 //! allocate memory before exec.
 
-use crate::channel::{self, InitMessage, NO_PROGRAM, ParentMessage};
+use crate::channel::{self, EXEC_FAILED_MARKER, InitMessage, ParentMessage};
 use crate::filesystem::{Filesystem, MountSources};
-use crate::hooks::Prepared;
+use crate::hooks::PreparedHooks;
 use crate::labels::Labels;
 use crate::lookup::{self, StartError};
 use crate::mounts::MountContext;
@@ -84,22 +84,22 @@ pub(crate) fn run_intermediate(args: &InitArgs<'_>) -> ! {
 
 fn enter_and_clone(args: &InitArgs<'_>) -> Result<process::Side, Failure> {
     process::set_undumpable().context("making init non-dumpable")?;
-    let kinds = &args.plan.namespaces;
+    let namespace_config = &args.plan.namespaces;
     join(args, |kind| {
         !matches!(kind, libc::CLONE_NEWNS | libc::CLONE_NEWCGROUP)
     })?;
-    let mut new = args.cloned;
-    if kinds.creates(NEWTIME) {
-        new &= !NEWTIME;
+    let mut clone_flags = args.cloned;
+    if namespace_config.creates(NEWTIME) {
+        clone_flags &= !NEWTIME;
         process::unshare(NEWTIME).context("creating a time namespace")?;
         userns::set_time_offsets(&args.plan.spec.linux.time_offsets)?;
     }
     process::clone(&process::Clone {
-        namespaces: new,
+        namespaces: clone_flags,
         cgroup: args.cgroup.as_ref().map(AsFd::as_fd),
         sibling: true,
     })
-    .map_err(|error| userns::cloning_failed(kinds, &error))
+    .map_err(|error| userns::cloning_failed(namespace_config, &error))
 }
 
 /// Joins the namespaces that `should_join` selects. Some require host privileges and others require
@@ -134,41 +134,41 @@ fn join(args: &InitArgs<'_>, should_join: impl Fn(i32) -> bool) -> Result<(), Fa
 /// reader of the `exec` pipe.
 pub(crate) fn run(args: &InitArgs<'_>) -> ! {
     let channel = args.channel.as_fd();
-    close_others(args);
+    close_unneeded_fds(args);
     let null = setup(args).unwrap_or_else(|failure| channel::exit_with_error(channel, failure));
     if args.listener.is_some() {
         outlive_parent(args.plan)
-            .unwrap_or_else(|failed| channel::exit_with_error(channel, failed));
+            .unwrap_or_else(|start_error| channel::exit_with_error(channel, start_error));
     }
     channel::send(channel, &InitMessage::Ready);
     let reply_socket = args.exec.is_none().then(|| await_start(args)).flatten();
     let reply_socket = reply_socket.as_ref().map_or(channel, AsFd::as_fd);
-    let Err(failed) = start(args, null.as_ref(), reply_socket);
+    let Err(start_error) = start(args, null.as_ref(), reply_socket);
     if let Some(exec) = args.exec {
         // Ignore errors, because the pipe may no longer have a reader.
-        drop(file::write(exec, NO_PROGRAM));
+        drop(file::write(exec, EXEC_FAILED_MARKER));
     }
-    channel::exit_with_error(reply_socket, failed)
+    channel::exit_with_error(reply_socket, start_error)
 }
 
 /// Closes all inherited descriptors that init does not need.
-fn close_others(args: &InitArgs<'_>) {
-    let mut kept: Vec<RawFd> = args.stdio.fds();
-    kept.push(args.channel.as_raw_fd());
-    kept.extend(args.listener.iter().map(AsRawFd::as_raw_fd));
-    kept.extend(args.held.iter().map(AsRawFd::as_raw_fd));
+fn close_unneeded_fds(args: &InitArgs<'_>) {
+    let mut fds_to_keep: Vec<RawFd> = args.stdio.fds();
+    fds_to_keep.push(args.channel.as_raw_fd());
+    fds_to_keep.extend(args.listener.iter().map(AsRawFd::as_raw_fd));
+    fds_to_keep.extend(args.held.iter().map(AsRawFd::as_raw_fd));
     for slot in [&args.root, &args.network] {
         let fd = slot.take();
-        kept.extend(fd.iter().map(AsRawFd::as_raw_fd));
+        fds_to_keep.extend(fd.iter().map(AsRawFd::as_raw_fd));
         slot.set(fd);
     }
-    kept.extend(args.empty_mounts.iter().map(AsRawFd::as_raw_fd));
-    kept.extend(args.joins.iter().map(|opened| opened.fd.as_raw_fd()));
-    kept.extend(streams::preserved(args.preserve_fds));
+    fds_to_keep.extend(args.empty_mounts.iter().map(AsRawFd::as_raw_fd));
+    fds_to_keep.extend(args.joins.iter().map(|opened| opened.fd.as_raw_fd()));
+    fds_to_keep.extend(streams::preserved(args.preserve_fds));
     let sources = args.sources.take();
-    kept.extend(sources.fds());
+    fds_to_keep.extend(sources.fds());
     args.sources.set(sources);
-    streams::close_all_but(&mut kept);
+    streams::close_all_but(&mut fds_to_keep);
 }
 
 /// Waits for the start message. Returns the connection to reply on if the message arrived through
@@ -203,7 +203,8 @@ fn setup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
     if plan.namespaces.has(libc::CLONE_NEWUSER) {
         userns::become_root(&spec.process.user)?;
     }
-    process::die_with_parent(libc::SIGKILL).context("setting init's parent-death signal")?;
+    process::set_parent_death_signal(libc::SIGKILL)
+        .context("setting init's parent-death signal")?;
     process::set_undumpable().context("making init non-dumpable")?;
     rustix::process::setsid().context("creating a session")?;
     process::set_umask(0);
@@ -236,9 +237,9 @@ fn set_up_rootfs(args: &InitArgs<'_>) -> Result<(), Failure> {
     let fetch_source = |index| channel::request_source(args.channel.as_fd(), index);
     files.set_source_provider(&fetch_source);
     let mut enter = || enter_cgroup(args);
-    let visible_early = is_visible_early(args);
+    let visible_early = is_visible_during_setup(args);
     files.mount_all(&mut || enter_network(args), &mut enter, visible_early)?;
-    set_names(plan)?;
+    set_host_and_domain_name(plan)?;
     if let Stdio::Terminal { console_socket } = args.stdio {
         let size = plan.spec.process.console_size.as_ref();
         let slave = console::open(files.root(), size, console_socket.as_fd())?;
@@ -249,7 +250,7 @@ fn set_up_rootfs(args: &InitArgs<'_>) -> Result<(), Failure> {
     files.enter(args.no_pivot)
 }
 
-fn set_names(plan: &Plan) -> Result<(), Failure> {
+fn set_host_and_domain_name(plan: &Plan) -> Result<(), Failure> {
     let spec = &plan.spec;
     if !spec.hostname.is_empty() {
         rustix::system::sethostname(spec.hostname.as_bytes())
@@ -291,7 +292,7 @@ fn enter_cgroup(args: &InitArgs<'_>) -> Result<Option<OwnedFd>, Failure> {
 
 /// Returns whether hooks or the network device setup can see the container before its filesystem is
 /// complete.
-fn is_visible_early(args: &InitArgs<'_>) -> bool {
+fn is_visible_during_setup(args: &InitArgs<'_>) -> bool {
     is_visible_to_parent(args) || !args.plan.spec.hooks.create_container.is_empty()
 }
 
@@ -340,7 +341,7 @@ fn outlive_parent(plan: &Plan) -> Result<(), StartError> {
     if let Some(name) = plan.spec.process.args.first() {
         lookup::find(name, &plan.spec.process.env)?;
     }
-    process::die_with_parent(0).context("clearing init's parent-death signal")?;
+    process::set_parent_death_signal(0).context("clearing init's parent-death signal")?;
     // As with runc, SIGTERM terminates a created container.
     process::exit_on_signals();
     Ok(())
@@ -358,7 +359,7 @@ fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -
     }
     let state = args.state.filter(|_| !start_hooks.is_empty());
     let prepare = |state| {
-        Prepared::new(
+        PreparedHooks::new(
             "startContainer",
             &start_hooks,
             &state_in_container(state, Status::Created),
@@ -372,7 +373,7 @@ fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -
         stdio: args.stdio,
         null,
         preserve_fds: args.preserve_fds,
-        limits_are_set: plan.namespaces.has(libc::CLONE_NEWUSER),
+        parent_sets_rlimits: plan.namespaces.has(libc::CLONE_NEWUSER),
         seccomp: args.seccomp,
         channel,
         labels: args.labels,

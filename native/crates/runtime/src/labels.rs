@@ -24,7 +24,7 @@ pub struct Modules {
 
 impl Modules {
     /// Detects the modules from the host's files. Must be called before the root is changed.
-    pub fn of_host(calls: &dyn Syscall) -> Self {
+    pub fn detect_on_host(calls: &dyn Syscall) -> Self {
         let enabled = std::fs::read("/sys/module/apparmor/parameters/enabled");
         let selinux = calls
             .open("/sys/fs/selinux", libc::O_PATH | libc::O_DIRECTORY)

@@ -73,15 +73,15 @@ pub fn start_error(name: &str, error: &io::Error) -> StartError {
 }
 
 /// The prefix of the error for an executable that exists but that the kernel refuses to run.
-pub const REFUSED: &str = "exec ";
+pub const EXEC_ERROR_PREFIX: &str = "exec ";
 
 /// Builds the error, in runc's wording, for a failed execve(2) of a file that exists. For example,
 /// its interpreter may be missing.
-pub(crate) fn refused(name: &str, error: &io::Error) -> StartError {
+pub(crate) fn exec_error(name: &str, error: &io::Error) -> StartError {
     let mut result = start_error(name, error);
     let quoted = format!("exec: {name:?}: ");
     result.failure.message = result.failure.message.replacen(&quoted, "", 1);
-    result.failure.operation = format!("{REFUSED}{}", name.escape_debug());
+    result.failure.operation = format!("{EXEC_ERROR_PREFIX}{}", name.escape_debug());
     result
 }
 

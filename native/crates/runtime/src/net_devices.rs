@@ -30,7 +30,7 @@ const ADDRESS_FLAGS_KEPT: u32 = 0x02 | 0x10 | 0x100 | 0x200 | 0x400;
 
 /// Rejects interface names that are invalid for the kernel, and duplicate names in the container.
 pub fn validate(devices: &BTreeMap<String, NetDevice>) -> Result<(), Failure> {
-    let mut taken = BTreeSet::new();
+    let mut used_names = BTreeSet::new();
     for (name, device) in devices {
         let operation = format!("reading linux.netDevices {name:?}");
         let invalid_name = |value: &str| {
@@ -38,15 +38,15 @@ pub fn validate(devices: &BTreeMap<String, NetDevice>) -> Result<(), Failure> {
                 "invalid network device name {value:?}: it must be 1 to {NAME_BYTES_MAX} bytes long, must not contain whitespace, '/' or ':', and may contain '%' only in a single {TEMPLATE:?}"
             )
         };
-        if !is_name(name) || name.contains('%') {
+        if !is_valid_interface_name(name) || name.contains('%') {
             return Err(Failure::invalid(operation, invalid_name(name)));
         }
         let target_name = name_in_container(name, device);
         let plain_name = target_name.replacen(TEMPLATE, "", 1);
-        if !is_name(target_name) || plain_name.contains('%') {
+        if !is_valid_interface_name(target_name) || plain_name.contains('%') {
             return Err(Failure::invalid(operation, invalid_name(target_name)));
         }
-        if !target_name.contains('%') && !taken.insert(target_name) {
+        if !target_name.contains('%') && !used_names.insert(target_name) {
             return Err(Failure::invalid(
                 operation,
                 format!("another device is also named {target_name:?} in the container"),
@@ -57,7 +57,7 @@ pub fn validate(devices: &BTreeMap<String, NetDevice>) -> Result<(), Failure> {
 }
 
 /// Returns whether the kernel accepts this interface name (dev_valid_name in net/core/dev.c).
-fn is_name(name: &str) -> bool {
+fn is_valid_interface_name(name: &str) -> bool {
     let is_forbidden =
         |byte: u8| matches!(byte, b'/' | b':' | 0 | 0x0b) || byte.is_ascii_whitespace();
     (1..=NAME_BYTES_MAX).contains(&name.len())
@@ -100,24 +100,24 @@ impl Address {
     fn read(body: &[u8], index: u32) -> Option<Self> {
         let (fixed, rest) = body.split_at_checked(8)?;
         let attributes = Attributes::new(rest);
-        let owner = u32::from_ne_bytes([fixed[4], fixed[5], fixed[6], fixed[7]]);
+        let link_index = u32::from_ne_bytes([fixed[4], fixed[5], fixed[6], fixed[7]]);
         let flags = attributes
             .u32(nl::IFA_FLAGS)
             .unwrap_or_else(|| fixed[2].into());
         let is_ip = matches!(fixed[0], nl::AF_INET | nl::AF_INET6);
         if !is_ip
-            || owner != index
+            || link_index != index
             || fixed[3] != nl::RT_SCOPE_UNIVERSE
             || flags & nl::IFA_F_PERMANENT == 0
         {
             return None;
         }
-        let kept = [nl::IFA_ADDRESS, nl::IFA_LOCAL, nl::IFA_BROADCAST];
+        let copied_attributes = [nl::IFA_ADDRESS, nl::IFA_LOCAL, nl::IFA_BROADCAST];
         Some(Self {
             family: fixed[0],
             prefix_length: fixed[1],
             flags: flags & ADDRESS_FLAGS_KEPT,
-            attributes: kept
+            attributes: copied_attributes
                 .into_iter()
                 .filter_map(|kind| Some((kind, attributes.get(kind)?.to_vec())))
                 .collect(),
@@ -148,9 +148,9 @@ struct Device {
 /// The interfaces that were moved into a container, tracked so that they can be moved back on
 /// failure.
 pub(crate) struct MovedDevices {
-    host: NetlinkSocket,
+    host_socket: NetlinkSocket,
     host_namespace: OwnedFd,
-    inside: NetlinkSocket,
+    container_socket: NetlinkSocket,
     namespace: OwnedFd,
     devices: Vec<Device>,
 }
@@ -176,8 +176,9 @@ impl MovedDevices {
         let operation = "moving linux.netDevices into the container";
         let (own_path, container_path) = ("/proc/self/ns/net", format!("/proc/{pid}/ns/net"));
         let identity = |path: &str| fs::metadata(path).map(|meta| (meta.dev(), meta.ino()));
-        let same = || io::Result::Ok(identity(own_path)? == identity(&container_path)?);
-        if same().context(operation)? {
+        let is_same_namespace =
+            || io::Result::Ok(identity(own_path)? == identity(&container_path)?);
+        if is_same_namespace().context(operation)? {
             return Err(Failure::invalid(
                 "reading linux.netDevices",
                 "unable to move network devices without a NET namespace: the container joins the host's network namespace; specify a different one in linux.namespaces",
@@ -186,15 +187,15 @@ impl MovedDevices {
         let open = || -> io::Result<Self> {
             let host_namespace = file::open(own_path, libc::O_RDONLY)?;
             let namespace = file::open(&container_path, libc::O_RDONLY)?;
-            let host = NetlinkSocket::open()?;
+            let host_socket = NetlinkSocket::open()?;
             // A socket stays bound to the namespace in which it was opened.
             process::join_namespace(namespace.as_fd(), libc::CLONE_NEWNET)?;
-            let inside = NetlinkSocket::open();
+            let container_socket = NetlinkSocket::open();
             process::join_namespace(host_namespace.as_fd(), libc::CLONE_NEWNET)?;
             Ok(Self {
-                host,
+                host_socket,
                 host_namespace,
-                inside: inside?,
+                container_socket: container_socket?,
                 namespace,
                 devices: Vec::new(),
             })
@@ -205,7 +206,7 @@ impl MovedDevices {
     fn move_device(&mut self, name: &str, requested: &str) -> Result<(), Failure> {
         let operation = || format!("moving linux.netDevices {name:?} into the container");
         let to_failure = |error: NetlinkError| Failure::system(operation(), error.to_string());
-        let host_link = find(&mut self.host, name)
+        let host_link = find(&mut self.host_socket, name)
             .map_err(to_failure)?
             .ok_or_else(|| {
                 Failure::not_found(
@@ -213,33 +214,38 @@ impl MovedDevices {
                     format!("link not found for interface {name} on the host"),
                 )
             })?;
-        let addresses = addresses(&mut self.host, host_link.index).map_err(to_failure)?;
-        let existing_names = link::all(&mut self.inside).map_err(to_failure)?;
+        let addresses = addresses(&mut self.host_socket, host_link.index).map_err(to_failure)?;
+        let existing_names = link::all(&mut self.container_socket).map_err(to_failure)?;
         let existing_names = existing_names.into_iter().map(|link| link.name).collect();
         // Check the name first, because the kernel would move the interface before it rejects the
         // name.
-        let free = free_name(requested, &existing_names).ok_or_else(|| {
+        let new_name = free_name(requested, &existing_names).ok_or_else(|| {
             Failure::new(
                 FailureCode::AlreadyExists,
                 operation(),
                 format!("the name {requested:?} is taken in the container's network namespace"),
             )
         })?;
-        let request_message = change_namespace(host_link.index, &free, &self.namespace);
-        let outcome = self.host.request(&request_message);
+        let request_message = change_namespace(host_link.index, &new_name, &self.namespace);
+        let outcome = self.host_socket.request(&request_message);
         let mut device = Device {
             host_link,
             addresses,
-            name: free,
+            name: new_name,
         };
         if let Err(error) = outcome {
-            if let Ok(None) = link::find(&mut self.host, name) {
+            if let Ok(None) = link::find(&mut self.host_socket, name) {
                 name.clone_into(&mut device.name);
                 self.devices.push(device);
             }
             return Err(to_failure(error));
         }
-        let configured = configure_link(&mut self.inside, &device.name, &device.addresses, true);
+        let configured = configure_link(
+            &mut self.container_socket,
+            &device.name,
+            &device.addresses,
+            true,
+        );
         self.devices.push(device);
         configured.map_err(to_failure)
     }
@@ -249,15 +255,15 @@ impl MovedDevices {
     /// (config-linux.md "Namespace Lifecycle and Container Termination").
     pub(crate) fn move_back(mut self) {
         for device in self.devices.iter().rev() {
-            let Ok(Some(link)) = find(&mut self.inside, &device.name) else {
+            let Ok(Some(link)) = find(&mut self.container_socket, &device.name) else {
                 continue;
             };
             let request =
                 change_namespace(link.index, &device.host_link.name, &self.host_namespace);
-            if self.inside.request(&request).is_ok() {
+            if self.container_socket.request(&request).is_ok() {
                 // Ignore errors, so that the original failure is reported.
                 drop(configure_link(
-                    &mut self.host,
+                    &mut self.host_socket,
                     &device.host_link.name,
                     &device.addresses,
                     device.host_link.up,

@@ -25,13 +25,13 @@ pub(crate) fn idmapped(
     let planned = planned_mounts
         .get(index)
         .ok_or_else(|| Failure::system(OPERATION, "there is no such mount"))?;
-    let owners = planned
-        .owners
+    let id_mapping = planned
+        .id_mapping
         .as_ref()
         .ok_or_else(|| Failure::system(OPERATION, "the mount is not ID-mapped"))?
         .namespace()?;
     open_in_namespace(&init.to_string(), || {
-        mounts::source_tree(&Kernel, planned, Some(owners.as_fd()))?
+        mounts::source_tree(&Kernel, planned, Some(id_mapping.as_fd()))?
             .ok_or_else(|| to_failure(io::ErrorKind::PermissionDenied.into()))
     })
 }
@@ -52,7 +52,7 @@ pub(crate) fn process_source_tree(planned: &PlannedMount) -> Result<Option<Owned
 /// Splits `/proc/PID/root/PATH` into the PID and the absolute path.
 fn split_process_path(source: &str) -> Option<(&str, &str)> {
     let (pid, path) = source.strip_prefix("/proc/")?.split_once("/root")?;
-    let is_numeric = !pid.is_empty() && pid.bytes().all(|letter| letter.is_ascii_digit());
+    let is_numeric = !pid.is_empty() && pid.bytes().all(|byte| byte.is_ascii_digit());
     (is_numeric && path.starts_with('/')).then_some((pid, path))
 }
 

@@ -67,8 +67,8 @@ impl Plan {
         userns::validate("linux.gidMappings", &spec.linux.gid_mappings)?;
         let namespaces = Namespaces::read(&spec.linux.namespaces)?;
         check_namespaces(&spec, &namespaces)?;
-        let owned = namespaces.flags().cast_unsigned().into();
-        let files = filesystem::FilesystemPlan::new(&spec, input.root, owned)?;
+        let namespace_flags = namespaces.flags().cast_unsigned().into();
+        let files = filesystem::FilesystemPlan::new(&spec, input.root, namespace_flags)?;
         let caps = caps::masks(&spec.process.capabilities);
         Ok(Self {
             container_id: input.container_id,

@@ -3,7 +3,7 @@
 
 use crate::caps::{self, Masks};
 use crate::channel::{self, InitMessage};
-use crate::hooks::Prepared;
+use crate::hooks::PreparedHooks;
 use crate::labels::Labels;
 use crate::lookup::{self, StartError};
 use crate::streams::{self, Stdio};
@@ -29,7 +29,7 @@ pub(crate) struct Program<'a> {
     pub preserve_fds: u32,
     /// Whether the parent sets the rlimits, because a process in a user namespace cannot raise
     /// them.
-    pub limits_are_set: bool,
+    pub parent_sets_rlimits: bool,
     pub seccomp: Option<&'a Filter>,
     /// The channel to the parent, which forwards the seccomp listener.
     pub channel: BorrowedFd<'a>,
@@ -86,13 +86,13 @@ pub(crate) fn prepare<'a>(program: &Program<'a>) -> Result<PreparedProgram<'a>, 
 pub(crate) fn execute(
     program: &Program<'_>,
     ready: &PreparedProgram<'_>,
-    hooks: Option<Prepared<'_>>,
+    hooks: Option<PreparedHooks<'_>>,
 ) -> NoReturn {
     clean_up(program)?;
-    confine(program)?;
-    hooks.map_or(Ok(()), Prepared::run)?;
+    drop_privileges(program)?;
+    hooks.map_or(Ok(()), PreparedHooks::run)?;
     let error = process::exec(&ready.path, &ready.args, &ready.env);
-    Err(lookup::refused(ready.name, &error))
+    Err(lookup::exec_error(ready.name, &error))
 }
 
 /// Performs the setup that needs privileges, and then switches to the configured user.
@@ -109,7 +109,7 @@ fn switch_user(program: &Program<'_>) -> Result<(), Failure> {
         // no keys of ours to inherit.
         drop(process::join_session_keyring(name));
     }
-    if !program.limits_are_set {
+    if !program.parent_sets_rlimits {
         rlimits::apply_to(0, &process.rlimits)?;
     }
     streams::install(program.stdio, program.null)?;
@@ -152,15 +152,15 @@ fn switch_user(program: &Program<'_>) -> Result<(), Failure> {
 
 /// Closes the descriptors and resets the signal settings that were needed only for setup.
 fn clean_up(program: &Program<'_>) -> Result<(), Failure> {
-    streams::close_rest(program.preserve_fds)?;
-    process::die_with_parent(0).context("clearing the parent-death signal")?;
+    streams::set_close_on_exec_for_others(program.preserve_fds)?;
+    process::set_parent_death_signal(0).context("clearing the parent-death signal")?;
     process::reset_signals().context("resetting signals")
 }
 
 /// Drops privileges and loads the seccomp filter as late as possible, so that the filter has to
 /// allow few of the runtime's system calls. With no_new_privs, the filter is loaded last. Otherwise
 /// it is loaded while CAP_SYS_ADMIN is still held, and only capset(2) and prctl(2) follow.
-fn confine(program: &Program<'_>) -> Result<(), Failure> {
+fn drop_privileges(program: &Program<'_>) -> Result<(), Failure> {
     let filter = || {
         let Some(filter) = program.seccomp else {
             return Ok(());

@@ -16,8 +16,9 @@ const MOUNT_OPTIONS_BYTES_MAX: usize = 4095;
 /// reused after a host crash. Without it, a container's exit syncs the entire backing filesystem,
 /// and the next start has to wait for that.
 const VOLATILE: &str = "volatile";
-/// The overlayfs index option, which is turned off for a root that is kept. With an index, the
-/// kernel rejects an `upper` that a mount being torn down still uses.
+/// The overlayfs index option, which is turned off for a root with `keep` set. With an index, the
+/// kernel rejects an `upper` directory that is still in use by a previous mount that is being torn
+/// down.
 const INDEX: &str = "index";
 /// The names of the subdirectories of `Rootfs::directory`.
 pub const UPPER: &str = "upper";
@@ -74,7 +75,7 @@ pub fn validate(root: &RootSource) -> Result<(), Failure> {
 }
 
 /// Returns the directory that is deleted with the container: the whole root directory, or only
-/// `work` if the root is kept.
+/// `work` if `rootfs.keep` is set.
 pub fn disposable_dir(rootfs: &Rootfs) -> PathBuf {
     let directory = PathBuf::from(&rootfs.directory);
     if rootfs.keep {
@@ -255,7 +256,7 @@ fn mount_overlay(
                     ),
                 ));
             }
-            overlay_by_options(calls, &options, dir, attributes).map_err(to_failure)
+            mount_overlay_legacy(calls, &options, dir, attributes).map_err(to_failure)
         }
         Err((error, kernel_message)) => Err(overlay_failure(
             calls,
@@ -341,7 +342,7 @@ struct MountOptions {
 impl MountOptions {
     /// Names the layers by their paths if these fit, and otherwise as `/proc/self/fd/N`, which leaves room for about 200 layers.
     fn new(calls: &dyn Syscall, layers: &[&str], rootfs: &Rootfs) -> io::Result<Self> {
-        let text = options_text(layers.iter().map(|layer| escaped(layer)), rootfs);
+        let text = options_text(layers.iter().map(|layer| escape_path(layer)), rootfs);
         if text.len() <= MOUNT_OPTIONS_BYTES_MAX {
             return Ok(Self {
                 text,
@@ -361,7 +362,7 @@ impl MountOptions {
 
 fn options_text(layers: impl Iterator<Item = String>, rootfs: &Rootfs) -> String {
     let lower_dirs = layers.collect::<Vec<_>>().join(":");
-    let dir = escaped(&rootfs.directory);
+    let dir = escape_path(&rootfs.directory);
     let mode = if rootfs.keep {
         format!("{INDEX}=off")
     } else {
@@ -370,13 +371,13 @@ fn options_text(layers: impl Iterator<Item = String>, rootfs: &Rootfs) -> String
     format!("lowerdir={lower_dirs},upperdir={dir}/{UPPER},workdir={dir}/{WORK},{mode}")
 }
 
-fn escaped(path: &str) -> String {
+fn escape_path(path: &str) -> String {
     path.replace('\\', "\\\\")
         .replace(':', "\\:")
         .replace(',', "\\,")
 }
 
-fn overlay_by_options(
+fn mount_overlay_legacy(
     calls: &dyn Syscall,
     options: &MountOptions,
     dir: &str,

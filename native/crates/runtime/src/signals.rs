@@ -16,8 +16,8 @@ pub fn number(name: &str) -> Option<i32> {
         return (1..=REAL_TIME_MAX).contains(&number).then_some(number);
     }
     let upper = name.to_ascii_uppercase();
-    let short = upper.strip_prefix("SIG").unwrap_or(&upper);
-    if let Some((number, _)) = (1..).zip(NAMES).find(|(_, name)| *name == short) {
+    let unprefixed = upper.strip_prefix("SIG").unwrap_or(&upper);
+    if let Some((number, _)) = (1..).zip(NAMES).find(|(_, name)| *name == unprefixed) {
         return Some(number);
     }
     let offset = |rest: &str, sign: char| -> Option<i32> {
@@ -27,10 +27,10 @@ pub fn number(name: &str) -> Option<i32> {
             rest.strip_prefix(sign)?.parse().ok()
         }
     };
-    let number = if let Some(rest) = short.strip_prefix("RTMIN") {
+    let number = if let Some(rest) = unprefixed.strip_prefix("RTMIN") {
         REAL_TIME_MIN.checked_add(offset(rest, '+')?)?
     } else {
-        REAL_TIME_MAX.checked_sub(offset(short.strip_prefix("RTMAX")?, '-')?)?
+        REAL_TIME_MAX.checked_sub(offset(unprefixed.strip_prefix("RTMAX")?, '-')?)?
     };
     (REAL_TIME_MIN..=REAL_TIME_MAX)
         .contains(&number)

@@ -74,12 +74,12 @@ pub(crate) fn install(stdio: &Stdio, null: Option<&OwnedFd>) -> Result<(), Failu
 /// Makes the user the owner of any pipes or container terminal at descriptors 0, 1 and 2, so that
 /// the process can reopen /dev/stdout. Other files are left alone, because changing the owner of a
 /// host device node would be permanent.
-pub(crate) fn set_owner(uid: u32, gid: u32, own_terminal: bool) -> Result<(), Failure> {
+pub(crate) fn set_owner(uid: u32, gid: u32, has_container_terminal: bool) -> Result<(), Failure> {
     for number in 0..=2 {
         // SAFETY: the standard streams stay open for the lifetime of the process, and nothing
         // closes them here.
         let stream = unsafe { BorrowedFd::borrow_raw(number) };
-        let result = set_stream_owner(stream, uid, gid, own_terminal);
+        let result = set_stream_owner(stream, uid, gid, has_container_terminal);
         result.context(format_args!(
             "changing the owner of standard stream {number} to user {uid}"
         ))?;
@@ -91,16 +91,16 @@ fn set_stream_owner(
     stream: BorrowedFd<'_>,
     uid: u32,
     gid: u32,
-    own_terminal: bool,
+    has_container_terminal: bool,
 ) -> io::Result<()> {
     let Ok(stat) = file::stat(stream) else {
         // The stream is closed, so there is nothing to change.
         return Ok(());
     };
-    let pipe = stat.is(libc::S_IFIFO) && file::file_system(stream)? == PIPEFS_MAGIC;
-    let result = if pipe {
+    let is_pipe = stat.is(libc::S_IFIFO) && file::file_system(stream)? == PIPEFS_MAGIC;
+    let result = if is_pipe {
         fchown(stream, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))
-    } else if own_terminal && stat.is(libc::S_IFCHR) {
+    } else if has_container_terminal && stat.is(libc::S_IFCHR) {
         // The terminal keeps the group that its devpts assigned.
         fchown(stream, Some(Uid::from_raw(uid)), None)
     } else {
@@ -108,7 +108,7 @@ fn set_stream_owner(
     };
     match result {
         // The owner of a pipe from outside our user namespace cannot be changed.
-        Err(Errno::PERM | Errno::INVAL) if pipe => Ok(()),
+        Err(Errno::PERM | Errno::INVAL) if is_pipe => Ok(()),
         other => Ok(other?),
     }
 }
@@ -120,7 +120,7 @@ pub(crate) fn preserved(count: u32) -> impl Iterator<Item = RawFd> {
 
 /// Marks all descriptors close-on-exec, except for the standard streams and the next
 /// `preserved_count` descriptors.
-pub(crate) fn close_rest(preserved_count: u32) -> Result<(), Failure> {
+pub(crate) fn set_close_on_exec_for_others(preserved_count: u32) -> Result<(), Failure> {
     let first = FIRST_FD.saturating_add(preserved_count);
     let close = || -> io::Result<()> {
         process::close_on_exec_from(first)?;
@@ -129,12 +129,12 @@ pub(crate) fn close_rest(preserved_count: u32) -> Result<(), Failure> {
     close().context("closing descriptors")
 }
 
-/// Closes all descriptors except the standard streams and those in `kept`. The process must not use
-/// any of the closed descriptors afterwards.
-pub fn close_all_but(kept: &mut [RawFd]) {
-    kept.sort_unstable();
+/// Closes all descriptors except the standard streams and those in `fds_to_keep`. The process must
+/// not use any of the closed descriptors afterwards.
+pub fn close_all_but(fds_to_keep: &mut [RawFd]) {
+    fds_to_keep.sort_unstable();
     let mut first = FIRST_FD;
-    for fd in kept.iter().filter_map(|fd| u32::try_from(*fd).ok()) {
+    for fd in fds_to_keep.iter().filter_map(|fd| u32::try_from(*fd).ok()) {
         if fd > first {
             process::close_between(first, fd - 1);
         }

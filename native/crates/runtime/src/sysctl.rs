@@ -11,10 +11,10 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 /// The filesystem magic number of procfs (statfs(2)).
 pub const PROC_SUPER_MAGIC: i64 = 0x9fa0;
 
-/// Rejects sysctls that would have an effect outside the container's namespaces. `owned` holds
-/// their `CLONE_NEW*` flags.
-pub fn validate(settings: &BTreeMap<String, String>, owned: u64) -> Result<(), Failure> {
-    let owns = |kind: libc::c_int| owned & u64::from(kind.cast_unsigned()) != 0;
+/// Rejects sysctls that would have an effect outside the container's namespaces. `namespace_flags`
+/// holds the `CLONE_NEW*` flags of those namespaces.
+pub fn validate(settings: &BTreeMap<String, String>, namespace_flags: u64) -> Result<(), Failure> {
+    let has_namespace = |kind: libc::c_int| namespace_flags & u64::from(kind.cast_unsigned()) != 0;
     settings.iter().try_for_each(|(key, value)| {
         let refuse = |reason: String| Err(Failure::invalid("reading linux.sysctl", reason));
         if key.contains('\0') || value.contains('\0') {
@@ -23,17 +23,17 @@ pub fn validate(settings: &BTreeMap<String, String>, owned: u64) -> Result<(), F
         // As in sysctl(8), if a slash precedes the first dot, slashes separate the components and
         // dots are literal.
         let name = path(key).replace('/', ".");
-        let clean = path(key)
+        let is_valid_path = path(key)
             .split('/')
             .all(|part| !part.is_empty() && part != "." && part != "..");
-        let needed = find_namespace(&name).filter(|_| clean);
+        let required_namespace = find_namespace(&name).filter(|_| is_valid_path);
         if name == "kernel.hostname" {
             return refuse(format!(
                 "{key:?} is not allowed as it conflicts with the field hostname; set that field instead"
             ));
         }
-        match needed {
-            Some((kind, _)) if owns(kind) => Ok(()),
+        match required_namespace {
+            Some((kind, _)) if has_namespace(kind) => Ok(()),
             Some((_, description)) => refuse(format!(
                 "{key:?} needs {description} namespace for the container; add one, or remove the sysctl"
             )),
@@ -79,7 +79,7 @@ fn path(key: &str) -> String {
         (Some(slash), dot) if dot.is_none_or(|dot| slash < dot) => key.to_owned(),
         (Some(_), _) => key
             .chars()
-            .map(|letter| match letter {
+            .map(|character| match character {
                 '.' => '/',
                 '/' => '.',
                 other => other,

@@ -328,7 +328,7 @@ fn attach_below_joins_a_sub_cgroup_and_reports_a_missing_one() {
     let missing = SubCgroup::parse("nonexistent").expect("read");
     let refused = group
         .driver
-        .attach_below(&group.path, &[missing], shell.pid())
+        .attach_to_sub_cgroups(&group.path, &[missing], shell.pid())
         .expect_err("missing");
     assert!(
         refused.to_string().contains("adding pid ")
@@ -350,7 +350,7 @@ fn attach_below_joins_a_sub_cgroup_and_reports_a_missing_one() {
         let below = SubCgroup::parse(below).expect("read");
         group
             .driver
-            .attach_below(&group.path, &[below], shell.pid())
+            .attach_to_sub_cgroups(&group.path, &[below], shell.pid())
             .expect("attached");
         let own = std::fs::read_to_string(format!("/proc/{}/cgroup", shell.pid()));
         own.expect("its groups")

@@ -80,10 +80,10 @@ fn a_volume_opened_on_the_host_does_not_propagate_mounts_back() {
         "linux": {"uidMappings": [{"containerID": 0, "hostID": 0, "size": 1}], "gidMappings": [{"containerID": 0, "hostID": 0, "size": 1}]}
     });
     // With a user namespace, sources are opened before the mount namespace is isolated.
-    let owned = OWNED | libc::CLONE_NEWUSER;
+    let namespace_flags = OWNED | libc::CLONE_NEWUSER;
     let looked = place.inside_of(
         spec,
-        owned,
+        namespace_flags,
         &MountContext::default(),
         || {},
         || {

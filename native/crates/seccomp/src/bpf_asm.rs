@@ -59,13 +59,13 @@ impl Assembler {
     }
 
     /// Prepends a conditional jump on the accumulator. Both targets must come later in the program.
-    pub fn branch(&mut self, code: u16, k: u32, yes: Target, no: Target) -> Target {
-        let yes = self.near(yes);
-        let no = self.near(no);
+    pub fn branch(&mut self, code: u16, k: u32, if_true: Target, if_false: Target) -> Target {
+        let if_true = self.near(if_true);
+        let if_false = self.near(if_false);
         // A trampoline for `no` increases the distance to `yes` by at most one.
         let offset =
             |at: usize| u8::try_from(self.len() - 1 - at).expect("the target was made near");
-        let instruction = jump(code, k, offset(yes), offset(no));
+        let instruction = jump(code, k, offset(if_true), offset(if_false));
         self.put(&[instruction])
     }
 

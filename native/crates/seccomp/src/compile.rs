@@ -34,13 +34,13 @@ pub fn compile_for(profile: &Seccomp, native: Arch) -> Result<Program, Failure> 
     // Emit in reverse, so that the program checks the native architecture first and then the others
     // in profile order.
     let mut next = Target::Return(ret::KILL_THREAD);
-    let mut audits: Vec<u32> = profile
+    let mut audit_archs: Vec<u32> = profile
         .architectures
         .iter()
         .map(|arch| arch.audit())
         .collect();
-    dedup(&mut audits);
-    for audit in audits.into_iter().rev() {
+    dedup(&mut audit_archs);
+    for audit in audit_archs.into_iter().rev() {
         let search = compiler.tree(&ranges(&profile, audit));
         compiler.code.fall_into(search);
         let section = compiler.code.put(&[plain(LOAD, NUMBER)]);
@@ -64,9 +64,9 @@ pub fn compile_for(profile: &Seccomp, native: Arch) -> Result<Program, Failure> 
 }
 
 /// Removes duplicates, keeping the first occurrence of each value.
-fn dedup(audits: &mut Vec<u32>) {
+fn dedup(audit_archs: &mut Vec<u32>) {
     let mut seen = Vec::new();
-    audits.retain(|audit| {
+    audit_archs.retain(|audit| {
         let new = !seen.contains(audit);
         seen.push(*audit);
         new

@@ -143,15 +143,15 @@ fn comparison(condition: &Condition, is_32_bit: bool) -> Vec<Step> {
             vec![step(JUMP_GREATER, lower, Fails, Holds)],
         ),
         Operator::MaskedEqual => {
-            let (want_upper, want_lower) = split_words(condition.second & condition.value);
+            let (expected_upper, expected_lower) = split_words(condition.second & condition.value);
             (
                 vec![
                     step(AND, upper, Next, Next),
-                    step(JUMP_EQUAL, want_upper, Next, Fails),
+                    step(JUMP_EQUAL, expected_upper, Next, Fails),
                 ],
                 vec![
                     step(AND, lower, Next, Next),
-                    step(JUMP_EQUAL, want_lower, Holds, Fails),
+                    step(JUMP_EQUAL, expected_lower, Holds, Fails),
                 ],
             )
         }

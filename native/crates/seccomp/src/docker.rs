@@ -129,12 +129,12 @@ impl Environment {
                 .extend(found.sub_architectures.unwrap_or_default());
         }
         for rule in parsed.syscalls.unwrap_or_default() {
-            let included = rule
-                .includes
-                .map_or(Ok(true), |condition| self.meets(&condition, true))?;
-            let excluded = rule
-                .excludes
-                .map_or(Ok(false), |condition| self.meets(&condition, false))?;
+            let included = rule.includes.map_or(Ok(true), |condition| {
+                self.matches_condition(&condition, true)
+            })?;
+            let excluded = rule.excludes.map_or(Ok(false), |condition| {
+                self.matches_condition(&condition, false)
+            })?;
             let mut chosen = rule.rule;
             chosen.names.extend(rule.name);
             if included && !excluded {
@@ -146,7 +146,7 @@ impl Environment {
 
     /// Returns whether all parts of a condition are met or, if `all` is false, whether any part is
     /// met.
-    fn meets(&self, condition: &Condition, all: bool) -> Result<bool, Failure> {
+    fn matches_condition(&self, condition: &Condition, all: bool) -> Result<bool, Failure> {
         let mut results = Vec::new();
         for name in condition.caps.iter().flatten() {
             let bare = name.strip_prefix("CAP_").unwrap_or(name);

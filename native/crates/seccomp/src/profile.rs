@@ -45,18 +45,18 @@ pub struct Profile<'a> {
     pub flags: u32,
 }
 
-fn refuse(field: &str, reason: impl Into<String>) -> Failure {
+fn invalid_field(field: &str, reason: impl Into<String>) -> Failure {
     Failure::invalid(format!("reading linux.seccomp.{field}"), reason)
 }
 
 /// Parses a profile for a host with architecture `native`.
 pub fn read(config: &Seccomp, native: Arch) -> Result<Profile<'_>, Failure> {
     let default = names::action(&config.default_action, config.default_errno_ret)
-        .map_err(|reason| refuse("defaultAction", reason))?;
+        .map_err(|reason| invalid_field("defaultAction", reason))?;
     if default == ret::USER_NOTIF {
         // The process needs system calls to hand over the listener, and those calls would block
         // waiting for it. runc rejects this too.
-        return Err(refuse(
+        return Err(invalid_field(
             "defaultAction",
             "SCMP_ACT_NOTIFY as the default action would block the container's startup; use it for individual system calls",
         ));
@@ -69,7 +69,7 @@ pub fn read(config: &Seccomp, native: Arch) -> Result<Profile<'_>, Failure> {
         > CASES_MAX
     {
         let reason = format!("the number of names and conditions exceeds the limit of {CASES_MAX}");
-        return Err(refuse("syscalls", reason));
+        return Err(invalid_field("syscalls", reason));
     }
     let rules = (0..)
         .zip(&config.syscalls)
@@ -77,7 +77,7 @@ pub fn read(config: &Seccomp, native: Arch) -> Result<Profile<'_>, Failure> {
         .collect::<Result<Vec<_>, _>>()?;
     let notifies = rules.iter().any(|rule| rule.action == ret::USER_NOTIF);
     if notifies && config.listener_path.is_empty() {
-        return Err(refuse(
+        return Err(invalid_field(
             "listenerPath",
             "the path is empty, but SCMP_ACT_NOTIFY requires a listener",
         ));
@@ -99,7 +99,7 @@ fn architectures(names: &[String], native: Arch) -> Result<Vec<Arch>, Failure> {
             // host.
             Some(_) => {}
             None => {
-                return Err(refuse(
+                return Err(invalid_field(
                     "architectures",
                     format!(
                         "{name:?} is not a known architecture; use a name such as SCMP_ARCH_X86_64"
@@ -128,7 +128,10 @@ fn flags(config: &Seccomp, notifies: bool) -> Result<u32, Failure> {
             Some((_, bit)) => all |= bit,
             None => {
                 let known = names::FLAGS.map(|(name, _)| name).join(", ");
-                return Err(refuse("flags", format!("{name:?} is not one of {known}")));
+                return Err(invalid_field(
+                    "flags",
+                    format!("{name:?} is not one of {known}"),
+                ));
             }
         }
     }
@@ -136,29 +139,29 @@ fn flags(config: &Seccomp, notifies: bool) -> Result<u32, Failure> {
 }
 
 fn read_rule(index: usize, rule: &Syscall) -> Result<Rule<'_>, Failure> {
-    let refuse_field =
-        |field: &str, reason: String| refuse(&format!("syscalls[{index}].{field}"), reason);
+    let invalid_rule_field =
+        |field: &str, reason: String| invalid_field(&format!("syscalls[{index}].{field}"), reason);
     let action = names::action(&rule.action, rule.errno_ret)
-        .map_err(|reason| refuse_field("action", reason))?;
+        .map_err(|reason| invalid_rule_field("action", reason))?;
     if rule.names.is_empty() {
-        return Err(refuse_field("names", "it is empty".to_owned()));
+        return Err(invalid_rule_field("names", "it is empty".to_owned()));
     }
     for name in &rule.names {
         if !is_name(name) {
             let reason = format!("{name:?} is not a valid system call name");
-            return Err(refuse_field("names", reason));
+            return Err(invalid_rule_field("names", reason));
         }
         if action == ret::USER_NOTIF && name == "write" {
             // Startup uses write(2) to report the listener to the parent. runc and crun reject this
             // too.
             let reason = "SCMP_ACT_NOTIFY cannot be used for the write syscall".to_owned();
-            return Err(refuse_field("names", reason));
+            return Err(invalid_rule_field("names", reason));
         }
     }
     let conditions = rule
         .args
         .iter()
-        .map(|arg| read_condition(arg).map_err(|reason| refuse_field("args", reason)))
+        .map(|arg| read_condition(arg).map_err(|reason| invalid_rule_field("args", reason)))
         .collect::<Result<Vec<_>, _>>()?;
     Ok(Rule {
         names: &rule.names,

@@ -110,7 +110,7 @@ pub(super) fn create(
         no_pivot: false,
         no_new_keyring: false,
         scope: None,
-        while_mounting: &|pid| {
+        on_init_mounting: &|pid| {
             let sink = open_sink(&create)?;
             let written = write_records(dir.as_fd(), &plan.container_id, pid);
             prepared.set(Some((sink, written.context(&commit_operation)?)));

@@ -248,7 +248,7 @@ impl Monitor {
             process,
             driver: self.driver.as_ref(),
             cgroup: &self.container.cgroup,
-            below: &[],
+            sub_cgroups: &[],
             stdio: &stdio,
             preserve_fds: 0,
             seccomp: self.seccomp.as_deref(),

@@ -57,7 +57,7 @@ fn exec(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     outputs.check_terminal(process_spec.terminal, detach)?;
     let extra_fds = parsed.number("preserve-fds")?.unwrap_or(0);
     let preserve_fds = context.pass_descriptors(extra_fds, &mut process_spec.env)?;
-    let below = parsed
+    let sub_cgroups = parsed
         .all("cgroup")
         .map(SubCgroup::parse)
         .collect::<Result<Vec<_>, _>>()?;
@@ -80,7 +80,7 @@ fn exec(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
         process: &process_spec,
         driver,
         cgroup,
-        below: &below,
+        sub_cgroups: &sub_cgroups,
         stdio: &stdio,
         preserve_fds,
         seccomp: seccomp.as_ref(),

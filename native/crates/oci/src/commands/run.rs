@@ -13,7 +13,7 @@ use crate::terminal::Terminal;
 use shoal_protocol::WithContext;
 use shoal_protocol::oci::Status;
 use shoal_runtime::channel::Agent;
-use shoal_runtime::lookup::REFUSED;
+use shoal_runtime::lookup::EXEC_ERROR_PREFIX;
 use shoal_runtime::sys::process;
 use std::os::fd::AsFd;
 
@@ -62,7 +62,7 @@ fn run_container(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliEr
         init.start_with(agent).map_err(|start_error| {
             // runc's init writes this error directly to the container's standard error, and scripts
             // match the exact line, so print it without a prefix.
-            if start_error.failure.operation.starts_with(REFUSED) {
+            if start_error.failure.operation.starts_with(EXEC_ERROR_PREFIX) {
                 return CliError::unprefixed(start_error.failure.to_string());
             }
             to_start_error(start_error)

@@ -154,7 +154,7 @@ pub fn wrapping<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Er
 
 /// Declares a struct of the configuration. Every field may be absent or null, and unknown fields
 /// are ignored.
-macro_rules! part {
+macro_rules! config_struct {
     ($(#[$meta:meta])* pub struct $name:ident { $($(#[$field_meta:meta])* pub $field:ident: $kind:ty,)* }) => {
         $(#[$meta])*
         #[derive(Debug, Clone, Default, PartialEq, serde::Serialize, serde::Deserialize)]
@@ -177,7 +177,7 @@ macro_rules! part {
         }
     };
 }
-pub(crate) use part;
+pub(crate) use config_struct;
 
 #[cfg(test)]
 mod tests;

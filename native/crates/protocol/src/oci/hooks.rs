@@ -1,9 +1,9 @@
 //! Hooks, which run at defined points in a container's lifecycle (config.md "POSIX-platform
 //! Hooks").
 
-use super::field::part;
+use super::field::config_struct;
 
-part! {
+config_struct! {
     /// The hooks for each lifecycle point, in lifecycle order. Each list runs in order.
     pub struct Hooks {
         /// Deprecated by the specification but still in use. They run just before `create_runtime`.
@@ -16,7 +16,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// A hook command. `args` includes the program name, and `env` is its entire environment.
     pub struct Hook {
         pub path: String,

@@ -1,10 +1,10 @@
 //! The Linux part of a configuration (config-linux.md).
 
-use super::field::part;
+use super::field::config_struct;
 use super::{IdMapping, Resources, Seccomp};
 use std::collections::BTreeMap;
 
-part! {
+config_struct! {
     /// Namespaces, limits and kernel settings of a container.
     pub struct Linux {
         pub namespaces: Vec<Namespace>,
@@ -29,7 +29,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// A namespace to create, or to join if `path` is set.
     pub struct Namespace {
         #[serde(rename = "type")]
@@ -38,7 +38,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The offset of a time namespace's clock from the host's.
     pub struct TimeOffset {
         pub secs: i64,
@@ -46,7 +46,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// A device node. Its type is `c`, `b`, `u` (unbuffered character) or `p` (FIFO).
     pub struct Device {
         pub path: String,
@@ -60,7 +60,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// A network interface of the host that moves into the container.
     pub struct NetDevice {
         /// The name in the container. If empty, the host's name is kept.
@@ -68,7 +68,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// Cache and memory bandwidth allocation (Intel RDT and compatible features).
     pub struct IntelRdt {
         #[serde(rename = "closID")]
@@ -85,7 +85,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The NUMA policy for set_mempolicy(2). `nodes` is a list such as `0-3,7`.
     pub struct MemoryPolicy {
         pub mode: String,
@@ -94,7 +94,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The execution domain for personality(2): `LINUX` or `LINUX32`.
     pub struct Personality {
         pub domain: String,

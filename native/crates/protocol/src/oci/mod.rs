@@ -22,7 +22,7 @@ pub use seccomp::*;
 pub use state::{State, Status};
 
 use crate::Failure;
-use field::part;
+use field::config_struct;
 use std::collections::BTreeMap;
 
 /// The implemented version of the specification, which `state` and `features` report.
@@ -30,7 +30,7 @@ pub const VERSION: &str = "1.2.1";
 /// The oldest supported version of the specification.
 pub const VERSION_MIN: &str = "1.0.0";
 
-part! {
+config_struct! {
     /// The contents of config.json.
     pub struct Spec {
         pub oci_version: String,
@@ -66,12 +66,15 @@ pub fn check_version(version: &str) -> Result<(), Failure> {
         ));
     }
     let core = version.split(['-', '+']).next().unwrap_or_default();
-    let numbers: Vec<Option<u64>> = core.split('.').map(|part| part.parse().ok()).collect();
+    let numbers: Vec<Option<u64>> = core
+        .split('.')
+        .map(|config_struct| config_struct.parse().ok())
+        .collect();
     match numbers[..] {
         [Some(1), Some(_), Some(_)] => Ok(()),
         [Some(_), Some(_), Some(_)] => Err(Failure::invalid(
             operation,
-            format!("ociVersion {version:?} is not supported; versions 1.x are"),
+            format!("ociVersion {version:?} is not supported; use a 1.x version"),
         )),
         _ => Err(Failure::invalid(
             operation,

@@ -1,8 +1,8 @@
 //! The root file system and mounts of a container (config.md "Root", "Mounts").
 
-use super::field::part;
+use super::field::config_struct;
 
-part! {
+config_struct! {
     /// The root file system. `path` is absolute or relative to the bundle. The resident core uses
     /// `Rootfs` instead of `path`.
     pub struct Root {
@@ -11,7 +11,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// A mount, with options as in mount(8).
     pub struct Mount {
         pub destination: String,
@@ -25,7 +25,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// Maps a range of `size` user or group IDs between the container and the host.
     pub struct IdMapping {
         #[serde(rename = "containerID")]

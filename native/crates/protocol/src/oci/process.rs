@@ -1,9 +1,9 @@
 //! The process that runs in a container, and its user (config.md "Process").
 
-use super::field::{limit, part};
+use super::field::{config_struct, limit};
 use serde::{Deserialize, Serialize};
 
-part! {
+config_struct! {
     /// The container process and its execution environment.
     pub struct Process {
         pub terminal: bool,
@@ -26,7 +26,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// Size of a terminal in characters.
     pub struct ConsoleSize {
         pub height: u16,
@@ -34,7 +34,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// Numeric user and groups inside the container.
     pub struct User {
         pub uid: u32,
@@ -45,7 +45,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The five capability sets, by name (`CAP_CHOWN`).
     pub struct Capabilities {
         pub bounding: Vec<String>,
@@ -74,7 +74,7 @@ impl super::field::Field for Rlimit {
     }
 }
 
-part! {
+config_struct! {
     /// The CPU scheduling attributes for sched_setattr(2). `runtime`, `deadline` and `period` are
     /// in nanoseconds.
     pub struct Scheduler {
@@ -88,7 +88,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The I/O priority for ioprio_set(2).
     pub struct IoPriority {
         pub class: String,
@@ -96,7 +96,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The CPU affinity of an exec process before (`initial`) and after (`final`) it joins the
     /// container's cgroup. Each is a list such as `0-2,5`.
     pub struct CpuAffinity {

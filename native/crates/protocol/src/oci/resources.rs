@@ -1,10 +1,10 @@
 //! The cgroup limits of a container (config-linux.md "Control groups"). An absent value leaves the
 //! limit unchanged.
 
-use super::field::part;
+use super::field::config_struct;
 use std::collections::BTreeMap;
 
-part! {
+config_struct! {
     /// The limits for all cgroup controllers.
     pub struct Resources {
         pub devices: Vec<DeviceRule>,
@@ -22,7 +22,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// A rule that allows or denies access to devices. An absent or negative device number is a
     /// wildcard.
     pub struct DeviceRule {
@@ -37,7 +37,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// Memory limits in bytes, where -1 means unlimited. `swap` is memory plus swap, as in Docker.
     pub struct Memory {
         pub limit: Option<i64>,
@@ -56,7 +56,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// CPU limits. `shares` uses the cgroup v1 range (2 to 262144). The quota, burst, period and
     /// realtime fields are in microseconds.
     pub struct Cpu {
@@ -73,14 +73,14 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The maximum number of processes and threads, where -1 means unlimited.
     pub struct Pids {
         pub limit: Option<i64>,
     }
 }
 
-part! {
+config_struct! {
     /// The weights (10 to 1000) and rate limits for block I/O.
     pub struct BlockIo {
         pub weight: Option<u16>,
@@ -95,7 +95,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The weight for one block device.
     pub struct WeightDevice {
         pub major: i64,
@@ -105,7 +105,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// A rate limit for one block device, in bytes or operations per second. 0 means unlimited.
     pub struct ThrottleDevice {
         pub major: i64,
@@ -114,7 +114,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The limit in bytes for huge pages of one size, such as `2MB` or `1GB`.
     pub struct HugepageLimit {
         /// runc matches field names case-insensitively, and some callers write this one in
@@ -125,7 +125,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The class ID and priorities for network packets (cgroup v1 only).
     pub struct Network {
         #[serde(rename = "classID")]
@@ -134,7 +134,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// Priority of one interface's packets.
     pub struct InterfacePriority {
         pub name: String,
@@ -142,7 +142,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// The limits on handles and objects for one RDMA device.
     pub struct Rdma {
         pub hca_handles: Option<u32>,

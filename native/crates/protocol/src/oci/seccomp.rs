@@ -1,9 +1,9 @@
 //! The system call filter of a configuration (config-linux.md "Seccomp"), before it is compiled.
 
-use super::field::{Field, part, wrapping};
+use super::field::{Field, config_struct, wrapping};
 use serde::{Deserialize, Deserializer, Serialize};
 
-part! {
+config_struct! {
     /// A seccomp profile. Actions, operators and architectures use libseccomp's names, such as
     /// `SCMP_ACT_ERRNO`.
     pub struct Seccomp {
@@ -21,7 +21,7 @@ part! {
     }
 }
 
-part! {
+config_struct! {
     /// One rule for several system calls.
     pub struct Syscall {
         pub names: Vec<String>,

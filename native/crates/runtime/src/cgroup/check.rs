@@ -107,7 +107,7 @@ fn cpu(cpu: &Cpu) -> Result<(), Failure> {
     for (field, value) in [("cpu.cpus", &cpu.cpus), ("cpu.mems", &cpu.mems)] {
         let is_invalid = |text: &&String| {
             text.bytes()
-                .any(|letter| !(letter.is_ascii_digit() || b",- :/".contains(&letter)))
+                .any(|byte| !(byte.is_ascii_digit() || b",- :/".contains(&byte)))
         };
         if let Some(text) = value.as_ref().filter(is_invalid) {
             return refuse(field, format!("{text:?} is not a list such as 0-3,7"));

@@ -156,15 +156,15 @@ fn parse_rule(index: usize, rule: &DeviceRule, rules: &mut Vec<Rule>) -> Result<
 
 /// Returns whether a `devices.allow` entry is a default rule, or the wildcard `a`, which grants no
 /// more than the parent cgroup allows.
-pub fn is_default(written: &str) -> bool {
+pub fn is_default(entry_text: &str) -> bool {
     let matches_entry = |rule: &Rule| {
         rule.devices
-            .is_some_and(|devices| format_entry(&devices, rule.rights) == written)
+            .is_some_and(|devices| format_entry(&devices, rule.rights) == entry_text)
     };
-    written == "a" || DEFAULTS.iter().any(matches_entry)
+    entry_text == "a" || DEFAULTS.iter().any(matches_entry)
 }
 
-/// The state of the v1 devices controller: a default policy and exceptions to it.
+/// The state of the v1 devices controller: a default policy (`allow`) and the exceptions to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct List {
     pub allow: bool,
@@ -315,7 +315,9 @@ const LETTERS: [(u8, char); 3] = [(READ, 'r'), (WRITE, 'w'), (MKNOD, 'm')];
 
 /// Parses access letters into rights. Unknown letters are ignored.
 fn parse_rights(letters: &str) -> u8 {
-    let named = LETTERS.iter().filter(|(_, one)| letters.contains(*one));
+    let named = LETTERS
+        .iter()
+        .filter(|(_, letter)| letters.contains(*letter));
     named.fold(0, |rights, (right, _)| rights | right)
 }
 

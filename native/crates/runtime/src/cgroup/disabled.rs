@@ -16,7 +16,7 @@ impl Driver for Disabled {
         Ok(())
     }
 
-    fn attach_below(&self, _: &str, _: &[SubCgroup], _: i32) -> Result<(), Failure> {
+    fn attach_to_sub_cgroups(&self, _: &str, _: &[SubCgroup], _: i32) -> Result<(), Failure> {
         Ok(())
     }
 
@@ -52,7 +52,7 @@ impl Driver for Disabled {
         0
     }
 
-    /// The host's own device rules apply, as with crun.
+    /// Returns true, because the host's own device rules apply. crun behaves the same way.
     fn limits_devices(&self) -> bool {
         true
     }

@@ -35,10 +35,10 @@ const RIGHTS: u8 = 3;
 const MAJOR: u8 = 4;
 const MINOR: u8 = 5;
 
-fn instruction(code: u8, to: u8, from: u8, offset: i16, immediate: i32) -> Instruction {
+fn instruction(code: u8, destination: u8, from: u8, offset: i16, immediate: i32) -> Instruction {
     Instruction {
         code,
-        registers: to | from << 4,
+        registers: destination | from << 4,
         offset,
         immediate,
     }
@@ -93,7 +93,8 @@ pub fn assemble(rules: &[Rule]) -> Vec<Instruction> {
         .flatten()
         .collect();
         for (index, (register, value)) in tests.iter().enumerate() {
-            // At most 2 tests and 5 instructions are skipped.
+            // The jump skips at most 2 comparisons and 5 instructions, so the offset fits in an
+            // i16.
             let skipped = (tests.len() - index - 1 + block.len()) as i16;
             program.push(instruction(JUMP_UNEQUAL, *register, 0, skipped, *value));
         }
@@ -125,13 +126,13 @@ pub fn allows_everything(rules: &[Rule]) -> bool {
 
 /// Attaches the device program to a cgroup and detaches all other device programs, including any
 /// that were attached manually.
-pub fn install(group: BorrowedFd<'_>, rules: &[Rule]) -> io::Result<()> {
+pub fn install(cgroup_fd: BorrowedFd<'_>, rules: &[Rule]) -> io::Result<()> {
     let program = bpf::load_device_program(&assemble(rules))?;
     // Querying requires CAP_BPF, which attaching to one's own cgroup may not. If the query fails,
     // assume that no program is attached.
-    let attached = bpf::device_programs(group).unwrap_or_default();
+    let attached = bpf::device_programs(cgroup_fd).unwrap_or_default();
     if let [existing] = &attached[..] {
-        match bpf::attach_device_program(group, program.as_fd(), Some(existing.as_fd())) {
+        match bpf::attach_device_program(cgroup_fd, program.as_fd(), Some(existing.as_fd())) {
             // Kernels before 5.6 cannot replace a program atomically. The fallback below is also
             // safe.
             Err(error) if crate::sys::is(&error, libc::EINVAL) => {}
@@ -140,9 +141,9 @@ pub fn install(group: BorrowedFd<'_>, rules: &[Rule]) -> io::Result<()> {
     }
     // All attached programs must allow an access. Attaching the new program before detaching the
     // old ones therefore never permits too much.
-    bpf::attach_device_program(group, program.as_fd(), None)?;
+    bpf::attach_device_program(cgroup_fd, program.as_fd(), None)?;
     for old in attached {
-        bpf::detach_device_program(group, old.as_fd())?;
+        bpf::detach_device_program(cgroup_fd, old.as_fd())?;
     }
     Ok(())
 }

@@ -175,12 +175,13 @@ pub fn hugetlb(resources: &Resources, limit: &str) -> Vec<Write> {
 
 /// Returns the writes for RDMA handle and object limits, which are the same on v1 and v2.
 pub fn rdma(resources: &Resources) -> Vec<Write> {
-    let part = |name, value: Option<u32>| {
+    let format_field = |name, value: Option<u32>| {
         value.map_or_else(String::new, |count| format!(" {name}={count}"))
     };
     let mut writes = Vec::new();
     for (device, limit) in &resources.rdma {
-        let parts = part("hca_handle", limit.hca_handles) + &part("hca_object", limit.hca_objects);
+        let parts = format_field("hca_handle", limit.hca_handles)
+            + &format_field("hca_object", limit.hca_objects);
         if !parts.is_empty() {
             let line = format!("{device}{parts}");
             writes.push(Write::new(format!("rdma.{device}"), "rdma.max", line));

@@ -116,9 +116,14 @@ pub trait Driver: Send + Sync {
     fn attach_fds(&self, path: &str, pid: i32) -> Result<Vec<OwnedFd>, Failure> {
         self.attach(path, pid).map(|()| Vec::new())
     }
-    /// Moves a process into the sub-cgroups in `below`. Controllers that `below` does not mention
-    /// use the container's cgroup.
-    fn attach_below(&self, path: &str, below: &[SubCgroup], pid: i32) -> Result<(), Failure>;
+    /// Moves a process into `sub_cgroups`. For a controller that is not listed there, the process
+    /// joins the container's cgroup.
+    fn attach_to_sub_cgroups(
+        &self,
+        path: &str,
+        sub_cgroups: &[SubCgroup],
+        pid: i32,
+    ) -> Result<(), Failure>;
     /// Updates the limits of a running container. Unset fields are left unchanged. On v1, creates
     /// the cgroup for a controller that the container does not use yet. Device rules, if any are
     /// specified, replace the previous rules.
@@ -285,7 +290,7 @@ fn is_denied(failure: &Failure) -> bool {
 
 /// Handles a failure in `create_with`. A permission error is ignored if access is optional and no
 /// limit is configured.
-fn denied(
+fn handle_permission_error(
     access: Access,
     limited_controller: Option<&str>,
     failure: Failure,

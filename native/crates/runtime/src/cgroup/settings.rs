@@ -70,15 +70,15 @@ pub fn apply(files: &dyn Files, dir: &Path, writes: &[Write]) -> Result<(), Fail
 }
 
 fn write_setting(files: &dyn Files, dir: &Path, write: &Write) -> io::Result<()> {
-    let absent = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
+    let is_not_found = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
     let mut result = files.write(&dir.join(&write.file), &write.value);
     if let (Err(error), Some((file, value))) = (&result, &write.other)
-        && absent(error)
+        && is_not_found(error)
     {
         result = files.write(&dir.join(file), value);
     }
     match result {
-        Err(error) if absent(&error) && !write.required => Ok(()),
+        Err(error) if is_not_found(&error) && !write.required => Ok(()),
         other => other,
     }
 }

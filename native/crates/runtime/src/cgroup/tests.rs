@@ -37,9 +37,9 @@ fn permission_errors_are_ignored_unless_a_limit_is_configured() {
         "making cgroup /x",
         &std::io::Error::from_raw_os_error(libc::EACCES),
     );
-    assert!(denied(Access::Optional, None, failure.clone()).is_ok());
-    assert!(denied(Access::Required, None, failure.clone()).is_err());
-    let said = denied(Access::Optional, Some("pids"), failure)
+    assert!(handle_permission_error(Access::Optional, None, failure.clone()).is_ok());
+    assert!(handle_permission_error(Access::Required, None, failure.clone()).is_err());
+    let said = handle_permission_error(Access::Optional, Some("pids"), failure)
         .expect_err("a limit")
         .to_string();
     assert!(

@@ -9,8 +9,8 @@ use super::files::Files;
 use super::group::{self, CreatedDirs, Existing, join};
 use super::settings::{self};
 use super::{
-    Access, Driver, OomWatch, Stats, SubCgroup, check, denied, enter, flat_keyed_value, freeze,
-    is_privileged, limits_v1, self_attach, stats_v1, v2,
+    Access, Driver, OomWatch, Stats, SubCgroup, check, enter, flat_keyed_value, freeze,
+    handle_permission_error, is_privileged, limits_v1, self_attach, stats_v1, v2,
 };
 use crate::sys::file;
 use rustix::event::{EventfdFlags, eventfd};
@@ -87,7 +87,7 @@ impl V1 {
         let unified_has = |controller: &str| {
             self.unified
                 .as_ref()
-                .is_some_and(|unified| unified.offers(controller))
+                .is_some_and(|unified| unified.provides_controller(controller))
         };
         for name in resources.unified.keys() {
             let controller = name.split('.').next().unwrap_or_default();
@@ -98,7 +98,7 @@ impl V1 {
                 ));
             }
         }
-        let mut unified_part = Resources {
+        let mut v2_resources = Resources {
             unified: resources.unified.clone(),
             ..Resources::default()
         };
@@ -112,14 +112,14 @@ impl V1 {
             }
             match controller {
                 "hugetlb" if unified_has("hugetlb") => {
-                    unified_part.hugepage_limits = resources.hugepage_limits.clone();
+                    v2_resources.hugepage_limits = resources.hugepage_limits.clone();
                 }
-                "rdma" if unified_has("rdma") => unified_part.rdma = resources.rdma.clone(),
-                "blkio" if unified_has("io") => unified_part.block_io = resources.block_io.clone(),
-                "memory" if unified_has("memory") => unified_part.memory = resources.memory.clone(),
-                "pids" if unified_has("pids") => unified_part.pids = resources.pids.clone(),
+                "rdma" if unified_has("rdma") => v2_resources.rdma = resources.rdma.clone(),
+                "blkio" if unified_has("io") => v2_resources.block_io = resources.block_io.clone(),
+                "memory" if unified_has("memory") => v2_resources.memory = resources.memory.clone(),
+                "pids" if unified_has("pids") => v2_resources.pids = resources.pids.clone(),
                 "cpu" | "cpuset" if unified_has("cpu") && unified_has("cpuset") => {
-                    unified_part.cpu = resources.cpu.clone();
+                    v2_resources.cpu = resources.cpu.clone();
                 }
                 _ => {
                     return Err(Failure::system(
@@ -131,14 +131,14 @@ impl V1 {
                 }
             }
         }
-        Ok(unified_part)
+        Ok(v2_resources)
     }
 
     fn build(
         &self,
         path: &str,
         resources: &Resources,
-        unified_part: &Resources,
+        v2_resources: &Resources,
         rules: &List,
         created: &mut CreatedDirs,
     ) -> Result<(), Failure> {
@@ -151,13 +151,13 @@ impl V1 {
                 self.allow_devices(&join(&hierarchy.mount, path), None, rules)?;
             }
         }
-        match self.unified_if_needed(unified_part) {
+        match self.unified_if_needed(v2_resources) {
             Some(unified) => unified
-                .build(path, unified_part, created)
+                .build(path, v2_resources, created)
                 .or_else(|failure| {
                     // Ignore a permission error if the v2 cgroup has no limits to enforce.
                     let is_ignorable =
-                        *unified_part == Resources::default() && super::is_denied(&failure);
+                        *v2_resources == Resources::default() && super::is_denied(&failure);
                     if is_ignorable { Ok(()) } else { Err(failure) }
                 }),
             None => Ok(()),
@@ -165,10 +165,10 @@ impl V1 {
     }
 
     /// Returns the v2 driver if the container needs a v2 cgroup: for limits that v1 cannot enforce
-    /// (`unified_part`), for device rules, or for freezing.
-    fn unified_if_needed(&self, unified_part: &Resources) -> Option<&v2::V2> {
+    /// (`v2_resources`), for device rules, or for freezing.
+    fn unified_if_needed(&self, v2_resources: &Resources) -> Option<&v2::V2> {
         self.unified.as_ref().filter(|unified| {
-            *unified_part != Resources::default()
+            *v2_resources != Resources::default()
                 || unified.limits_devices()
                 || self.hierarchy("freezer").is_none()
         })
@@ -227,20 +227,20 @@ impl Driver for V1 {
         access: Access,
     ) -> Result<(), Failure> {
         check::check(resources)?;
-        let unified_part = self.unified_limits(resources)?;
+        let v2_resources = self.unified_limits(resources)?;
         let rules = List::new(&devices::rules(&resources.devices)?)?;
         let mut created = CreatedDirs::new(self.existing);
-        self.build(path, resources, &unified_part, &rules, &mut created)
+        self.build(path, resources, &v2_resources, &rules, &mut created)
             .or_else(|failure| {
                 created.undo(self.files);
-                denied(access, Self::first_limited_controller(resources), failure)
+                handle_permission_error(access, Self::first_limited_controller(resources), failure)
             })
     }
 
     fn clones_into(&self, resources: &Resources) -> bool {
         // Errors are ignored here, because `create_with` reports them.
         self.unified_limits(resources)
-            .is_ok_and(|unified_part| self.unified_if_needed(&unified_part).is_some())
+            .is_ok_and(|v2_resources| self.unified_if_needed(&v2_resources).is_some())
     }
 
     fn clone_target(&self, path: &str) -> Result<Option<OwnedFd>, Failure> {
@@ -316,8 +316,16 @@ impl Driver for V1 {
         ))
     }
 
-    fn attach_below(&self, path: &str, below: &[SubCgroup], pid: i32) -> Result<(), Failure> {
-        for controller in below.iter().flat_map(|below| &below.controllers) {
+    fn attach_to_sub_cgroups(
+        &self,
+        path: &str,
+        sub_cgroups: &[SubCgroup],
+        pid: i32,
+    ) -> Result<(), Failure> {
+        for controller in sub_cgroups
+            .iter()
+            .flat_map(|sub_cgroups| &sub_cgroups.controllers)
+        {
             if self.hierarchy(controller).is_none() {
                 return Err(Failure::invalid(
                     "reading --cgroup",
@@ -325,18 +333,23 @@ impl Driver for V1 {
                 ));
             }
         }
-        let for_all = below.iter().find(|below| below.controllers.is_empty());
+        let default_sub_cgroup = sub_cgroups
+            .iter()
+            .find(|sub_cgroups| sub_cgroups.controllers.is_empty());
         let mut targets: Vec<(PathBuf, bool)> = Vec::new();
         for hierarchy in self.hierarchies.iter() {
             let container_dir = join(&hierarchy.mount, path);
-            let exact = below
-                .iter()
-                .find(|below| below.controllers.iter().any(|name| hierarchy.has(name)));
-            let Some(sub_cgroup) = exact.or(for_all) else {
+            let explicit_match = sub_cgroups.iter().find(|sub_cgroups| {
+                sub_cgroups
+                    .controllers
+                    .iter()
+                    .any(|name| hierarchy.has(name))
+            });
+            let Some(sub_cgroup) = explicit_match.or(default_sub_cgroup) else {
                 targets.push((container_dir, false));
                 continue;
             };
-            let has_cgroup = self.ensure_cgroup(hierarchy, path, exact.is_some())?;
+            let has_cgroup = self.ensure_cgroup(hierarchy, path, explicit_match.is_some())?;
             targets.push((
                 container_dir.join(sub_cgroup.path.trim_matches('/')),
                 has_cgroup,
@@ -344,7 +357,7 @@ impl Driver for V1 {
         }
         if let Some(unified) = &self.unified {
             let container_dir = join(&unified.mount, path);
-            targets.push(match for_all {
+            targets.push(match default_sub_cgroup {
                 Some(sub_cgroup) => {
                     let has_cgroup = self.ensure_unified_cgroup(unified, path)?;
                     (
@@ -368,7 +381,7 @@ impl Driver for V1 {
 
     fn update(&self, path: &str, resources: &Resources) -> Result<(), Failure> {
         check::check(resources)?;
-        let unified_part = self.unified_limits(resources)?;
+        let v2_resources = self.unified_limits(resources)?;
         for hierarchy in self.managed_hierarchies() {
             let dir = join(&hierarchy.mount, path);
             for controller in &hierarchy.controllers {
@@ -388,9 +401,9 @@ impl Driver for V1 {
             self.allow_devices(&dir, List::parse(&current).as_ref(), &desired)?;
         }
         match &self.unified {
-            Some(unified) if unified_part != Resources::default() => {
+            Some(unified) if v2_resources != Resources::default() => {
                 self.ensure_unified_cgroup(unified, path)?;
-                unified.update(path, &unified_part)
+                unified.update(path, &v2_resources)
             }
             _ => Ok(()),
         }

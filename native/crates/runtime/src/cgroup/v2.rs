@@ -6,8 +6,8 @@ use super::group::{self, CreatedDirs, Existing, join};
 use super::limits_v2::{self, CurrentLimits};
 use super::settings::{self, Write};
 use super::{
-    Access, Driver, OomWatch, Stats, SubCgroup, check, denied, detect, devices, ebpf, enter,
-    flat_keyed_value, freeze, is_privileged, open_dir, stats_v2,
+    Access, Driver, OomWatch, Stats, SubCgroup, check, detect, devices, ebpf, enter,
+    flat_keyed_value, freeze, handle_permission_error, is_privileged, open_dir, stats_v2,
 };
 use crate::sys::{file, is};
 use shoal_protocol::{Failure, WithContext, describe, oci::Resources};
@@ -51,7 +51,7 @@ impl V2 {
     }
 
     /// Returns whether the hierarchy provides the controller.
-    pub(super) fn offers(&self, controller: &str) -> bool {
+    pub(super) fn provides_controller(&self, controller: &str) -> bool {
         self.read_words(&self.mount.join("cgroup.controllers"))
             .iter()
             .any(|name| name == controller)
@@ -150,12 +150,12 @@ impl V2 {
         };
         let operation = format!("setting linux.resources.{field}");
         let dir = dir.display();
-        let absent = format!("controller {controller:?} not available in {dir}");
+        let unavailable_message = format!("controller {controller:?} not available in {dir}");
         let Some((parent, error)) = delegation_error else {
-            return Err(Failure::system(operation, absent));
+            return Err(Failure::system(operation, unavailable_message));
         };
         let (parent, reason) = (parent.display(), describe(&error));
-        let mut message = format!("{absent}: enabling it in {parent}: {reason}");
+        let mut message = format!("{unavailable_message}: enabling it in {parent}: {reason}");
         if is(&error, libc::EBUSY) {
             message += " (that cgroup contains processes; set cgroupsPath to a cgroup outside it)";
         }
@@ -193,12 +193,12 @@ impl V2 {
     fn move_self_to_leaf(&self, parent: &Path) -> bool {
         let own_pid = std::process::id().to_string();
         let leaf = parent.join(LEAF);
-        let alone = self.read_words(&parent.join("cgroup.procs")) == [own_pid.clone()];
+        let is_only_process = self.read_words(&parent.join("cgroup.procs")) == [own_pid.clone()];
         let dir_exists = |result: io::Result<()>| match result {
             Err(error) => error.kind() == io::ErrorKind::AlreadyExists,
             Ok(()) => true,
         };
-        alone
+        is_only_process
             && dir_exists(self.files.make_dir(&leaf))
             && self
                 .files
@@ -297,7 +297,7 @@ impl Driver for V2 {
             .or_else(|failure| {
                 created.undo(self.files);
                 let requested = Self::required_controllers(resources);
-                denied(
+                handle_permission_error(
                     access,
                     requested.first().map(|(name, _)| name.as_str()),
                     failure,
@@ -346,9 +346,14 @@ impl Driver for V2 {
         }
     }
 
-    fn attach_below(&self, path: &str, below: &[SubCgroup], pid: i32) -> Result<(), Failure> {
+    fn attach_to_sub_cgroups(
+        &self,
+        path: &str,
+        sub_cgroups: &[SubCgroup],
+        pid: i32,
+    ) -> Result<(), Failure> {
         let mut dir = self.dir(path);
-        match below {
+        match sub_cgroups {
             [] => {}
             [entry] if entry.controllers.is_empty() => dir.push(entry.path.trim_matches('/')),
             _ => {

@@ -36,19 +36,19 @@ pub struct Filesystem<'a> {
 struct CgroupState {
     entered: bool,
     /// The cgroup mount tree that the parent created.
-    view: Option<OwnedFd>,
+    cgroup_tree: Option<OwnedFd>,
     /// The index of the cgroup mount, if it is deferred until `finish`.
     deferred_mount: Option<usize>,
 }
 
 /// A callback that moves the process into its cgroups and returns the cgroup mount tree that the
 /// parent created, if any.
-pub type EnterGroups<'a> = &'a mut dyn FnMut() -> Result<Option<OwnedFd>, Failure>;
+pub type EnterCgroups<'a> = &'a mut dyn FnMut() -> Result<Option<OwnedFd>, Failure>;
 
 impl CgroupState {
-    fn enter(&mut self, enter: EnterGroups<'_>) -> Result<(), Failure> {
+    fn enter(&mut self, enter: EnterCgroups<'_>) -> Result<(), Failure> {
         if !self.entered {
-            self.view = enter()?;
+            self.cgroup_tree = enter()?;
             self.entered = true;
         }
         Ok(())
@@ -73,7 +73,7 @@ impl<'a> Filesystem<'a> {
         let sources = plan.with_shared_sources(calls, sources)?;
         // Without a mount namespace, the mounts are shared with the parent, so their propagation
         // must not change.
-        if plan.owns(libc::CLONE_NEWNS) {
+        if plan.has_namespace(libc::CLONE_NEWNS) {
             calls
                 .mount("", "/", "", plan.host_propagation(), "")
                 .context("separating the mounts from the host's")?;
@@ -141,14 +141,15 @@ impl<'a> Filesystem<'a> {
     /// Performs all mounts and populates /dev.
     ///
     /// `enter_network` is called once, before the first sysfs mount or at the end, because sysfs
-    /// shows the network namespace of the process that mounts it. Likewise, `enter_groups` is
+    /// shows the network namespace of the process that mounts it. Likewise, `enter_cgroups` is
     /// called before cgroups are mounted. Where possible, the cgroup mount is deferred until
-    /// `finish`, unless `is_visible_early` indicates that a hook can see the mounts before then.
+    /// `finish`, unless `is_visible_during_setup` indicates that a hook can see the mounts before
+    /// then.
     pub fn mount_all(
         &mut self,
         enter_network: &mut dyn FnMut() -> Result<(), Failure>,
-        enter_groups: EnterGroups<'_>,
-        is_visible_early: bool,
+        enter_cgroups: EnterCgroups<'_>,
+        is_visible_during_setup: bool,
     ) -> Result<(), Failure> {
         let mut has_entered_network = false;
         let mut has_devices = self.plan.devices.is_none();
@@ -173,20 +174,22 @@ impl<'a> Filesystem<'a> {
                 has_entered_network = true;
             }
             if is_cgroup_mount(planned) {
-                if !is_visible_early
+                if !is_visible_during_setup
                     && !self.groups.entered
                     && self.plan.can_defer_past_masks(index)
                 {
                     self.groups.deferred_mount = Some(index);
                     continue;
                 }
-                self.groups.enter(enter_groups)?;
-                source = self.groups.view.take();
+                self.groups.enter(enter_cgroups)?;
+                source = self.groups.cgroup_tree.take();
             }
-            if let (None, Some(_), Some(ask)) = (&source, &planned.owners, self.parent) {
+            if let (None, Some(_), Some(request_source)) =
+                (&source, &planned.id_mapping, self.parent)
+            {
                 // The parent listens for requests only after it has attached this process.
-                self.groups.enter(enter_groups)?;
-                source = Some(ask(index)?);
+                self.groups.enter(enter_cgroups)?;
+                source = Some(request_source(index)?);
             }
             mounter.mount(planned, source)?;
             if !has_devices && Some(index) == last_dev {
@@ -202,7 +205,7 @@ impl<'a> Filesystem<'a> {
             enter_network()?;
         }
         if self.groups.deferred_mount.is_none() {
-            self.groups.enter(enter_groups)?;
+            self.groups.enter(enter_cgroups)?;
         }
         Ok(())
     }
@@ -244,7 +247,7 @@ impl<'a> Filesystem<'a> {
 
     /// Creates the working directory, applies sysctls, sets up read-only and masked paths, and
     /// mounts the cgroups if that was deferred.
-    pub fn finish(&mut self, enter_groups: EnterGroups<'_>) -> Result<(), Failure> {
+    pub fn finish(&mut self, enter_cgroups: EnterCgroups<'_>) -> Result<(), Failure> {
         self.make_working_directory()?;
         if !self.plan.sysctl.is_empty() {
             let proc_root = sysctl::private_proc(self.calls)?;
@@ -257,10 +260,10 @@ impl<'a> Filesystem<'a> {
             .and_then(|host_fds| host_fds.null.take());
         masks::mask(self.dir(), &self.plan.masked, null)?;
         if let Some(index) = self.groups.deferred_mount.take() {
-            self.groups.enter(enter_groups)?;
-            let view = self.groups.view.take();
+            self.groups.enter(enter_cgroups)?;
+            let cgroup_tree = self.groups.cgroup_tree.take();
             let mut mounter = mounter(self.dir(), self.plan, self.context);
-            mounter.mount(&self.plan.mounts[index], view)?;
+            mounter.mount(&self.plan.mounts[index], cgroup_tree)?;
         }
         self.apply_readonly()
     }
@@ -305,7 +308,7 @@ impl<'a> Filesystem<'a> {
             .context("entering the root")?;
         if no_pivot {
             self.move_root_over_host()?;
-        } else if self.host_fds.is_some() || !self.plan.owns(libc::CLONE_NEWNS) {
+        } else if self.host_fds.is_some() || !self.plan.has_namespace(libc::CLONE_NEWNS) {
             let changed = self
                 .calls
                 .chroot()
@@ -343,9 +346,9 @@ impl<'a> Filesystem<'a> {
 }
 
 fn mounter<'a>(root: Dir<'a>, plan: &'a FilesystemPlan, context: &'a MountContext) -> Mounter<'a> {
-    let mut mounter = Mounter::new(root, context, plan.owned);
+    let mut mounter = Mounter::new(root, context, plan.namespace_flags);
     // Ignore the label on a host without SELinux, as runc and crun do.
-    if !plan.mount_label.is_empty() && Modules::of_host(root.calls).selinux {
+    if !plan.mount_label.is_empty() && Modules::detect_on_host(root.calls).selinux {
         mounter.label = &plan.mount_label;
     }
     mounter

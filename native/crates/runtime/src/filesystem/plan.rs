@@ -28,7 +28,7 @@ pub struct FilesystemPlan {
     pub(super) working_directory: Vec<String>,
     pub(super) mount_label: String,
     /// The namespaces that the container creates or joins, as `CLONE_NEW*` flags.
-    pub(super) owned: u64,
+    pub(super) namespace_flags: u64,
 }
 
 /// The mount sources that had to be opened outside the container's user namespace, indexed like the
@@ -45,11 +45,11 @@ impl MountSources {
 }
 
 impl FilesystemPlan {
-    /// Validates mounts, devices, paths and sysctls. `owned` holds the `CLONE_NEW*` flags of the
-    /// container's namespaces.
-    pub fn new(spec: &Spec, source: RootSource, owned: u64) -> Result<Self, Failure> {
+    /// Validates mounts, devices, paths and sysctls. `namespace_flags` holds the `CLONE_NEW*` flags
+    /// of the container's namespaces.
+    pub fn new(spec: &Spec, source: RootSource, namespace_flags: u64) -> Result<Self, Failure> {
         root::validate(&source)?;
-        sysctl::validate(&spec.linux.sysctl, owned)?;
+        sysctl::validate(&spec.linux.sysctl, namespace_flags)?;
         let root_path = match &source {
             RootSource::Directory(path) => Some(path.as_path()),
             RootSource::Overlay(_) => None,
@@ -95,7 +95,7 @@ impl FilesystemPlan {
             propagation,
             working_directory: rootfs_path::clean(&spec.process.cwd),
             mount_label: spec.linux.mount_label.clone(),
-            owned,
+            namespace_flags,
         })
     }
 
@@ -108,7 +108,7 @@ impl FilesystemPlan {
     /// namespaces. This is needed only with a user namespace, for ID-mapped mounts, and for sources
     /// that belong to another process.
     pub fn sources(&self, calls: &dyn Syscall) -> Result<MountSources, Failure> {
-        let has_user_namespace = self.owns(libc::CLONE_NEWUSER);
+        let has_user_namespace = self.has_namespace(libc::CLONE_NEWUSER);
         let mut trees = Vec::new();
         for planned in &self.mounts {
             let is_bind = planned.options.bind && !planned.options.remount;
@@ -116,15 +116,15 @@ impl FilesystemPlan {
             // the container's namespace.
             let is_inside_root =
                 Path::new(&planned.mount.source).starts_with(root::mount_point(&self.source));
-            let needs_parent =
-                (has_user_namespace && !planned.options.copy_symlink) || planned.owners.is_some();
+            let needs_parent = (has_user_namespace && !planned.options.copy_symlink)
+                || planned.id_mapping.is_some();
             let tree = if is_bind && needs_parent && !is_inside_root {
-                let owners = planned
-                    .owners
+                let id_mapping = planned
+                    .id_mapping
                     .as_ref()
                     .map(MountIdMapping::namespace)
                     .transpose()?;
-                mounts::source_tree(calls, planned, owners.as_ref().map(AsFd::as_fd))?
+                mounts::source_tree(calls, planned, id_mapping.as_ref().map(AsFd::as_fd))?
             } else if is_bind {
                 other_mount_ns::process_source_tree(planned)?
             } else {
@@ -147,19 +147,19 @@ impl FilesystemPlan {
         is_cgroup_mount(planned) && !self.mounts[index + 1..].iter().any(overlaps)
     }
 
-    /// Returns whether that mount can also be deferred until after the masked and read-only paths.
-    /// It cannot if any such path is outside `/proc` and `/sys`, because a symlink could point that
-    /// path at the mount.
+    /// Returns whether the cgroup mount at `index` can also be deferred until after the masked and
+    /// read-only paths are set up. It cannot if any such path is outside `/proc` and `/sys`,
+    /// because a symlink could point that path at the mount.
     pub(super) fn can_defer_past_masks(&self, index: usize) -> bool {
         let mount_point = &self.mounts[index].destination;
-        let is_unrelated = |hidden: &Vec<String>| {
-            matches!(hidden[0].as_str(), "proc" | "sys")
-                && !hidden.starts_with(mount_point)
-                && !mount_point.starts_with(hidden)
+        let is_unrelated = |protected_path: &Vec<String>| {
+            matches!(protected_path[0].as_str(), "proc" | "sys")
+                && !protected_path.starts_with(mount_point)
+                && !mount_point.starts_with(protected_path)
         };
-        let mut hidden = self.masked.iter().chain(&self.readonly_paths);
+        let mut protected_path = self.masked.iter().chain(&self.readonly_paths);
         self.can_defer(index)
-            && hidden.all(is_unrelated)
+            && protected_path.all(is_unrelated)
             && !self.working_directory.starts_with(mount_point)
     }
 
@@ -167,9 +167,9 @@ impl FilesystemPlan {
     /// work. Returns `None` if that would not save work, or if the mount must be created in the
     /// container's namespaces.
     pub(crate) fn view(&self, calls: &dyn Syscall, context: &MountContext) -> Option<OwnedFd> {
-        let is_eligible = self.owns(libc::CLONE_NEWNS)
-            && self.owns(libc::CLONE_NEWCGROUP)
-            && !self.owns(libc::CLONE_NEWUSER);
+        let is_eligible = self.has_namespace(libc::CLONE_NEWNS)
+            && self.has_namespace(libc::CLONE_NEWCGROUP)
+            && !self.has_namespace(libc::CLONE_NEWUSER);
         let mut mounts = self
             .mounts
             .iter()
@@ -177,8 +177,8 @@ impl FilesystemPlan {
         mounts::bound_view(calls, context, mounts.next().filter(|_| is_eligible)?)
     }
 
-    pub(super) fn owns(&self, kind: libc::c_int) -> bool {
-        self.owned & u64::from(kind.cast_unsigned()) != 0
+    pub(super) fn has_namespace(&self, kind: libc::c_int) -> bool {
+        self.namespace_flags & u64::from(kind.cast_unsigned()) != 0
     }
 
     /// Returns whether a process that has left the host's mount namespace can build the root from
@@ -186,8 +186,8 @@ impl FilesystemPlan {
     pub(crate) fn can_build_without_host_mounts(&self, context: &MountContext) -> bool {
         let root = root::mount_point(&self.source);
         let private = libc::MS_PRIVATE | libc::MS_REC;
-        self.owns(libc::CLONE_NEWNS)
-            && !self.owns(libc::CLONE_NEWUSER)
+        self.has_namespace(libc::CLONE_NEWNS)
+            && !self.has_namespace(libc::CLONE_NEWUSER)
             && !context.nodev
             && self.mount_label.is_empty()
             && self.propagation.is_none()
@@ -195,7 +195,7 @@ impl FilesystemPlan {
             && self.mounts.iter().all(|planned| {
                 // Without a cgroup namespace, the cgroup mount is bind-mounted from the host.
                 let is_bound_from_host =
-                    is_cgroup_mount(planned) && !self.owns(libc::CLONE_NEWCGROUP);
+                    is_cgroup_mount(planned) && !self.has_namespace(libc::CLONE_NEWCGROUP);
                 !is_bound_from_host && mounts::can_mount_without_host(planned, root)
             })
     }
@@ -221,8 +221,9 @@ impl FilesystemPlan {
         })
     }
 
-    /// Clones the sources of shared bind mounts while the namespace's mounts are still peers of the
-    /// host's. Only these clones remain peers.
+    /// Clones the sources of shared bind mounts. This must happen while the namespace's mounts are
+    /// still in the same peer groups as the host's, because afterwards only these clones stay in
+    /// those groups.
     pub(super) fn with_shared_sources(
         &self,
         calls: &dyn Syscall,

@@ -16,12 +16,12 @@ const ALL: i32 = libc::CLONE_NEWNS
     | libc::CLONE_NEWUTS
     | libc::CLONE_NEWCGROUP;
 
-fn plan(spec: Value, owned: i32) -> Result<FilesystemPlan, Failure> {
+fn plan(spec: Value, namespace_flags: i32) -> Result<FilesystemPlan, Failure> {
     let spec: Spec = serde_json::from_value(spec).expect("a configuration");
     FilesystemPlan::new(
         &spec,
         RootSource::Directory("/r".into()),
-        owned.cast_unsigned().into(),
+        namespace_flags.cast_unsigned().into(),
     )
 }
 
@@ -29,10 +29,10 @@ fn plan(spec: Value, owned: i32) -> Result<FilesystemPlan, Failure> {
 fn build(
     fake: &Recording,
     spec: Value,
-    owned: i32,
+    namespace_flags: i32,
     context: &MountContext,
 ) -> (Vec<String>, Result<(), Failure>) {
-    let plan = plan(spec, owned).expect("a plan");
+    let plan = plan(spec, namespace_flags).expect("a plan");
     let act = || -> Result<(), Failure> {
         let mut files = Filesystem::begin(fake, &plan, context, plan.sources(fake)?, None)?;
         files.mount_all(&mut || Ok(()), &mut || Ok(None), false)?;

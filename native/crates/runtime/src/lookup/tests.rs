@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn refused_uses_the_runc_wording() {
-    let failed = refused("/run.sh", &io::Error::from_raw_os_error(libc::ENOENT));
+    let failed = exec_error("/run.sh", &io::Error::from_raw_os_error(libc::ENOENT));
     assert_eq!(failed.exit_code, EXIT_NOT_FOUND);
     assert_eq!(
         failed.failure.to_string(),

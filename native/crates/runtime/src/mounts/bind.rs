@@ -20,7 +20,7 @@ impl Mounter<'_> {
         let operation = || describe_bind(planned);
         let to_failure = |error| mount_failure(operation(), &error);
         let options = &planned.options;
-        let from_outside = prepared.is_some();
+        let is_from_host_namespace = prepared.is_some();
         let tree = match prepared {
             Some(tree) => tree,
             None => {
@@ -50,14 +50,14 @@ impl Mounter<'_> {
         };
         let target = self.target(planned, kind)?;
         let attempt = || -> io::Result<()> {
-            if from_outside && options.propagation.is_empty() {
+            if is_from_host_namespace && options.propagation.is_empty() {
                 // The tree was created in the host's mount namespace, so it would otherwise
                 // propagate the container's mounts to the host.
                 let private = MountAttr::propagation(libc::MS_PRIVATE);
                 self.calls.mount_setattr(tree.as_fd(), &private, true)?;
             }
             self.change_bind(tree.as_fd(), options)?;
-            self.put(tree.as_fd(), target.fd.as_fd(), options)
+            self.attach_tree(tree.as_fd(), target.fd.as_fd(), options)
         };
         attempt().map_err(|error| {
             if sys::is(&error, libc::EPERM) && options.has_attributes() {
@@ -82,13 +82,13 @@ impl Mounter<'_> {
     /// attribute gets exactly the specified ones, regardless of its source (`-v /read-only:/x:rw`).
     /// A bind that specifies none keeps the source's attributes.
     fn change_bind(&self, tree: BorrowedFd<'_>, options: &Options) -> io::Result<()> {
-        let userns = self.owns(libc::CLONE_NEWUSER) && options.has_attributes();
-        let before = if userns {
+        let in_user_namespace = self.has_namespace(libc::CLONE_NEWUSER) && options.has_attributes();
+        let before = if in_user_namespace {
             self.calls.mount_flags(tree)?
         } else {
             0
         };
-        let exact_options = exact_attributes(options, userns);
+        let exact_options = exact_attributes(options, in_user_namespace);
         match change(self.calls, tree, &exact_options) {
             // An enclosing user namespace may have locked attributes that were not specified. Retry
             // without clearing them.
@@ -97,7 +97,7 @@ impl Mounter<'_> {
         }?;
         // A tree that was opened outside the container has no locked attributes yet. It must not
         // become less restricted than it is on the host.
-        if userns && lifts_locked_flags(before, self.calls.mount_flags(tree)?) {
+        if in_user_namespace && changes_locked_flags(before, self.calls.mount_flags(tree)?) {
             return Err(io::Error::from_raw_os_error(libc::EPERM));
         }
         Ok(())
@@ -134,29 +134,29 @@ impl Mounter<'_> {
     }
 }
 
-/// Creates the detached tree for a bind mount in the caller's user namespace, ID-mapped through
-/// `owners`. Returns `None` if the caller cannot create it, in which case the container's init
-/// tries instead.
+/// Creates the detached tree for a bind mount in the caller's user namespace, ID-mapped through the
+/// user namespace `id_mapping`. Returns `None` if the caller cannot create it, in which case the
+/// container's init tries instead.
 pub fn source_tree(
     calls: &dyn Syscall,
     planned: &PlannedMount,
-    owners: Option<BorrowedFd<'_>>,
+    id_mapping: Option<BorrowedFd<'_>>,
 ) -> Result<Option<OwnedFd>, Failure> {
     let source = match open_source(calls, planned) {
         // An earlier mount under the container's root may provide the source.
-        Err(failure) if owners.is_none() && failure.code == FailureCode::Invalid => {
+        Err(failure) if id_mapping.is_none() && failure.code == FailureCode::Invalid => {
             return Ok(None);
         }
         other => other?,
     };
     let operation = || describe_bind(planned);
     let tree = match calls.open_tree(source.as_fd(), planned.options.recursive) {
-        Err(error) if sys::is(&error, libc::EPERM) && owners.is_none() => return Ok(None),
+        Err(error) if sys::is(&error, libc::EPERM) && id_mapping.is_none() => return Ok(None),
         other => other.map_err(|error| mount_failure(operation(), &error))?,
     };
-    if owners.is_some() {
+    if id_mapping.is_some() {
         let change = MountAttr {
-            owners,
+            id_mapping,
             ..MountAttr::default()
         };
         let recursive = planned.options.idmap == Some(true);
@@ -231,7 +231,7 @@ const LOCKED: u64 = libc::ST_RDONLY | libc::ST_NOSUID | libc::ST_NODEV | libc::S
 const LOCKED_ATIME: u64 = libc::ST_NOATIME | libc::ST_NODIRATIME | libc::ST_RELATIME;
 
 /// Returns whether a change removed or altered a flag that the kernel would lock.
-fn lifts_locked_flags(before: u64, after: u64) -> bool {
+fn changes_locked_flags(before: u64, after: u64) -> bool {
     before & !after & LOCKED != 0 || (before ^ after) & LOCKED_ATIME != 0
 }
 
@@ -257,10 +257,10 @@ const ATIME_MODES: u64 = libc::MOUNT_ATTR_NOATIME | libc::MOUNT_ATTR_STRICTATIME
 
 /// If the options specify any attribute, returns them with the unspecified attributes cleared. In a
 /// user namespace, attributes that the kernel would lock are kept (mount_namespaces(7)).
-fn exact_attributes(options: &Options, userns: bool) -> Options {
+fn exact_attributes(options: &Options, in_user_namespace: bool) -> Options {
     let (set, mut clear) = (options.set, options.clear);
     if options.has_attributes() {
-        let clearable = if userns {
+        let clearable = if in_user_namespace {
             libc::MOUNT_ATTR_NOSYMFOLLOW
         } else {
             EXPLICIT_ATTRIBUTES
@@ -272,10 +272,10 @@ fn exact_attributes(options: &Options, userns: bool) -> Options {
         );
         match times {
             // The access time mode is locked, and no other mode was requested.
-            (false, false) if userns && set & ATIME_MODES == 0 => {
+            (false, false) if in_user_namespace && set & ATIME_MODES == 0 => {
                 clear &= !libc::MOUNT_ATTR_NODIRATIME;
             }
-            _ if userns => {}
+            _ if in_user_namespace => {}
             // As with mount(2), `nodiratime` alone implies relatime, and an access time mode alone
             // also applies to directories.
             (false, true) => clear |= libc::MOUNT_ATTR__ATIME,

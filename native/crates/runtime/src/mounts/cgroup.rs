@@ -14,7 +14,7 @@ use std::path::Path;
 
 impl Mounter<'_> {
     /// Mounts the container's cgroups in the host's layout, regardless of the version that the
-    /// mount entry names. Uses the `prepared` tree (see `bound`) if there is one.
+    /// mount entry names. Uses the `prepared` tree (see `build_bind_tree`) if there is one.
     pub(super) fn cgroup(
         &mut self,
         planned: &PlannedMount,
@@ -22,31 +22,32 @@ impl Mounter<'_> {
     ) -> Result<(), Failure> {
         let operation = || format!("mounting cgroups on {:?}", planned.mount.destination);
         let target = self.target(planned, Kind::Directory)?;
-        let view = CgroupMounter {
+        let cgroup_mounter = CgroupMounter {
             calls: self.calls,
             context: self.context,
-            namespaced: self.owns(libc::CLONE_NEWCGROUP),
+            namespaced: self.has_namespace(libc::CLONE_NEWCGROUP),
             readonly: readonly(planned),
         };
         let attempt = || -> io::Result<()> {
-            let put = |tree: BorrowedFd<'_>| self.put(tree, target.fd.as_fd(), &planned.options);
+            let attach_tree =
+                |tree: BorrowedFd<'_>| self.attach_tree(tree, target.fd.as_fd(), &planned.options);
             match (prepared, &self.context.cgroups) {
-                (Some(prepared), _) => put(prepared.as_fd()),
+                (Some(prepared), _) => attach_tree(prepared.as_fd()),
                 (None, None) => {
                     let group = self.context.groups.first().map(std::path::PathBuf::as_path);
-                    let tree = view.hierarchy("cgroup2", "", group)?;
-                    view.protect(tree.as_fd(), MountAttr::default())?;
-                    put(tree.as_fd())
+                    let tree = cgroup_mounter.hierarchy("cgroup2", "", group)?;
+                    cgroup_mounter.restrict_attributes(tree.as_fd(), MountAttr::default())?;
+                    attach_tree(tree.as_fd())
                 }
-                (None, Some(views)) => {
-                    let tmpfs = create_tmpfs(self.calls, views)?;
+                (None, Some(hierarchies)) => {
+                    let tmpfs = create_tmpfs(self.calls, hierarchies)?;
                     // Attach the tmpfs first, because before Linux 6.15 nothing can be mounted onto
                     // a detached mount.
-                    put(tmpfs.as_fd())?;
-                    view.fill(tmpfs.as_fd(), views, |controllers, group| {
-                        view.hierarchy("cgroup", controllers, group)
+                    attach_tree(tmpfs.as_fd())?;
+                    cgroup_mounter.fill(tmpfs.as_fd(), hierarchies, |controllers, group| {
+                        cgroup_mounter.hierarchy("cgroup", controllers, group)
                     })?;
-                    view.protect(tmpfs.as_fd(), MountAttr::default())
+                    cgroup_mounter.restrict_attributes(tmpfs.as_fd(), MountAttr::default())
                 }
             }
         };
@@ -60,31 +61,31 @@ impl Mounter<'_> {
 ///
 /// Returns `None` if the kernel does not support this (before Linux 6.15) or there is nothing to
 /// bind.
-pub(crate) fn bound(
+pub(crate) fn build_bind_tree(
     calls: &dyn Syscall,
     context: &MountContext,
     planned: &PlannedMount,
 ) -> Option<OwnedFd> {
-    let views = context.cgroups.as_ref()?;
-    let view = CgroupMounter {
+    let hierarchies = context.cgroups.as_ref()?;
+    let cgroup_mounter = CgroupMounter {
         calls,
         context,
         namespaced: false,
         readonly: readonly(planned),
     };
     let attempt = || -> io::Result<OwnedFd> {
-        let tmpfs = create_tmpfs(calls, views)?;
-        view.fill(tmpfs.as_fd(), views, |_, group| {
+        let tmpfs = create_tmpfs(calls, hierarchies)?;
+        cgroup_mounter.fill(tmpfs.as_fd(), hierarchies, |_, group| {
             let path = group.and_then(Path::to_str);
             calls.open_tree_path(path.ok_or(io::ErrorKind::NotFound)?, false)
         })?;
         // Make the clones private. Otherwise they would be peers of the host's mounts.
         let attributes = MountAttr {
-            clear: libc::MOUNT_ATTR_RDONLY & !view.readonly,
+            clear: libc::MOUNT_ATTR_RDONLY & !cgroup_mounter.readonly,
             propagation: libc::MS_PRIVATE,
             ..MountAttr::default()
         };
-        view.protect(tmpfs.as_fd(), attributes)?;
+        cgroup_mounter.restrict_attributes(tmpfs.as_fd(), attributes)?;
         Ok(tmpfs)
     };
     // On failure, init mounts the cgroups itself and reports any error.
@@ -106,12 +107,12 @@ struct CgroupMounter<'a> {
 
 /// Creates the tmpfs that holds the cgroup mounts, with a directory for each hierarchy and symlinks
 /// for co-mounted controllers.
-fn create_tmpfs(calls: &dyn Syscall, views: &[(String, String)]) -> io::Result<OwnedFd> {
+fn create_tmpfs(calls: &dyn Syscall, hierarchies: &[(String, String)]) -> io::Result<OwnedFd> {
     let fs_context = FsContext::new(calls, "tmpfs")?;
     fs_context.set("source", "tmpfs")?;
     fs_context.set("mode", "755")?;
     let tmpfs = fs_context.mount(NOSUID_NODEV_NOEXEC)?;
-    for (name, controllers) in views {
+    for (name, controllers) in hierarchies {
         calls.mkdirat(tmpfs.as_fd(), name, 0o755)?;
         for alias in controllers.split(',') {
             // A named hierarchy (name=systemd) has no controller that needs a symlink.
@@ -129,10 +130,10 @@ impl CgroupMounter<'_> {
     fn fill(
         &self,
         tmpfs: BorrowedFd<'_>,
-        views: &[(String, String)],
+        hierarchies: &[(String, String)],
         tree: impl Fn(&str, Option<&Path>) -> io::Result<OwnedFd>,
     ) -> io::Result<()> {
-        for (name, controllers) in views {
+        for (name, controllers) in hierarchies {
             let tree = tree(controllers, self.find_cgroup(name))?;
             self.calls.move_mount_at(tree.as_fd(), tmpfs, name)?;
         }
@@ -141,7 +142,7 @@ impl CgroupMounter<'_> {
 
     /// Recursively applies the restrictive attributes that a clone of a host mount lacks, along
     /// with the changes in `extra`.
-    fn protect(&self, tree: BorrowedFd<'_>, extra: MountAttr<'_>) -> io::Result<()> {
+    fn restrict_attributes(&self, tree: BorrowedFd<'_>, extra: MountAttr<'_>) -> io::Result<()> {
         let change = MountAttr {
             set: NOSUID_NODEV_NOEXEC | self.readonly,
             ..extra
@@ -150,7 +151,7 @@ impl CgroupMounter<'_> {
     }
 
     /// Returns a mount of one hierarchy: a new mount in the container's cgroup namespace, or else a
-    /// bind of the container's cgroup. The caller must still call `protect`.
+    /// bind of the container's cgroup. The caller must still call `restrict_attributes`.
     fn hierarchy(
         &self,
         kind: &str,
@@ -172,8 +173,8 @@ impl CgroupMounter<'_> {
             // cgroup, as runc does.
             Err(error) if is(&error, libc::ENOENT) && !self.namespaced => {
                 let groups = proc::read("/proc/self/cgroup")?;
-                let own = inherited(path, &self.context.group, &groups, controllers);
-                self.calls.open_tree_path(&own.ok_or(error)?, true)
+                let own_dir = inherited_cgroup_dir(path, &self.context.group, &groups, controllers);
+                self.calls.open_tree_path(&own_dir.ok_or(error)?, true)
             }
             tree => tree,
         }
@@ -214,7 +215,12 @@ impl CgroupMounter<'_> {
 /// Returns the directory of this process's cgroup in one hierarchy, from the contents of
 /// /proc/self/cgroup. `container_dir` is the hierarchy's mount point followed by `group`.
 /// `controllers` identifies the hierarchy and is empty for v2.
-fn inherited(container_dir: &str, group: &str, groups: &str, controllers: &str) -> Option<String> {
+fn inherited_cgroup_dir(
+    container_dir: &str,
+    group: &str,
+    groups: &str,
+    controllers: &str,
+) -> Option<String> {
     let mount = container_dir.strip_suffix(group.trim_end_matches('/'))?;
     let own_path = groups.lines().find_map(|line| {
         let (_, line) = line.split_once(':')?;

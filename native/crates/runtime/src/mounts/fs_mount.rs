@@ -111,7 +111,7 @@ impl Mounter<'_> {
             if options.copy_up && existing.is_some() {
                 copy_up::copy(target.fd.as_fd(), tree.as_fd())?;
             }
-            self.put(tree.as_fd(), target.fd.as_fd(), &options)?;
+            self.attach_tree(tree.as_fd(), target.fd.as_fd(), &options)?;
             Ok(tree)
         };
         let tree = attempt().map_err(|error| mount_failure(operation(), &error))?;
@@ -148,7 +148,7 @@ impl Mounter<'_> {
                 if kind == "devpts"
                     && error.kind() == io::ErrorKind::InvalidInput
                     && options.has_data("gid")
-                    && self.owns(libc::CLONE_NEWUSER) =>
+                    && self.has_namespace(libc::CLONE_NEWUSER) =>
             {
                 options.data.retain(|(key, _)| key != "gid");
                 self.new_mount(kind, source, options)

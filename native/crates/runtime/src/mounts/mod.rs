@@ -9,7 +9,7 @@ mod planned;
 
 pub(crate) use bind::clone_source_tree;
 pub use bind::source_tree;
-pub(crate) use cgroup::bound as bound_view;
+pub(crate) use cgroup::build_bind_tree as bound_view;
 pub use planned::{MOUNTS_MAX, MountIdMapping, PlannedMount, plan, warnings};
 
 use crate::rootfs_path::{Dir, Kind};
@@ -80,7 +80,7 @@ pub struct Mounter<'a> {
     pub root: Dir<'a>,
     pub context: &'a MountContext,
     /// The container's namespaces, as `CLONE_NEW*` flags.
-    pub owned: u64,
+    pub namespace_flags: u64,
     /// The SELinux label for new filesystems (`context=`), or empty for none.
     pub label: &'a str,
     /// The filesystems to make read-only after setup has finished writing to them.
@@ -98,12 +98,12 @@ struct Target {
 
 impl<'a> Mounter<'a> {
     /// Creates a mounter for the given root.
-    pub fn new(root: Dir<'a>, context: &'a MountContext, owned: u64) -> Self {
+    pub fn new(root: Dir<'a>, context: &'a MountContext, namespace_flags: u64) -> Self {
         Self {
             calls: root.calls,
             root,
             context,
-            owned,
+            namespace_flags,
             label: "",
             late_readonly: Vec::new(),
             verified: [false; TRUSTED_DIRS.len()],
@@ -133,29 +133,31 @@ impl<'a> Mounter<'a> {
         self.late_readonly
     }
 
-    fn owns(&self, kind: libc::c_int) -> bool {
-        self.owned & u64::from(kind.cast_unsigned()) != 0
+    fn has_namespace(&self, kind: libc::c_int) -> bool {
+        self.namespace_flags & u64::from(kind.cast_unsigned()) != 0
     }
 
     /// Opens the mount point for an entry, creating it if it is missing.
     fn target(&mut self, planned: &PlannedMount, kind: Kind) -> Result<Target, Failure> {
         let operation = || format!("opening the mount point {:?}", planned.mount.destination);
         let parts = &planned.destination;
-        let strict = matches!(planned.mount.kind.as_str(), "proc" | "sysfs")
+        let requires_real_directory = matches!(planned.mount.kind.as_str(), "proc" | "sysfs")
             && !planned.options.bind
             || parts.len() == 1 && TRUSTED_DIRS.contains(&parts[0].as_str());
-        let target = if strict {
-            let real = self
+        let target = if requires_real_directory {
+            let trusted_dir = self
                 .root
                 .make_real_directory(parts)
                 .map_err(|error| devices::directory_failure(&operation(), &error))?;
             // The directory is not a symlink, and mounting over it does not change that.
-            let index = TRUSTED_DIRS.iter().position(|real| [*real] == parts[..]);
+            let index = TRUSTED_DIRS
+                .iter()
+                .position(|trusted_dir| [*trusted_dir] == parts[..]);
             if let Some(verified) = index.and_then(|index| self.verified.get_mut(index)) {
                 *verified = true;
             }
             Target {
-                fd: real,
+                fd: trusted_dir,
                 existed: true,
             }
         } else {
@@ -168,7 +170,7 @@ impl<'a> Mounter<'a> {
             let (fd, existed) = result.map_err(|error| Failure::io(operation(), &error))?;
             Target { fd, existed }
         };
-        self.guard_proc(planned, target.fd.as_fd())?;
+        self.reject_proc_target(planned, target.fd.as_fd())?;
         Ok(target)
     }
 
@@ -176,7 +178,10 @@ impl<'a> Mounter<'a> {
     /// symlink.
     fn check_trusted_dir(&mut self, planned: &PlannedMount) -> Result<(), Failure> {
         let first = &planned.destination[0];
-        let Some(index) = TRUSTED_DIRS.iter().position(|real| real == first) else {
+        let Some(index) = TRUSTED_DIRS
+            .iter()
+            .position(|trusted_dir| trusted_dir == first)
+        else {
             return Ok(());
         };
         if self.verified[index] {
@@ -205,7 +210,11 @@ impl<'a> Mounter<'a> {
 
     /// Rejects any mount point that resolves into procfs, except for those in `PROC_ALLOWED`
     /// (CVE-2019-19921, CVE-2025-52881).
-    fn guard_proc(&self, planned: &PlannedMount, target: BorrowedFd<'_>) -> Result<(), Failure> {
+    fn reject_proc_target(
+        &self,
+        planned: &PlannedMount,
+        target: BorrowedFd<'_>,
+    ) -> Result<(), Failure> {
         let on_proc = self.calls.file_system(target).context(format_args!(
             "inspecting the mount point {:?}",
             planned.mount.destination
@@ -221,7 +230,7 @@ impl<'a> Mounter<'a> {
     }
 
     /// Sets the propagation of a tree and attaches it to the target.
-    fn put(
+    fn attach_tree(
         &self,
         tree: BorrowedFd<'_>,
         target: BorrowedFd<'_>,

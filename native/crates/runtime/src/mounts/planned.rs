@@ -19,7 +19,7 @@ pub struct PlannedMount {
     pub options: Options,
     pub destination: Vec<String>,
     /// The ID mapping, if this is an ID-mapped mount.
-    pub owners: Option<MountIdMapping>,
+    pub id_mapping: Option<MountIdMapping>,
 }
 
 /// The source of a mount's ID mapping.
@@ -91,14 +91,14 @@ fn plan_mount(mount: &Mount, spec: &Spec, root: Option<&Path>) -> Result<Planned
             Err(reason) => return refuse(format!("option idmap: {reason}")),
         }
     }
-    let mapped = !mount.uid_mappings.is_empty() || !mount.gid_mappings.is_empty();
-    if mapped && (mount.uid_mappings.is_empty() || mount.gid_mappings.is_empty()) {
+    let has_mappings = !mount.uid_mappings.is_empty() || !mount.gid_mappings.is_empty();
+    if has_mappings && (mount.uid_mappings.is_empty() || mount.gid_mappings.is_empty()) {
         return refuse("uidMappings and gidMappings must be specified together".into());
     }
-    if (mapped || options.idmap.is_some()) && !options.bind {
+    if (has_mappings || options.idmap.is_some()) && !options.bind {
         return refuse("only bind mounts can be ID-mapped; remove the idmap option".into());
     }
-    let owners = if mapped {
+    let id_mapping = if has_mappings {
         Some(MountIdMapping::Maps(
             mount.uid_mappings.clone(),
             mount.gid_mappings.clone(),
@@ -121,17 +121,17 @@ fn plan_mount(mount: &Mount, spec: &Spec, root: Option<&Path>) -> Result<Planned
         mount,
         options,
         destination,
-        owners,
+        id_mapping,
     })
 }
 
 fn joined_user_namespace(spec: &Spec) -> Option<String> {
-    let mut users = spec
+    let mut user_namespaces = spec
         .linux
         .namespaces
         .iter()
         .filter(|namespace| namespace.kind == "user");
-    users.next()?.path.clone()
+    user_namespaces.next()?.path.clone()
 }
 
 /// Returns a warning for each filesystem-specific option on a bind mount, because such options are

@@ -171,17 +171,17 @@ fn has_fewer_tasks_than_cpus(initial: &Mask, own_tasks: u32) -> bool {
     let mut text = [0u8; 64];
     let read = file::open(LOAD_PATH, libc::O_RDONLY)
         .and_then(|load| file::read_from_start(load.as_fd(), &mut text));
-    let running = running(&text[..read.unwrap_or(0)]);
-    running.is_some_and(|running| running < initial.count() + own_tasks)
+    let running_tasks = running_tasks(&text[..read.unwrap_or(0)]);
+    running_tasks.is_some_and(|running_tasks| running_tasks < initial.count() + own_tasks)
 }
 
-fn running(load: &[u8]) -> Option<u32> {
-    let (running, _) = std::str::from_utf8(load)
+fn running_tasks(load: &[u8]) -> Option<u32> {
+    let (running_tasks, _) = std::str::from_utf8(load)
         .ok()?
         .split(' ')
         .nth(3)?
         .split_once('/')?;
-    running.parse().ok()
+    running_tasks.parse().ok()
 }
 
 /// Restores the saved affinity, undoing any change by this or another process.

@@ -118,14 +118,14 @@ fn raise_memory_lock() -> rustix::io::Result<()> {
 /// Attaches a device program to a cgroup, either in addition to the existing programs or in place
 /// of `replaced`.
 pub fn attach_device_program(
-    group: BorrowedFd<'_>,
+    cgroup_fd: BorrowedFd<'_>,
     program: BorrowedFd<'_>,
     replaced: Option<BorrowedFd<'_>>,
 ) -> io::Result<()> {
     call(
         PROG_ATTACH,
         &mut Attach {
-            target: raw_fd(group),
+            target: raw_fd(cgroup_fd),
             program: raw_fd(program),
             kind: CGROUP_DEVICE,
             flags: ALLOW_MULTI | if replaced.is_some() { REPLACE } else { 0 },
@@ -136,11 +136,11 @@ pub fn attach_device_program(
 }
 
 /// Detaches a device program from a cgroup.
-pub fn detach_device_program(group: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Result<()> {
+pub fn detach_device_program(cgroup_fd: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Result<()> {
     call(
         PROG_DETACH,
         &mut Attach {
-            target: raw_fd(group),
+            target: raw_fd(cgroup_fd),
             program: raw_fd(program),
             kind: CGROUP_DEVICE,
             ..Attach::default()
@@ -150,10 +150,10 @@ pub fn detach_device_program(group: BorrowedFd<'_>, program: BorrowedFd<'_>) -> 
 }
 
 /// Returns the device programs that are attached directly to a cgroup.
-pub fn device_programs(group: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
+pub fn device_programs(cgroup_fd: BorrowedFd<'_>) -> io::Result<Vec<OwnedFd>> {
     let mut ids = [0u32; ATTACHED_MAX];
     let mut query = Query {
-        target: raw_fd(group),
+        target: raw_fd(cgroup_fd),
         kind: CGROUP_DEVICE,
         ids: ids.as_mut_ptr() as u64,
         count: ATTACHED_MAX as u32,

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 
-const SELF: &str = "/proc/self/exe";
+const SELF_EXE: &str = "/proc/self/exe";
 /// The seals that prevent all modification.
 const SEALS: SealFlags = SealFlags::SEAL
     .union(SealFlags::SHRINK)
@@ -27,7 +27,7 @@ pub fn sealed_copy() -> io::Result<OwnedFd> {
     // Kernels before 6.3 reject the EXEC flag, but allow executing any memfd.
     let copy = fs::memfd_create("shoal-core", flags | MemfdFlags::EXEC);
     let mut copy = File::from(copy.or_else(|_| fs::memfd_create("shoal-core", flags))?);
-    let mut program = File::from(file::open(SELF, libc::O_RDONLY)?);
+    let mut program = File::from(file::open(SELF_EXE, libc::O_RDONLY)?);
     io::copy(&mut program, &mut copy)?;
     let mut tries = 1;
     loop {

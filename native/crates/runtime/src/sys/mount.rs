@@ -17,7 +17,7 @@ pub struct MountAttr<'a> {
     /// One of `MS_SHARED`, `MS_SLAVE`, `MS_PRIVATE` and `MS_UNBINDABLE`.
     pub propagation: u64,
     /// The user namespace that provides the ID mapping for an ID-mapped mount.
-    pub owners: Option<BorrowedFd<'a>>,
+    pub id_mapping: Option<BorrowedFd<'a>>,
 }
 
 impl MountAttr<'_> {
@@ -32,7 +32,7 @@ impl MountAttr<'_> {
             set: 0,
             clear: 0,
             propagation,
-            owners: None,
+            id_mapping: None,
         }
     }
 }
@@ -43,12 +43,12 @@ pub fn mount_setattr(
     change: &MountAttr<'_>,
     recursive: bool,
 ) -> io::Result<()> {
-    let owners = change.owners.map(|fd| fd.as_raw_fd().cast_unsigned());
+    let id_mapping = change.id_mapping.map(|fd| fd.as_raw_fd().cast_unsigned());
     let attributes = libc::mount_attr {
-        attr_set: change.set | owners.map_or(0, |_| libc::MOUNT_ATTR_IDMAP),
+        attr_set: change.set | id_mapping.map_or(0, |_| libc::MOUNT_ATTR_IDMAP),
         attr_clr: change.clear,
         propagation: change.propagation,
-        userns_fd: owners.unwrap_or(0).into(),
+        userns_fd: id_mapping.unwrap_or(0).into(),
     };
     let flags = libc::AT_EMPTY_PATH | if recursive { libc::AT_RECURSIVE } else { 0 };
     // SAFETY: the struct outlives the call and is passed with its size.

@@ -171,7 +171,7 @@ pub fn become_subreaper() -> io::Result<()> {
 }
 
 /// Sets the signal that this process receives when its parent dies. 0 clears it.
-pub fn die_with_parent(signal: i32) -> io::Result<()> {
+pub fn set_parent_death_signal(signal: i32) -> io::Result<()> {
     let signal = Signal::from_named_raw(signal);
     Ok(rustix::process::set_parent_process_death_signal(signal)?)
 }
@@ -329,11 +329,12 @@ pub fn join_session_keyring(name: &str) -> io::Result<()> {
         0x3f00_0000 | 0x0001_0000 | 0x0002_0000 | 0x0008_0000 | 0x0010_0000;
     let name = c_string(format!("_ses.{name}"))?;
     // SAFETY: `name` is NUL-terminated and outlives the call.
-    let ring = check(unsafe {
+    let keyring = check(unsafe {
         libc::syscall(libc::SYS_keyctl, KEYCTL_JOIN_SESSION_KEYRING, name.as_ptr())
     })?;
     // SAFETY: the call takes no pointers.
-    check(unsafe { libc::syscall(libc::SYS_keyctl, KEYCTL_SETPERM, ring, PERMISSIONS) }).map(drop)
+    check(unsafe { libc::syscall(libc::SYS_keyctl, KEYCTL_SETPERM, keyring, PERMISSIONS) })
+        .map(drop)
 }
 
 /// Calls set_mempolicy(2) for this process. Node numbers up to 1023 are supported.
@@ -392,10 +393,10 @@ pub fn loopback_up() -> io::Result<()> {
 
 /// Returns the milliseconds since the Unix epoch.
 pub fn now_ms() -> u64 {
-    let since = std::time::SystemTime::now()
+    let since_epoch = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns a `poll` entry that watches a descriptor for the given events.

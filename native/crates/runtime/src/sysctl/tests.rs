@@ -4,7 +4,7 @@ use super::*;
 fn validate_allows_only_sysctls_of_the_container_namespaces() {
     let one = |key: &str| BTreeMap::from([(key.to_owned(), "1".to_owned())]);
     let (net, ipc, uts) = (libc::CLONE_NEWNET, libc::CLONE_NEWIPC, libc::CLONE_NEWUTS);
-    for (key, owned, good) in [
+    for (key, namespace_flags, good) in [
         ("net.ipv4.ip_forward", net | ipc, true),
         ("net/ipv4/conf/eth0.1/forwarding", net, true),
         ("net.ipv4.ip_forward", ipc, false),
@@ -21,8 +21,8 @@ fn validate_allows_only_sysctls_of_the_container_namespaces() {
         ("net.ipv4/../../x", net, false),
         ("net", net, false),
     ] {
-        let owned = u64::from(owned.cast_unsigned());
-        let checked = validate(&one(key), owned);
+        let namespace_flags = u64::from(namespace_flags.cast_unsigned());
+        let checked = validate(&one(key), namespace_flags);
         assert_eq!(checked.is_ok(), good, "{key}");
         if let Err(failure) = checked {
             assert!(failure.message.contains(key), "{failure}");

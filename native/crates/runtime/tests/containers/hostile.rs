@@ -50,7 +50,7 @@ fn looked_into() {
         process: &wanted,
         driver: place.driver.as_ref(),
         cgroup: &host.plan.cgroup,
-        below: &[],
+        sub_cgroups: &[],
         container_id: &host.plan.container_id,
         stdio: &Stdio::Inherit,
         preserve_fds: 0,

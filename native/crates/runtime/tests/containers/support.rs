@@ -50,8 +50,8 @@ impl Fixture {
         let bin = dir.join("root/bin");
         fs::create_dir_all(&bin).expect("root");
         fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).expect("mode");
-        for below in ["etc", "tmp"] {
-            fs::create_dir(dir.join("root").join(below)).expect("root");
+        for sub_cgroups in ["etc", "tmp"] {
+            fs::create_dir(dir.join("root").join(sub_cgroups)).expect("root");
         }
         fs::set_permissions(dir.join("root/tmp"), fs::Permissions::from_mode(0o1777))
             .expect("mode");
@@ -157,7 +157,7 @@ impl Fixture {
             no_pivot: false,
             no_new_keyring: false,
             scope: None,
-            while_mounting: &|_| Ok(()),
+            on_init_mounting: &|_| Ok(()),
             root: None,
             network: None,
         }
@@ -267,7 +267,7 @@ impl Container<'_> {
             process: &wanted,
             driver: self.place.driver.as_ref(),
             cgroup: &self.plan.cgroup,
-            below: &[],
+            sub_cgroups: &[],
             container_id: &self.plan.container_id,
             stdio: &stdio,
             preserve_fds: 0,

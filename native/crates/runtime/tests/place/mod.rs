@@ -65,14 +65,14 @@ impl Fixture {
     pub fn inside_of<T: Send>(
         &self,
         spec: Value,
-        owned: i32,
+        namespace_flags: i32,
         context: &MountContext,
         before: impl FnOnce() + Send,
         inspect: impl FnOnce() -> T + Send,
     ) -> Result<T, Failure> {
         let spec: Spec = serde_json::from_value(spec).expect("a configuration");
         let source = RootSource::Directory(self.dir.join("root"));
-        let plan = FilesystemPlan::new(&spec, source, owned.cast_unsigned().into())?;
+        let plan = FilesystemPlan::new(&spec, source, namespace_flags.cast_unsigned().into())?;
         let host = mount_points("/proc/self/mountinfo");
         let looked = std::thread::scope(|scope| {
             let built = scope.spawn(|| {

@@ -376,7 +376,9 @@ fn attach_below_uses_the_sub_cgroup_of_each_controller() {
     };
     let driver = driver_of(&recording, &["memory", "pids", "cpu,cpuacct"]);
     let below = ["memory:m", "cpuacct:c/d"].map(|text| SubCgroup::parse(text).expect(text));
-    driver.attach_below("/a", &below, 7).expect("attached");
+    driver
+        .attach_to_sub_cgroups("/a", &below, 7)
+        .expect("attached");
     assert_eq!(
         recording.lines(),
         [
@@ -386,7 +388,7 @@ fn attach_below_uses_the_sub_cgroup_of_each_controller() {
         ]
     );
     let unknown = [SubCgroup::parse("nope:x").expect("read")];
-    assert!(driver.attach_below("/a", &unknown, 7).is_err());
+    assert!(driver.attach_to_sub_cgroups("/a", &unknown, 7).is_err());
 }
 
 #[test]
@@ -401,12 +403,12 @@ fn attach_below_creates_the_cgroup_in_each_requested_hierarchy() {
     };
     let below = [SubCgroup::parse("blkio:sub").expect("read")];
     driver
-        .attach_below("/a", &below, 7)
+        .attach_to_sub_cgroups("/a", &below, 7)
         .expect_err("there is no group sub in it");
     assert_eq!(recording.lines(), ["mkdir /c/blkio/a"]);
     recording.forget();
     driver
-        .attach_below("/a", &[SubCgroup::parse("/").expect("read")], 7)
+        .attach_to_sub_cgroups("/a", &[SubCgroup::parse("/").expect("read")], 7)
         .expect_err("nothing can be written here");
     // The stale cgroup is replaced, because it is empty.
     assert_eq!(

@@ -73,7 +73,7 @@ fn the_cgroup_mount_follows_the_masks_unless_it_is_needed_earlier() {
 fn a_container_that_needs_no_host_mounts_can_leave_them() {
     let with = |mount: Value| json!({"mounts": [{"destination": "/proc", "type": "proc"}, mount]});
     let bind = |source: &str, options: Value| json!({"destination": "/v", "type": "bind", "source": source, "options": options});
-    for (spec, owned, can) in [
+    for (spec, namespace_flags, can) in [
         (usual(), ALL, true),
         (with(bind("/x", json!(["rbind", "rprivate"]))), ALL, true),
         // These configurations need the host's mounts or propagate to them.
@@ -118,7 +118,7 @@ fn a_container_that_needs_no_host_mounts_can_leave_them() {
         ),
     ] {
         let text = spec.to_string();
-        let plan = plan(spec, owned).expect("a plan");
+        let plan = plan(spec, namespace_flags).expect("a plan");
         assert_eq!(
             plan.can_build_without_host_mounts(&MountContext::default()),
             can,

@@ -29,13 +29,13 @@ fn exact_attributes_clears_unspecified_ones_if_any_is_specified() {
 
 #[test]
 fn lifts_locked_flags_detects_changes_that_a_user_namespace_forbids() {
-    assert!(lifts_locked_flags(
+    assert!(changes_locked_flags(
         libc::ST_RDONLY | libc::ST_NODEV,
         libc::ST_NODEV
     ));
-    assert!(lifts_locked_flags(libc::ST_NOATIME, libc::ST_RELATIME));
-    assert!(lifts_locked_flags(0, libc::ST_NODIRATIME));
-    assert!(!lifts_locked_flags(
+    assert!(changes_locked_flags(libc::ST_NOATIME, libc::ST_RELATIME));
+    assert!(changes_locked_flags(0, libc::ST_NODIRATIME));
+    assert!(!changes_locked_flags(
         libc::ST_NOEXEC,
         libc::ST_NOEXEC | libc::ST_RDONLY
     ));

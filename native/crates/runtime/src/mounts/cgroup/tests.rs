@@ -21,12 +21,15 @@ fn the_inherited_cgroup_is_found_by_its_controllers() {
         ),
         ("/sys/fs/cgroup/box", "", "/sys/fs/cgroup/v2"),
     ] {
-        let found = inherited(wanted, "/box", groups, controllers);
+        let found = inherited_cgroup_dir(wanted, "/box", groups, controllers);
         assert_eq!(found.as_deref(), Some(own));
     }
     assert_eq!(
-        inherited("/sys/fs/cgroup/pids/box", "/box", groups, "pids"),
+        inherited_cgroup_dir("/sys/fs/cgroup/pids/box", "/box", groups, "pids"),
         None
     );
-    assert_eq!(inherited("/sys/fs/cgroup/x", "/box", groups, ""), None);
+    assert_eq!(
+        inherited_cgroup_dir("/sys/fs/cgroup/x", "/box", groups, ""),
+        None
+    );
 }

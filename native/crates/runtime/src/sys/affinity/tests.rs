@@ -2,9 +2,9 @@ use super::*;
 
 #[test]
 fn running_parses_the_task_count_from_loadavg() {
-    assert_eq!(running(b"0.20 0.18 0.12 13/80 11206\n"), Some(13));
+    assert_eq!(running_tasks(b"0.20 0.18 0.12 13/80 11206\n"), Some(13));
     for bad in [&b""[..], b"1 2 3", b"0.1 0.2 0.3 x/3 4", b"0.1 0.2 0.3 3 4"] {
-        assert_eq!(running(bad), None);
+        assert_eq!(running_tasks(bad), None);
     }
 }
 

@@ -6,7 +6,7 @@ use std::io::Write;
 fn sealed_copy_is_complete_and_rejects_writes() {
     let mut copy = File::from(sealed_copy().expect("a copy"));
     let length = |file: &File| file.metadata().expect("its length").len();
-    let own = File::open(SELF).expect("this program");
+    let own = File::open(SELF_EXE).expect("this program");
     assert_eq!(length(&copy), length(&own));
     let refused = copy.write(b"x").expect_err("it is sealed");
     assert!(is(&refused, libc::EPERM), "{refused}");

@@ -254,7 +254,7 @@ impl Syscall for Recording {
         if change.propagation != 0 {
             text += &format!(" {}", propagation(change.propagation));
         }
-        if change.owners.is_some() {
+        if change.id_mapping.is_some() {
             text += " mapped";
         }
         self.say(text)
