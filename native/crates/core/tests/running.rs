@@ -27,7 +27,7 @@ fn rotated_files_are_compressed_and_nothing_is_lost() {
     create["log"]["maxFiles"] = json!(50);
     create["log"]["compress"] = json!(true);
     assert_eq!(client.run(create)["exitCode"], 0);
-    let name = |record_suffix: &str| format!("{}{record_suffix}", core.log_path("a").display());
+    let name = |suffix: &str| format!("{}{suffix}", core.log_path("a").display());
     until("the rotated files are packed", || {
         fs::metadata(name(".1.gz")).is_ok()
             && (1..50).all(|number| fs::metadata(name(&format!(".{number}"))).is_err())

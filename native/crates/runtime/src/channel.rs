@@ -82,7 +82,7 @@ impl ParentMessage {
     }
 
     /// Returns whether `bytes` is the encoding of this message.
-    pub(crate) fn is(self, bytes: &[u8]) -> bool {
+    pub(crate) fn matches(self, bytes: &[u8]) -> bool {
         bytes == [self as u8]
     }
 }
@@ -138,7 +138,7 @@ pub(crate) fn encode(report: &InitMessage) -> Vec<u8> {
 pub(crate) fn expect(channel: BorrowedFd<'_>, message: ParentMessage) {
     let mut buffer = [0u8; 8];
     match socket::receive(channel, &mut buffer) {
-        Ok(length) if message.is(&buffer[..length]) => {}
+        Ok(length) if message.matches(&buffer[..length]) => {}
         _ => process::exit_now(1),
     }
 }
@@ -152,8 +152,8 @@ pub(crate) fn join_cgroups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, F
         process::exit_now(1);
     };
     let cgroup_tree = match &buffer[..length] {
-        received if ParentMessage::Attached.is(received) => None,
-        received if ParentMessage::AttachedWithView.is(received) => attach_fds.pop(),
+        received if ParentMessage::Attached.matches(received) => None,
+        received if ParentMessage::AttachedWithView.matches(received) => attach_fds.pop(),
         _ => process::exit_now(1),
     };
     self_attach::enter(attach_fds)?;
@@ -167,7 +167,7 @@ pub(crate) fn request_source(channel: BorrowedFd<'_>, index: usize) -> Result<Ow
     let mut buffer = [0u8; 8];
     match socket::receive_with_fds(channel, &mut buffer) {
         Ok((length, mut trees))
-            if ParentMessage::Source.is(&buffer[..length]) && !trees.is_empty() =>
+            if ParentMessage::Source.matches(&buffer[..length]) && !trees.is_empty() =>
         {
             Ok(trees.swap_remove(0))
         }

@@ -185,7 +185,7 @@ fn await_start(args: &InitArgs<'_>) -> Option<OwnedFd> {
         let mut message = [0u8; 8];
         // Ignore connections that close without sending the start message.
         if let Ok(length) = socket::receive(reply_socket.as_fd(), &mut message)
-            && ParentMessage::Start.is(&message[..length])
+            && ParentMessage::Start.matches(&message[..length])
         {
             return Some(reply_socket);
         }

@@ -326,13 +326,13 @@ fn mounts_are_id_mapped_on_request() {
         json!({"destination": "/mapped", "type": "bind", "source": place.path("volume"), "options": ["bind", "idmap"], "uidMappings": maps(1000), "gidMappings": maps(2000)}),
         json!({"destination": "/plain", "type": "bind", "source": place.path("volume"), "options": ["bind"]}),
     ]);
-    let id_mapping = place.inside(spec, || {
+    let owners = place.inside(spec, || {
         ["/mapped/file", "/plain/file"].map(|path| {
             let stat = fs::metadata(path).expect(path);
             (stat.uid(), stat.gid())
         })
     });
-    assert_eq!(id_mapping.expect("built"), [(1007, 2008), (7, 8)]);
+    assert_eq!(owners.expect("built"), [(1007, 2008), (7, 8)]);
     let spec = with_proc(vec![
         json!({"destination": "/m", "type": "bind", "source": "/proc", "options": ["bind", "idmap"], "uidMappings": maps(1), "gidMappings": maps(1)}),
     ]);

@@ -66,10 +66,7 @@ pub fn check_version(version: &str) -> Result<(), Failure> {
         ));
     }
     let core = version.split(['-', '+']).next().unwrap_or_default();
-    let numbers: Vec<Option<u64>> = core
-        .split('.')
-        .map(|config_struct| config_struct.parse().ok())
-        .collect();
+    let numbers: Vec<Option<u64>> = core.split('.').map(|digits| digits.parse().ok()).collect();
     match numbers[..] {
         [Some(1), Some(_), Some(_)] => Ok(()),
         [Some(_), Some(_), Some(_)] => Err(Failure::invalid(

@@ -50,8 +50,8 @@ impl Fixture {
         let bin = dir.join("root/bin");
         fs::create_dir_all(&bin).expect("root");
         fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).expect("mode");
-        for sub_cgroups in ["etc", "tmp"] {
-            fs::create_dir(dir.join("root").join(sub_cgroups)).expect("root");
+        for subdirectory in ["etc", "tmp"] {
+            fs::create_dir(dir.join("root").join(subdirectory)).expect("root");
         }
         fs::set_permissions(dir.join("root/tmp"), fs::Permissions::from_mode(0o1777))
             .expect("mode");
