@@ -92,7 +92,7 @@ impl Container {
         let not_running = || CliError::new("container not running");
         let init = self.record.init.ok_or_else(not_running)?;
         let init_pidfd = match process::pidfd(init.pid) {
-            Err(error) if sys::is(&error, libc::ESRCH) => return Err(not_running()),
+            Err(error) if sys::has_errno(&error, libc::ESRCH) => return Err(not_running()),
             other => other.context(format!(
                 "opening a pidfd for init of container {:?}",
                 self.record.id

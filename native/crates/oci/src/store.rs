@@ -308,7 +308,7 @@ impl ContainerDir {
     pub fn record(&self) -> Result<Record, Failure> {
         let operation = format!("reading {}", self.path.join(STATE_FILE).display());
         let bytes = match file::read_at(self.dir(), STATE_FILE) {
-            Err(error) if sys::is(&error, libc::ENOENT) => return Err(missing(&self.id)),
+            Err(error) if sys::has_errno(&error, libc::ENOENT) => return Err(missing(&self.id)),
             other => other.context(&operation)?,
         };
         serde_json::from_slice(&bytes)

@@ -40,7 +40,7 @@ pub(crate) fn open(
         let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_NOFOLLOW;
         let master = file::openat(pts.as_fd(), "ptmx", flags, 0)?;
         let stat = file::stat(master.as_fd())?;
-        if !stat.is(libc::S_IFCHR) || (stat.major, stat.minor) != PTMX {
+        if !stat.has_type(libc::S_IFCHR) || (stat.major, stat.minor) != PTMX {
             return Err(io::Error::from_raw_os_error(libc::ENODEV));
         }
         let slave = process::terminal_peer(master.as_fd())?;

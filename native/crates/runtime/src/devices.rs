@@ -2,7 +2,7 @@
 //! runtime-spec and the configured devices.
 
 use crate::rootfs_path::{self, Dir, Kind};
-use crate::sys::{Kernel, Syscall, is};
+use crate::sys::{Kernel, Syscall, has_errno};
 use rustix::io::Errno;
 use shoal_protocol::{Failure, WithContext, oci};
 use std::io;
@@ -150,7 +150,7 @@ pub fn fill(root: Dir<'_>, nodes: &[Node], bind: bool, kcore: bool) -> Result<()
 
 /// Builds the error for an image that has a symlink or file where a real directory is required.
 pub fn directory_failure(operation: &str, error: &io::Error) -> Failure {
-    if is(error, libc::ELOOP) || is(error, libc::ENOTDIR) {
+    if has_errno(error, libc::ELOOP) || has_errno(error, libc::ENOTDIR) {
         return Failure::invalid(
             operation,
             "it must be mounted on ordinary directory, and is a symlink or a file in the image; use an image that has a real directory there",
@@ -163,10 +163,10 @@ fn link(Dir { calls, fd }: Dir<'_>, name: &str, target: &str) -> Result<(), Fail
     let result = match calls.symlinkat(target, fd, name) {
         // Replace the image's /dev/ptmx, because it would open the host's terminals. Other existing
         // entries are kept.
-        Err(error) if is(&error, libc::EEXIST) && name == "ptmx" => calls
+        Err(error) if has_errno(&error, libc::EEXIST) && name == "ptmx" => calls
             .unlinkat(fd, name)
             .and_then(|()| calls.symlinkat(target, fd, name)),
-        Err(error) if is(&error, libc::EEXIST) => Ok(()),
+        Err(error) if has_errno(&error, libc::EEXIST) => Ok(()),
         other => other,
     };
     result.context(format_args!("linking /dev/{name} to {target}"))
@@ -192,7 +192,7 @@ fn verify_device(
     minor: u32,
 ) -> io::Result<()> {
     let found = calls.stat(fd)?;
-    let is_expected = found.is(kind) && (found.major, found.minor) == (major, minor);
+    let is_expected = found.has_type(kind) && (found.major, found.minor) == (major, minor);
     if is_expected {
         Ok(())
     } else {
@@ -221,15 +221,15 @@ fn create_node_in(parent: Dir<'_>, name: &str, node: &Node, bind: bool) -> io::R
     let device = (node.major, node.minor);
     match calls.mknodat(fd, name, node.kind | node.mode, device) {
         // mknod is not permitted in a user namespace.
-        Err(error) if is(&error, libc::EPERM) && node.kind != libc::S_IFIFO => {
+        Err(error) if has_errno(&error, libc::EPERM) && node.kind != libc::S_IFIFO => {
             bind_node(parent, name, node)
         }
         // The node comes from the image or is configured twice. Accept it if it is the same device.
-        Err(error) if is(&error, libc::EEXIST) => {
+        Err(error) if has_errno(&error, libc::EEXIST) => {
             let existing = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
             let found = calls.stat(existing.as_fd())?;
             let is_same_device = (found.major, found.minor) == device;
-            if found.is(node.kind) && (is_same_device || node.kind == libc::S_IFIFO) {
+            if found.has_type(node.kind) && (is_same_device || node.kind == libc::S_IFIFO) {
                 Ok(())
             } else {
                 Err(error)
@@ -265,11 +265,11 @@ pub(crate) fn bind_to_file(
 ) -> io::Result<()> {
     let flags = libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW | libc::O_WRONLY;
     match calls.openat(fd, name, flags, mode) {
-        Err(error) if !is(&error, libc::EEXIST) => return Err(error),
+        Err(error) if !has_errno(&error, libc::EEXIST) => return Err(error),
         result => drop(result),
     }
     let target = calls.openat(fd, name, libc::O_PATH | libc::O_NOFOLLOW, 0)?;
-    if calls.stat(target.as_fd())?.is(libc::S_IFLNK) {
+    if calls.stat(target.as_fd())?.has_type(libc::S_IFLNK) {
         return Err(Errno::LOOP.into());
     }
     let tree = calls.open_tree(source, false)?;

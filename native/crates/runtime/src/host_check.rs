@@ -1,7 +1,7 @@
 //! Startup checks of what containers need from the host's kernel and file system.
 
 use crate::root::{self, RootSource};
-use crate::sys::{Kernel, MountAttr, Syscall, c_string, file, is};
+use crate::sys::{Kernel, MountAttr, Syscall, c_string, file, has_errno};
 use rustix::fs::{Dir, FileType};
 use shoal_protocol::{Failure, WithContext, calls::Rootfs};
 use std::os::fd::AsFd;
@@ -14,7 +14,7 @@ pub fn require_mount_setattr() -> Result<(), Failure> {
     let root = file::open(Path::new("/"), libc::O_PATH | libc::O_DIRECTORY).context(operation)?;
     // Empty attributes change nothing.
     match Kernel.mount_setattr(root.as_fd(), &MountAttr::default(), false) {
-        Err(error) if is(&error, libc::ENOSYS) => Err(Failure::system(
+        Err(error) if has_errno(&error, libc::ENOSYS) => Err(Failure::system(
             operation,
             "the system call mount_setattr is not available, so no container can start; upgrade to Linux 5.12 or later, or allow the call if Shoal runs under a seccomp filter",
         )),

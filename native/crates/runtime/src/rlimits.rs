@@ -1,7 +1,7 @@
 //! Applies rlimits to a process. If the host does not permit raising a limit, it is clamped to the
 //! current hard limit.
 
-use crate::sys::{check, is};
+use crate::sys::{check, has_errno};
 use shoal_protocol::{Failure, WithContext, oci::Rlimit};
 use std::io;
 
@@ -101,7 +101,7 @@ fn set_clamped(pid: i32, kind: u32, soft: u64, hard: u64) -> io::Result<()> {
             .map(drop)
     };
     match set(soft, hard) {
-        Err(error) if is(&error, libc::EPERM) => {
+        Err(error) if has_errno(&error, libc::EPERM) => {
             let current = get(pid, kind)?;
             set(soft.min(current.rlim_max), hard.min(current.rlim_max))
         }

@@ -1,7 +1,7 @@
 //! Mounts a container's root filesystem, either an overlay of image layers or a directory, in the
 //! container's mount namespace.
 
-use crate::sys::{FsContext, MountAttr, Syscall, file, is};
+use crate::sys::{FsContext, MountAttr, Syscall, file, has_errno};
 use shoal_protocol::{Failure, WithContext, calls::Rootfs, ignore_missing};
 use std::fs;
 use std::io;
@@ -244,7 +244,7 @@ fn mount_overlay(
             Ok(root)
         }
         // Linux before 6.8 has no `lowerdir+`, and fsconfig(2) accepts no path of more than 255 bytes.
-        Err((error, _)) if is(&error, libc::EINVAL) => {
+        Err((error, _)) if has_errno(&error, libc::EINVAL) => {
             let to_failure = |error| overlay_failure(calls, &layers, operation(), &error, None);
             let options = MountOptions::new(calls, &layers, rootfs).map_err(to_failure)?;
             if options.text.len() > MOUNT_OPTIONS_BYTES_MAX {

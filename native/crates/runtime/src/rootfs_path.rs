@@ -67,7 +67,10 @@ impl Dir<'_> {
             .openat2(self.fd, &path, libc::O_PATH, file::IN_ROOT)
         {
             Ok(fd) => Ok(Some(fd)),
-            Err(error) if sys::is(&error, libc::ENOENT) || sys::is(&error, libc::ENOTDIR) => {
+            Err(error)
+                if sys::has_errno(&error, libc::ENOENT)
+                    || sys::has_errno(&error, libc::ENOTDIR) =>
+            {
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -93,7 +96,7 @@ impl Dir<'_> {
         let parent = self.make(parents, Kind::Directory)?;
         let flags = libc::O_PATH | libc::O_NOFOLLOW;
         match self.calls.openat(parent.as_fd(), name, flags, 0) {
-            Err(error) if sys::is(&error, libc::ENOENT) => self
+            Err(error) if sys::has_errno(&error, libc::ENOENT) => self
                 .make_at(parent.as_fd(), name, kind)
                 .map(|created| (created, false)),
             found => found.map(|found| (found, true)),
@@ -112,7 +115,7 @@ impl Dir<'_> {
         let (name, parents) = parts.split_last().ok_or(Errno::NOENT)?;
         let (parent, _) = self.make_following_links(parents, Kind::Directory, links_left)?;
         let created = match self.make_at(parent.as_fd(), name, kind) {
-            Err(error) if sys::is(&error, libc::EEXIST) => {
+            Err(error) if sys::has_errno(&error, libc::EEXIST) => {
                 let links_left = links_left.checked_sub(1).ok_or(Errno::LOOP)?;
                 let target = self.calls.readlinkat(parent.as_fd(), name)?;
                 self.make_following_links(&resolve_link_target(parents, &target), kind, links_left)?
@@ -149,7 +152,7 @@ impl Dir<'_> {
                 .openat2(self.fd, &relative(parts), flags, resolve)
         };
         match (open(), parts.split_last()) {
-            (Err(error), Some((name, parents))) if sys::is(&error, libc::ENOENT) => {
+            (Err(error), Some((name, parents))) if sys::has_errno(&error, libc::ENOENT) => {
                 let parent = self.make_real_directory(parents)?;
                 self.calls.mkdirat(parent.as_fd(), name, 0o755)?;
                 open()

@@ -97,10 +97,10 @@ fn set_stream_owner(
         // The stream is closed, so there is nothing to change.
         return Ok(());
     };
-    let is_pipe = stat.is(libc::S_IFIFO) && file::file_system(stream)? == PIPEFS_MAGIC;
+    let is_pipe = stat.has_type(libc::S_IFIFO) && file::file_system(stream)? == PIPEFS_MAGIC;
     let result = if is_pipe {
         fchown(stream, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))
-    } else if has_container_terminal && stat.is(libc::S_IFCHR) {
+    } else if has_container_terminal && stat.has_type(libc::S_IFCHR) {
         // The terminal keeps the group that its devpts assigned.
         fchown(stream, Some(Uid::from_raw(uid)), None)
     } else {

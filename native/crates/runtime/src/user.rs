@@ -96,7 +96,7 @@ fn read_file(root: BorrowedFd<'_>, path: &str) -> io::Result<Vec<u8>> {
         }
         other => other?,
     };
-    if !file::stat(fd.as_fd())?.is(libc::S_IFREG) {
+    if !file::stat(fd.as_fd())?.has_type(libc::S_IFREG) {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
             "it is not a file",

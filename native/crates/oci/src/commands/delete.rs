@@ -76,7 +76,7 @@ fn kill_init(container: &Container) -> Result<(), CliError> {
     };
     let operation = format!("killing container {:?}", container.record.id);
     match process::signal_pidfd(pidfd.as_fd(), libc::SIGKILL) {
-        Err(error) if sys::is(&error, libc::ESRCH) => return Ok(()),
+        Err(error) if sys::has_errno(&error, libc::ESRCH) => return Ok(()),
         other => other.context(&operation)?,
     }
     container.thaw()?;

@@ -47,7 +47,7 @@ fn signal_container(container: &Container, signal: i32, all: bool) -> Result<(),
         signal_all(container, signal)?;
     }
     match process::signal_pidfd(pidfd.as_fd(), signal) {
-        Err(error) if sys::is(&error, libc::ESRCH) => {
+        Err(error) if sys::has_errno(&error, libc::ESRCH) => {
             if all || (is_sigkill && shares_pid_namespace) {
                 return Ok(());
             }

@@ -135,7 +135,7 @@ pub fn install(cgroup_fd: BorrowedFd<'_>, rules: &[Rule]) -> io::Result<()> {
         match bpf::attach_device_program(cgroup_fd, program.as_fd(), Some(existing.as_fd())) {
             // Kernels before 5.6 cannot replace a program atomically. The fallback below is also
             // safe.
-            Err(error) if crate::sys::is(&error, libc::EINVAL) => {}
+            Err(error) if crate::sys::has_errno(&error, libc::EINVAL) => {}
             other => return other,
         }
     }

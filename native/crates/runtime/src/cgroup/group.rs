@@ -1,7 +1,7 @@
 //! Creates cgroup directories, lists their processes, and removes them recursively.
 
 use super::files::Files;
-use crate::sys::is;
+use crate::sys::has_errno;
 use shoal_protocol::{Failure, ignore_missing};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -148,7 +148,7 @@ fn check_unused(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
 /// Removes a stale cgroup.
 fn remove_stale(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
     match remove_tree(files, dir) {
-        Err(error) if is(&error, libc::EBUSY) => {
+        Err(error) if has_errno(&error, libc::EBUSY) => {
             Err(not_empty_failure(dir, pids(&[dir.to_path_buf()]).len()))
         }
         Err(error) => Err(Failure::io(create_operation(dir), &error)),
@@ -159,7 +159,7 @@ fn remove_stale(files: &dyn Files, dir: &Path) -> Result<(), Failure> {
 /// Builds the error for a cgroup that cannot be created, in the wording that callers of runc match.
 fn create_failure(dir: &Path, error: &io::Error) -> Failure {
     let mut failure = Failure::io(create_operation(dir), error);
-    if is(error, libc::EACCES) {
+    if has_errno(error, libc::EACCES) {
         failure.message = "permission denied".into();
     }
     failure
@@ -181,7 +181,7 @@ fn collect(dir: &Path, found: &mut Vec<i32>) {
     let text = match std::fs::read_to_string(dir.join("cgroup.procs")) {
         // A threaded v2 cgroup lists only threads. Its processes are listed in the threaded domain
         // above it.
-        Err(error) if is(&error, libc::EOPNOTSUPP) => {
+        Err(error) if has_errno(&error, libc::EOPNOTSUPP) => {
             std::fs::read_to_string(dir.join("cgroup.threads"))
         }
         other => other,
@@ -214,7 +214,7 @@ fn subgroups(dir: &Path) -> Vec<PathBuf> {
 /// has processes.
 pub fn remove_tree(files: &dyn Files, dir: &Path) -> io::Result<()> {
     ignore_missing(match files.remove_dir(dir) {
-        Err(error) if is(&error, libc::EBUSY) => {
+        Err(error) if has_errno(&error, libc::EBUSY) => {
             for child in subgroups(dir) {
                 remove_tree(files, &child)?;
             }

@@ -2,7 +2,7 @@
 
 use super::files::CgroupFs;
 use super::group::{pids, remove_tree};
-use crate::sys::{is, process};
+use crate::sys::{has_errno, process};
 use shoal_protocol::{Failure, WithContext};
 use std::os::fd::AsFd;
 use std::path::PathBuf;
@@ -62,7 +62,7 @@ pub fn destroy(dirs: &[PathBuf], kill: &dyn Fn()) -> Result<(), Failure> {
         let Some((dir, error)) = last_failure else {
             return Ok(());
         };
-        if !is(&error, libc::EBUSY) || Instant::now() > deadline {
+        if !has_errno(&error, libc::EBUSY) || Instant::now() > deadline {
             return Err(error).context(format_args!("removing cgroup {}", dir.display()));
         }
         let remaining = pids(dirs);

@@ -27,7 +27,7 @@ pub use group::Existing;
 pub use kill::REMOVE_TIMEOUT_MS;
 pub use stats::Stats;
 
-use crate::sys::{file, is};
+use crate::sys::{file, has_errno};
 use detect::{Layout, Mode};
 use files::{CgroupFs, Files};
 use shoal_protocol::{Failure, WithContext, oci::Resources};
@@ -342,7 +342,7 @@ fn enter(files: &dyn Files, dir: &std::path::Path, pid: i32) -> Result<(), Failu
 /// Builds the error for a cgroup that rejects a process.
 fn attach_failure(operation: &str, error: &std::io::Error) -> Failure {
     let mut failure = Failure::io(operation, error);
-    if is(error, libc::EINVAL) {
+    if has_errno(error, libc::EINVAL) {
         failure.message +=
             " (possibly a real-time process in a cgroup that has no real-time runtime)";
     }

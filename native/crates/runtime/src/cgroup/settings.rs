@@ -57,7 +57,9 @@ pub fn apply(files: &dyn Files, dir: &Path, writes: &[Write]) -> Result<(), Fail
     let mut retries = Vec::new();
     for write in writes {
         match write_setting(files, dir, write) {
-            Err(error) if sys::is(&error, libc::EINVAL) && writes.len() > 1 => retries.push(write),
+            Err(error) if sys::has_errno(&error, libc::EINVAL) && writes.len() > 1 => {
+                retries.push(write)
+            }
             Err(error) => return Err(write_failure(files, dir, write, &error)),
             Ok(()) => {}
         }
@@ -100,7 +102,7 @@ fn write_failure(files: &dyn Files, dir: &Path, write: &Write, error: &io::Error
     ) {
         failure.code = FailureCode::Invalid;
     }
-    if sys::is(error, libc::EBUSY)
+    if sys::has_errno(error, libc::EBUSY)
         && write.file.starts_with("memory.")
         && let Ok(used) = files.read(&dir.join("memory.usage_in_bytes"))
     {

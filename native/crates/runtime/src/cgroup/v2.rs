@@ -9,7 +9,7 @@ use super::{
     Access, Driver, OomWatch, Stats, SubCgroup, check, detect, devices, ebpf, enter,
     flat_keyed_value, freeze, handle_permission_error, is_privileged, open_dir, stats_v2,
 };
-use crate::sys::{file, is};
+use crate::sys::{file, has_errno};
 use shoal_protocol::{Failure, WithContext, describe, oci::Resources};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -103,7 +103,7 @@ impl V2 {
         match group.and_then(|group| ebpf::install(group.as_fd(), rules)) {
             // Device nodes cannot be created in a user namespace, so ignoring this error grants no
             // access.
-            Err(error) if is(&error, libc::EPERM) && !is_privileged() => Ok(()),
+            Err(error) if has_errno(&error, libc::EPERM) && !is_privileged() => Ok(()),
             other => other.context(format_args!(
                 "setting linux.resources.devices: attaching the device program to {}",
                 dir.display()
@@ -156,7 +156,7 @@ impl V2 {
         };
         let (parent, reason) = (parent.display(), describe(&error));
         let mut message = format!("{unavailable_message}: enabling it in {parent}: {reason}");
-        if is(&error, libc::EBUSY) {
+        if has_errno(&error, libc::EBUSY) {
             message += " (that cgroup contains processes; set cgroupsPath to a cgroup outside it)";
         }
         Err(Failure {
@@ -171,13 +171,15 @@ impl V2 {
         let control = parent.join("cgroup.subtree_control");
         let all: Vec<String> = controllers.iter().map(|name| format!("+{name}")).collect();
         let mut result = self.files.write(&control, &all.join(" "));
-        if result.as_ref().is_err_and(|error| is(error, libc::EBUSY))
+        if result
+            .as_ref()
+            .is_err_and(|error| has_errno(error, libc::EBUSY))
             && self.move_self_to_leaf(parent)
         {
             result = self.files.write(&control, &all.join(" "));
         }
         match result {
-            Err(error) if all.len() > 1 && !is(&error, libc::EACCES) => {
+            Err(error) if all.len() > 1 && !has_errno(&error, libc::EACCES) => {
                 let mut last = Ok(());
                 for entry in &all {
                     last = self.files.write(&control, entry).and(last);
@@ -410,7 +412,8 @@ impl Driver for V2 {
             Ok(()) => Ok(true),
             // cgroup.kill is missing on older kernels and is not supported in threaded cgroups.
             Err(error)
-                if error.kind() == io::ErrorKind::NotFound || is(&error, libc::EOPNOTSUPP) =>
+                if error.kind() == io::ErrorKind::NotFound
+                    || has_errno(&error, libc::EOPNOTSUPP) =>
             {
                 Ok(false)
             }

@@ -291,10 +291,9 @@ impl<'a> Filesystem<'a> {
         }
         match self.dir().make(parts, Kind::Directory) {
             // Ignore EROFS. If the directory is missing, chdir reports that later.
-            Err(error) if !crate::sys::is(&error, libc::EROFS) => Err(error).context(format_args!(
-                "creating working directory \"/{}\"",
-                parts.join("/")
-            )),
+            Err(error) if !crate::sys::has_errno(&error, libc::EROFS) => Err(error).context(
+                format_args!("creating working directory \"/{}\"", parts.join("/")),
+            ),
             _ => Ok(()),
         }
     }

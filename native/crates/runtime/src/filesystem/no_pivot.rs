@@ -5,7 +5,7 @@
 //! a new instance without our masks (mount_too_revealing in fs/namespace.c).
 
 use crate::proc::{self, Mount};
-use crate::sys::{Syscall, file, is};
+use crate::sys::{Syscall, file, has_errno};
 use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::io;
@@ -49,7 +49,7 @@ pub(super) fn unmount(calls: &dyn Syscall, root_path: &Path) -> io::Result<()> {
         }
         let point = CString::new(top.point.as_os_str().as_bytes())?;
         match calls.unmount(&point, libc::MNT_DETACH) {
-            Err(error) if is(&error, libc::EINVAL) => drop(locked.insert(exposed.id)),
+            Err(error) if has_errno(&error, libc::EINVAL) => drop(locked.insert(exposed.id)),
             other => other?,
         }
     }

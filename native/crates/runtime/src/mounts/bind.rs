@@ -60,7 +60,7 @@ impl Mounter<'_> {
             self.attach_tree(tree.as_fd(), target.fd.as_fd(), options)
         };
         attempt().map_err(|error| {
-            if sys::is(&error, libc::EPERM) && options.has_attributes() {
+            if sys::has_errno(&error, libc::EPERM) && options.has_attributes() {
                 return locked_attribute_failure(planned);
             }
             let is_type_mismatch = self
@@ -69,7 +69,7 @@ impl Mounter<'_> {
                 .is_ok_and(|target| target.is_dir() != source.is_dir());
             // move_mount(2) returns EINVAL for a file and directory mismatch, where mount(2)
             // returns ENOTDIR.
-            let error = if is_type_mismatch && sys::is(&error, libc::EINVAL) {
+            let error = if is_type_mismatch && sys::has_errno(&error, libc::EINVAL) {
                 io::Error::from_raw_os_error(libc::ENOTDIR)
             } else {
                 error
@@ -92,7 +92,7 @@ impl Mounter<'_> {
         match change(self.calls, tree, &exact_options) {
             // An enclosing user namespace may have locked attributes that were not specified. Retry
             // without clearing them.
-            Err(error) if sys::is(&error, libc::EPERM) => change(self.calls, tree, options),
+            Err(error) if sys::has_errno(&error, libc::EPERM) => change(self.calls, tree, options),
             other => other,
         }?;
         // A tree that was opened outside the container has no locked attributes yet. It must not
@@ -112,14 +112,14 @@ impl Mounter<'_> {
     ) -> Result<bool, Failure> {
         let operation = || format!("copying the symlink to {:?}", planned.mount.destination);
         let attempt = || -> io::Result<bool> {
-            if !self.calls.stat(source)?.is(libc::S_IFLNK) {
+            if !self.calls.stat(source)?.has_type(libc::S_IFLNK) {
                 return Ok(false);
             }
             let link = self.calls.readlinkat(source, "")?;
             let (name, parents) = planned.destination.split_last().ok_or(Errno::INVAL)?;
             let parent = self.root.make(parents, Kind::Directory)?;
             match self.calls.symlinkat(&link, parent.as_fd(), name) {
-                Err(error) if sys::is(&error, libc::EEXIST) => {
+                Err(error) if sys::has_errno(&error, libc::EEXIST) => {
                     let existing = self.calls.readlinkat(parent.as_fd(), name)?;
                     if existing == link {
                         Ok(true)
@@ -151,7 +151,9 @@ pub fn source_tree(
     };
     let operation = || describe_bind(planned);
     let tree = match calls.open_tree(source.as_fd(), planned.options.recursive) {
-        Err(error) if sys::is(&error, libc::EPERM) && id_mapping.is_none() => return Ok(None),
+        Err(error) if sys::has_errno(&error, libc::EPERM) && id_mapping.is_none() => {
+            return Ok(None);
+        }
         other => other.map_err(|error| mount_failure(operation(), &error))?,
     };
     if id_mapping.is_some() {
@@ -165,7 +167,7 @@ pub fn source_tree(
             .map_err(|error| {
                 let mut failure =
                     mount_failure(format!("{}, applying the ID mapping", operation()), &error);
-                if sys::is(&error, libc::EINVAL) {
+                if sys::has_errno(&error, libc::EINVAL) {
                     failure.message =
                         "its file system does not support idmapped mounts; remove the idmap option"
                             .into();
@@ -205,7 +207,8 @@ pub(super) fn open_source(calls: &dyn Syscall, planned: &PlannedMount) -> Result
         0
     };
     let opened = calls.open(source, libc::O_PATH | nofollow).and_then(|fd| {
-        let is_plain_file = options.copy_symlink && !calls.stat(fd.as_fd())?.is(libc::S_IFLNK);
+        let is_plain_file =
+            options.copy_symlink && !calls.stat(fd.as_fd())?.has_type(libc::S_IFLNK);
         if is_plain_file && !options.source_nofollow {
             // The source is not a symlink, so open it normally.
             return calls.open(source, libc::O_PATH);

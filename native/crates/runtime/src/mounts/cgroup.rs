@@ -5,7 +5,7 @@ use super::{MountContext, Mounter, PlannedMount, mount_failure};
 use crate::proc;
 use crate::rootfs_path::Kind;
 use crate::sys::mount::NOSUID_NODEV_NOEXEC;
-use crate::sys::{FsContext, MountAttr, Syscall, is};
+use crate::sys::{FsContext, MountAttr, Syscall, has_errno};
 use rustix::io::Errno;
 use shoal_protocol::Failure;
 use std::io;
@@ -171,7 +171,7 @@ impl CgroupMounter<'_> {
         match self.calls.open_tree_path(path, true) {
             // A container that could not create a cgroup stays in its caller's cgroup. Show that
             // cgroup, as runc does.
-            Err(error) if is(&error, libc::ENOENT) && !self.namespaced => {
+            Err(error) if has_errno(&error, libc::ENOENT) && !self.namespaced => {
                 let groups = proc::read("/proc/self/cgroup")?;
                 let own_dir = inherited_cgroup_dir(path, &self.context.group, &groups, controllers);
                 self.calls.open_tree_path(&own_dir.ok_or(error)?, true)

@@ -48,7 +48,7 @@ fn copy_entry(from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &str, depth: u32) 
                 libc::O_RDONLY | libc::O_NOFOLLOW | libc::O_NONBLOCK,
                 0,
             )?);
-            if !file::stat(reader.as_fd())?.is(libc::S_IFREG) {
+            if !file::stat(reader.as_fd())?.has_type(libc::S_IFREG) {
                 return Err(io::Error::from_raw_os_error(libc::EAGAIN));
             }
             let flags = libc::O_WRONLY | libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW;
@@ -63,10 +63,10 @@ fn copy_entry(from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &str, depth: u32) 
     }
     match Kernel.fchownat(to, name, stat.uid, stat.gid) {
         // The owner is not mapped in the user namespace.
-        Err(error) if sys::is(&error, libc::EINVAL) => {}
+        Err(error) if sys::has_errno(&error, libc::EINVAL) => {}
         other => other?,
     }
-    if stat.is(libc::S_IFLNK) {
+    if stat.has_type(libc::S_IFLNK) {
         return Ok(());
     }
     Kernel.fchmodat(to, name, stat.mode & 0o7777)

@@ -78,7 +78,7 @@ impl Mounter<'_> {
             return self
                 .legacy_mount(planned, &options, target.fd.as_fd())
                 .map_err(|error| {
-                    if sys::is(&error, libc::ENODEV) {
+                    if sys::has_errno(&error, libc::ENODEV) {
                         return Failure::invalid(
                             operation(),
                             format!("file system type {kind:?} is not supported by this kernel"),
@@ -130,7 +130,7 @@ impl Mounter<'_> {
         options: &mut Options,
     ) -> io::Result<OwnedFd> {
         match self.new_mount(kind, source, options) {
-            Err(error) if sys::is(&error, libc::EPERM) => {
+            Err(error) if sys::has_errno(&error, libc::EPERM) => {
                 let host = match kind {
                     // Another user namespace owns the network namespace.
                     "sysfs" => "/sys",

@@ -194,7 +194,7 @@ impl<'a> Mounter<'a> {
             libc::RESOLVE_BENEATH | file::NO_SYMLINKS,
         );
         match opened {
-            Err(error) if !sys::is(&error, libc::ENOENT) => Err(devices::directory_failure(
+            Err(error) if !sys::has_errno(&error, libc::ENOENT) => Err(devices::directory_failure(
                 &format!(
                     "opening /{first} for the mount on {:?}",
                     planned.mount.destination

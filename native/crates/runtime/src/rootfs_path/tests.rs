@@ -57,7 +57,7 @@ fn make_resolves_symlinks_inside_the_root() {
         .make_real_directory(&parts("/inside"))
         .expect_err("a link");
     assert!(
-        sys::is(&error, libc::ELOOP) || sys::is(&error, libc::ENOTDIR),
+        sys::has_errno(&error, libc::ELOOP) || sys::has_errno(&error, libc::ENOTDIR),
         "{error}"
     );
     std::fs::remove_dir_all(&dir).expect("clean");

@@ -90,7 +90,7 @@ fn raw_fd(fd: BorrowedFd<'_>) -> u32 {
 /// 5.11 charge programs against that limit.
 pub fn load_device_program(program: &[Instruction]) -> io::Result<OwnedFd> {
     match load(program) {
-        Err(error) if super::is(&error, libc::EPERM) && raise_memory_lock().is_ok() => {
+        Err(error) if super::has_errno(&error, libc::EPERM) && raise_memory_lock().is_ok() => {
             load(program)
         }
         other => other,

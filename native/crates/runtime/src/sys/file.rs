@@ -65,7 +65,7 @@ fn retry_on_eagain<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> 
     let mut tries = 1;
     loop {
         match open() {
-            Err(error) if super::is(&error, libc::EAGAIN) && tries < RESOLVE_TRIES_MAX => {
+            Err(error) if super::has_errno(&error, libc::EAGAIN) && tries < RESOLVE_TRIES_MAX => {
                 tries += 1
             }
             opened => return opened,
@@ -107,13 +107,13 @@ pub struct Stat {
 
 impl Stat {
     /// Returns whether the file has this type (`S_IFDIR` and so on).
-    pub fn is(&self, kind: u32) -> bool {
+    pub fn has_type(&self, kind: u32) -> bool {
         self.mode & libc::S_IFMT == kind
     }
 
     /// Returns whether the file is a directory.
     pub fn is_dir(&self) -> bool {
-        self.is(libc::S_IFDIR)
+        self.has_type(libc::S_IFDIR)
     }
 }
 

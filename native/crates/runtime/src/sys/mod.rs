@@ -43,6 +43,6 @@ pub(crate) fn check_no_nul<'a>(texts: impl IntoIterator<Item = &'a String>) -> R
 }
 
 /// Returns whether an error has this errno.
-pub fn is(error: &io::Error, errno: i32) -> bool {
+pub fn has_errno(error: &io::Error, errno: i32) -> bool {
     error.raw_os_error() == Some(errno)
 }

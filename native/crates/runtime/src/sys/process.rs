@@ -2,7 +2,7 @@
 //! exec.
 
 use super::file::new_fd;
-use super::{c_string, check, is};
+use super::{c_string, check, has_errno};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use rustix::process::{DumpableBehavior, Gid, Pid, Signal, Uid, WaitOptions};
@@ -73,7 +73,7 @@ pub fn clone(options: &Clone<'_>) -> io::Result<Side> {
             if options.cgroup.is_some()
                 && CLONE_INTO_CGROUP_ERRORS
                     .iter()
-                    .any(|errno| is(&error, *errno)) =>
+                    .any(|errno| has_errno(&error, *errno)) =>
         {
             clone_into(&Clone {
                 cgroup: None,

@@ -3,7 +3,7 @@
 use super::super::devices::{self, List};
 use super::super::{is_denied, is_privileged};
 use super::V1;
-use crate::sys::is;
+use crate::sys::has_errno;
 use shoal_protocol::{Failure, WithContext};
 use std::io;
 use std::path::Path;
@@ -74,7 +74,10 @@ impl V1 {
                 return Ok(());
             };
             let line = &rest[index];
-            if !(skip_denied_defaults && is(&error, libc::EPERM) && devices::is_default(line)) {
+            if !(skip_denied_defaults
+                && has_errno(&error, libc::EPERM)
+                && devices::is_default(line))
+            {
                 return Err(error).context(format_args!(
                     "setting linux.resources.devices: writing {line:?} to {}",
                     dir.join(name).display()

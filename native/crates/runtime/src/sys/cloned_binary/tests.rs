@@ -1,5 +1,5 @@
 use super::*;
-use crate::sys::is;
+use crate::sys::has_errno;
 use std::io::Write;
 
 #[test]
@@ -9,5 +9,5 @@ fn sealed_copy_is_complete_and_rejects_writes() {
     let own = File::open(SELF_EXE).expect("this program");
     assert_eq!(length(&copy), length(&own));
     let refused = copy.write(b"x").expect_err("it is sealed");
-    assert!(is(&refused, libc::EPERM), "{refused}");
+    assert!(has_errno(&refused, libc::EPERM), "{refused}");
 }

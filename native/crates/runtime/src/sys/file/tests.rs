@@ -1,6 +1,6 @@
 use super::*;
 use crate::sys::tests::recording::Recording;
-use crate::sys::{Syscall, is};
+use crate::sys::{Syscall, has_errno};
 
 /// Simulates an openat2 that fails with EAGAIN the given number of times.
 fn opened_after(refusals: u32) -> (io::Result<()>, u32) {
@@ -24,11 +24,11 @@ fn opening_a_path_is_retried_on_eagain_a_limited_number_of_times() {
     let (outcome, asked) = opened_after(RESOLVE_TRIES_MAX - 1);
     assert!(outcome.is_ok() && asked == RESOLVE_TRIES_MAX, "{outcome:?}");
     let (outcome, asked) = opened_after(u32::MAX);
-    assert!(outcome.is_err_and(|error| is(&error, libc::EAGAIN)));
+    assert!(outcome.is_err_and(|error| has_errno(&error, libc::EAGAIN)));
     assert_eq!(asked, RESOLVE_TRIES_MAX);
     let other =
         retry_on_eagain(|| -> io::Result<()> { Err(io::Error::from_raw_os_error(libc::ELOOP)) });
-    assert!(other.is_err_and(|error| is(&error, libc::ELOOP)));
+    assert!(other.is_err_and(|error| has_errno(&error, libc::ELOOP)));
 }
 
 #[test]
