@@ -118,7 +118,7 @@ test.each(lists)("an empty list of %s is [] and not null", async (path) => {
     networks: [],
     secrets: [],
     configs: [],
-    local: [],
+    localNetworks: [],
     images: [],
     containers: [],
     volumes: [],

@@ -30,5 +30,5 @@ test("IDs are read in order after any number of additions and removals", () => {
 test("deleting a missing ID fails an assertion", () => {
   const ids = new SortedIds();
   ids.add("a");
-  expect(() => ids.delete("b")).toThrow("id b is in the set");
+  expect(() => ids.delete("b")).toThrow("the ID b is in the set");
 });

@@ -94,7 +94,7 @@ export const deviceMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/devices.rs",
-        find: "    verify_device(calls, host.as_fd(), node.kind, node.major, node.minor)?;\n",
+        find: "    verify_device(\n        calls,\n        host_device.as_fd(),\n        node.kind,\n        node.major,\n        node.minor,\n    )?;\n",
         replace: "",
       },
     ],
@@ -107,8 +107,8 @@ export const deviceMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/devices.rs",
-        find: "if found.is(node.kind) && (same || node.kind == libc::S_IFIFO) {",
-        replace: "if found.is(node.kind) || same {",
+        find: "if found.has_type(node.kind) && (is_same_device || node.kind == libc::S_IFIFO) {",
+        replace: "if found.has_type(node.kind) || is_same_device {",
       },
     ],
     test: runtime("filesystem::tests::configured_devices_get_their_owners_and_parent_directories"),
@@ -120,8 +120,8 @@ export const deviceMutants: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/devices.rs",
-        find: 'Err(error) if is(&error, libc::EEXIST) && name == "ptmx" => calls',
-        replace: 'Err(error) if is(&error, libc::EEXIST) && name == "ptmx?" => calls',
+        find: 'Err(error) if has_errno(&error, libc::EEXIST) && name == "ptmx" => calls',
+        replace: 'Err(error) if has_errno(&error, libc::EEXIST) && name == "ptmx?" => calls',
       },
     ],
     test: places("the_image_ptmx_is_replaced"),

@@ -60,8 +60,8 @@ const root: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/mounts/bind.rs",
-        find: "if from_outside && options.propagation.is_empty() {",
-        replace: "if false && from_outside {",
+        find: "if is_from_host_namespace && options.propagation.is_empty() {",
+        replace: "if false && is_from_host_namespace {",
       },
     ],
     test: places("a_volume_opened_on_the_host_does_not_propagate_mounts_back"),
@@ -155,7 +155,7 @@ const masks: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/mounts/cgroup.rs",
-        find: "        view.protect(tmpfs.as_fd(), attributes)?;\n",
+        find: "        cgroup_mounter.restrict_attributes(tmpfs.as_fd(), attributes)?;\n",
         replace: "        let _ = attributes;\n",
       },
     ],
@@ -220,9 +220,9 @@ const masks: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/devices.rs",
-        find: "let is_expected = found.is(kind) && (found.major, found.minor) == (major, minor);",
+        find: "let is_expected = found.has_type(kind) && (found.major, found.minor) == (major, minor);",
         replace:
-          "let is_expected = found.is(kind) || (found.major, found.minor) == (major, minor) || true;",
+          "let is_expected = found.has_type(kind) || (found.major, found.minor) == (major, minor) || true;",
       },
     ],
     test: runtime("filesystem::tests::a_fake_dev_null_is_not_used_for_masking"),
@@ -455,7 +455,7 @@ const proc: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/mounts/mod.rs",
-        find: "        self.guard_proc(planned, target.fd.as_fd())?;\n",
+        find: "        self.reject_proc_target(planned, target.fd.as_fd())?;\n",
         replace: "",
       },
     ],
@@ -510,9 +510,9 @@ const links: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/mounts/bind.rs",
-        find: "self.put(tree.as_fd(), target.fd.as_fd(), options)",
+        find: "self.attach_tree(tree.as_fd(), target.fd.as_fd(), options)",
         replace:
-          'self.put(tree.as_fd(), self.calls.open(&format!("{}/{}", crate::sys::file::proc_path(self.root.fd), planned.destination.join("/")), libc::O_PATH)?.as_fd(), options)',
+          'self.attach_tree(tree.as_fd(), self.calls.open(&format!("{}/{}", crate::sys::file::proc_path(self.root.fd), planned.destination.join("/")), libc::O_PATH)?.as_fd(), options)',
       },
     ],
     test: places("an_image_symlink_cannot_redirect_a_mount_out_of_the_root"),

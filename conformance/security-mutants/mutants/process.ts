@@ -151,7 +151,7 @@ const privilege: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/user.rs",
-        find: "if !file::stat(fd.as_fd())?.is(libc::S_IFREG) {",
+        find: "if !file::stat(fd.as_fd())?.has_type(libc::S_IFREG) {",
         replace: "if false {",
       },
     ],
@@ -248,7 +248,7 @@ const descriptors: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/init.rs",
-        find: "    close_others(args);\n",
+        find: "    close_unneeded_fds(args);\n",
         replace: "",
       },
       {
@@ -267,7 +267,7 @@ const descriptors: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/exec.rs",
-        find: "    streams::close_all_but(&mut kept);\n",
+        find: "    streams::close_all_but(&mut fds_to_keep);\n",
         replace: "",
       },
       {
@@ -305,7 +305,7 @@ const descriptors: readonly SecurityMutant[] = [
       },
       {
         file: "runtime/src/exec.rs",
-        find: "    streams::close_all_but(&mut kept);\n",
+        find: "    streams::close_all_but(&mut fds_to_keep);\n",
         replace: "",
       },
     ],
@@ -401,8 +401,8 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/sysctl.rs",
-        find: "Some((kind, _)) if owns(kind) => Ok(()),",
-        replace: "Some((kind, _)) if owns(kind) || true => Ok(()),",
+        find: "Some((kind, _)) if has_namespace(kind) => Ok(()),",
+        replace: "Some((kind, _)) if has_namespace(kind) || true => Ok(()),",
       },
     ],
     test: runtime("sysctl::tests::validate_allows_only_sysctls_of_the_container_namespaces"),
@@ -414,8 +414,8 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/sysctl.rs",
-        find: "find_namespace(&name).filter(|_| clean)",
-        replace: "find_namespace(&name).filter(|_| clean || true)",
+        find: "find_namespace(&name).filter(|_| is_valid_path)",
+        replace: "find_namespace(&name).filter(|_| is_valid_path || true)",
       },
     ],
     test: runtime("sysctl::tests::validate_allows_only_sysctls_of_the_container_namespaces"),
@@ -453,8 +453,8 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/streams.rs",
-        find: "    let result = if pipe {",
-        replace: "    let result = if pipe || !own_terminal {",
+        find: "    let result = if is_pipe {",
+        replace: "    let result = if is_pipe || !has_container_terminal {",
       },
     ],
     test: containers("only_pipes_and_container_terminals_change_owner"),
@@ -466,8 +466,8 @@ const rest: readonly SecurityMutant[] = [
     removals: [
       {
         file: "runtime/src/streams.rs",
-        find: "stat.is(libc::S_IFIFO) && file::file_system(stream)? == PIPEFS_MAGIC;",
-        replace: "stat.is(libc::S_IFIFO);",
+        find: "stat.has_type(libc::S_IFIFO) && file::file_system(stream)? == PIPEFS_MAGIC;",
+        replace: "stat.has_type(libc::S_IFIFO);",
       },
     ],
     test: containers("only_pipes_and_container_terminals_change_owner"),

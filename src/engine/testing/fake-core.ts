@@ -51,7 +51,7 @@ export class FakeCore {
       get connected() {
         return core.#connected;
       },
-      get connections() {
+      get connectionCount() {
         return core.#connections;
       },
       call: async (call: string, fields: Record<string, unknown>) => {
