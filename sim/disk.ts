@@ -200,7 +200,7 @@ class MemoryDisk implements SimDisk {
         // The disk keeps working while the process is paused. The process receives the result when
         // it resumes.
         if (process.pausedUntil <= world.now()) settle();
-        else world.schedule(world.now(), `${this.#name}:${operation}:heard`, settle, process);
+        else world.schedule(world.now(), `${this.#name}:${operation}:completed`, settle, process);
       });
     });
   }

@@ -52,7 +52,7 @@ test.each([
   const { steps } = planDeploy(stack, state, { ...defaults, prune });
   expect(steps.map(({ kind, name }) => `${kind} ${name}`)).toEqual([
     ...(first === null ? [] : [first]),
-    "write-file shop_key",
+    "write-secret-or-config shop_key",
     "write-service shop_web",
   ]);
 });

@@ -14,9 +14,9 @@ export interface DeployOptions {
   readonly resolveImage: (typeof resolveModes)[number];
 }
 
-export type FileKind = "secret" | "config";
+export type SecretOrConfig = "secret" | "config";
 
-export interface ExistingFile {
+export interface ExistingSecretOrConfig {
   readonly ID: string;
   readonly Version: Version;
   readonly Spec: { readonly Name: string };
@@ -32,7 +32,7 @@ export interface ClusterState {
   readonly services: readonly ServiceJson[];
   /** The networks that carry the stack's label, and its external networks that exist. */
   readonly networks: ReadonlyMap<string, { readonly Id: string; readonly Scope: string }>;
-  readonly files: Readonly<Record<FileKind, readonly ExistingFile[]>>;
+  readonly files: Readonly<Record<SecretOrConfig, readonly ExistingSecretOrConfig[]>>;
   /** The lookup results for the images that `listImagesToResolve` returns. */
   readonly images: ReadonlyMap<string, PinnedImage>;
 }
@@ -45,11 +45,11 @@ export type DeployStep =
    * or rejects the update.
    */
   | {
-      readonly kind: "write-file";
-      readonly file: FileKind;
+      readonly kind: "write-secret-or-config";
+      readonly file: SecretOrConfig;
       readonly name: string;
       readonly body: object;
-      readonly existing: ExistingFile | null;
+      readonly existing: ExistingSecretOrConfig | null;
     }
   | {
       readonly kind: "write-service";
@@ -85,7 +85,7 @@ export function planDeploy(
   }
   for (const { kind: file, name, body } of stack.files) {
     const existing = findFile(state, file, name) ?? null;
-    steps.push({ kind: "write-file", file, name, body, existing });
+    steps.push({ kind: "write-secret-or-config", file, name, body, existing });
   }
   for (const desired of stack.services) {
     const existing = findService(state.services, desired);
@@ -153,7 +153,7 @@ function completeSpec(
           platforms: existing.Spec.TaskTemplate.Placement?.Platforms ?? [],
         }
       : (state.images.get(getImage(spec)) ?? { image: getImage(spec), platforms: [] });
-  const findId = (kind: FileKind, name: string) => findFile(state, kind, name)?.ID ?? "";
+  const findId = (kind: SecretOrConfig, name: string) => findFile(state, kind, name)?.ID ?? "";
   return {
     ...spec,
     TaskTemplate: {
@@ -205,6 +205,10 @@ function findService(services: ClusterState["services"], { Name }: ServiceSpecJs
   return services.find(({ Spec }) => Spec.Name === Name) ?? null;
 }
 
-function findFile(state: ClusterState, kind: FileKind, name: string): ExistingFile | undefined {
+function findFile(
+  state: ClusterState,
+  kind: SecretOrConfig,
+  name: string,
+): ExistingSecretOrConfig | undefined {
   return state.files[kind].find(({ Spec }) => Spec.Name === name);
 }

@@ -5,12 +5,12 @@ import {
   type ClusterState,
   type DeployOptions,
   type DeployStep,
-  type ExistingFile,
-  type FileKind,
+  type ExistingSecretOrConfig,
   getImage,
   listImagesToResolve,
   type PinnedImage,
   planDeploy,
+  type SecretOrConfig,
 } from "./deploy-plan.ts";
 
 /** The maximum number of concurrent registry lookups. */
@@ -54,7 +54,7 @@ export class Deployment {
     readonly steps: readonly DeployStep[];
   }> {
     const objects = {
-      ...(await this.#readServicesAndFiles()),
+      ...(await this.#readVersionedObjects()),
       networks: await this.#readNetworks(),
     };
     // Problems are reported before the registry lookups, which can be slow.
@@ -71,7 +71,7 @@ export class Deployment {
     }
     // Read the state again. New secrets and configs now have IDs, and renewing a secret or config
     // has updated the services that use it.
-    for (const step of this.#plan({ ...state, ...(await this.#readServicesAndFiles()) })) {
+    for (const step of this.#plan({ ...state, ...(await this.#readVersionedObjects()) })) {
       if (step.kind === "write-service") await this.#executeStep(step);
     }
   }
@@ -91,7 +91,7 @@ export class Deployment {
         return;
       case "create-network":
         return await this.#write("network", name, null, { body: step.body });
-      case "write-file":
+      case "write-secret-or-config":
         return await this.#write(step.file, name, step.existing, { body: step.body });
       case "write-service": {
         const { spec, existing } = step;
@@ -104,9 +104,9 @@ export class Deployment {
 
   /** Creates an object, or updates it if it exists. */
   async #write(
-    objectType: FileKind | "network" | "service",
+    objectType: SecretOrConfig | "network" | "service",
     name: string,
-    existing: Pick<ExistingFile, "ID" | "Version"> | null,
+    existing: Pick<ExistingSecretOrConfig, "ID" | "Version"> | null,
     request: DeployRequest,
   ): Promise<void> {
     const client = this.#client;
@@ -127,10 +127,10 @@ export class Deployment {
   }
 
   /** Reads the objects whose IDs and versions change during a deployment. */
-  async #readServicesAndFiles(): Promise<Pick<ClusterState, "services" | "files">> {
-    const list = async (kind: FileKind) =>
+  async #readVersionedObjects(): Promise<Pick<ClusterState, "services" | "files">> {
+    const list = async (kind: SecretOrConfig) =>
       this.#stack.usedFileKinds.includes(kind)
-        ? await this.#client.request<ExistingFile[]>("GET", `/${kind}s`)
+        ? await this.#client.request<ExistingSecretOrConfig[]>("GET", `/${kind}s`)
         : [];
     return {
       services: await this.#listByStack<ServiceJson>("/services"),

@@ -11,7 +11,7 @@ export type InstantMs = number & { readonly __brand: "InstantMs" };
 
 /**
  * The only source of time. It is implemented in io/host/system-clock.ts, in the simulator, and in
- * manager/rehearsal.ts.
+ * manager/node-loss-simulation.ts.
  */
 export interface Clock {
   /** Wall-clock time. */

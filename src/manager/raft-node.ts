@@ -21,7 +21,7 @@ import type {
   Storage,
   Transport,
 } from "../raft/types.ts";
-import { saveInSteps } from "../store/pinned-reads.ts";
+import { snapshotInSteps } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
 import { decodeBody, decodeStore, decodeStoreInSteps, encodeStoreInSteps } from "../wire/codec.ts";
 import { requireTables } from "./feature-levels.ts";
@@ -307,7 +307,7 @@ class StoreRaftNode implements RaftNode {
     const term = this.#appliedTerm;
     this.#lastSnapshotIndex = applied;
     const slices = (function* () {
-      return yield* encodeStoreInSteps(yield* saveInSteps(store));
+      return yield* encodeStoreInSteps(yield* snapshotInSteps(store));
     })();
     const encodeSlice = (): void => {
       const { done, value: data } = slices.next();

@@ -301,10 +301,11 @@ export interface RecoveryJson {
     readonly NodeID: string;
     readonly Hostname: string;
     readonly Addr: string;
+    /** Whether the manager is reachable. */
     readonly Answers: boolean;
   }[];
 }
-export interface TrialJson {
+export interface PlacementPreviewJson {
   readonly Nodes: readonly { readonly Name: string; readonly Tasks: number }[];
   readonly Waiting: readonly { readonly Tasks: number; readonly Reason: string }[];
 }
@@ -316,7 +317,9 @@ export interface RebalanceJson {
     readonly To: string;
     readonly Reason: string;
   }[];
+  /** The number of tasks that are already being moved. */
   readonly Moving: number;
+  /** Whether a user has requested a rebalance that has not finished. */
   readonly Asked: boolean;
 }
 export interface ExplanationJson {

@@ -17,7 +17,7 @@ export function* readPinned<T>(store: Store, read: (view: View) => Steps<T>): St
 }
 
 /** Performs `Store.save` in steps. */
-export function saveInSteps(store: Store): Steps<StoreSnapshot> {
+export function snapshotInSteps(store: Store): Steps<StoreSnapshot> {
   return readPinned(store, function* (view) {
     const tables: Record<string, unknown> = {};
     for (const name of tableNames) {

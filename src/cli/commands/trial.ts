@@ -3,7 +3,7 @@
  * fit.
  */
 
-import type { ServiceJson, TrialJson } from "../../specs/engine-types.ts";
+import type { PlacementPreviewJson, ServiceJson } from "../../specs/engine-types.ts";
 import { bodyLabelWarnings } from "../../specs/stack/label-warnings.ts";
 import { type Cli, warn } from "../cli.ts";
 import type { FlagSpec } from "../flag.ts";
@@ -19,7 +19,7 @@ export const dryRunFlag: FlagSpec = {
 export async function showDryRun(cli: Cli, spec: ServiceJson["Spec"]): Promise<number> {
   const { Nodes: nodes, Waiting: waiting } = await cli
     .engine()
-    .unversionedJson<TrialJson>("POST", "/shoal/v1/placement/trial", { body: spec });
+    .unversionedJson<PlacementPreviewJson>("POST", "/shoal/v1/placement/trial", { body: spec });
   const name = spec.Name || "dry run";
   for (const warning of [
     ...bodyLabelWarnings("service", name, spec),

@@ -52,7 +52,9 @@ export function backupText(summary: BackupSummary, nowMs: number): string {
     ],
     ["Contains:", countsText(summary)],
     ["Autolock:", summary.Autolock ? "on, with the unlock key from the time of the backup" : "off"],
-    ...(otherManagers.length === 0 ? [] : [["To demote:", `managers ${otherManagers.join(", ")}`]]),
+    ...(otherManagers.length === 0
+      ? []
+      : [["Managers:", `a restore demotes ${otherManagers.join(", ")}`]]),
   ];
   return renderColumns(lines, 12, 2);
 }

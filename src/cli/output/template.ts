@@ -15,7 +15,7 @@ export function parseTemplate(text: string): Template {
     name: "",
     functions,
     getField,
-    // The template runs in the user's own process, once for each row of a list.
+    // The budget is unlimited, because the template runs in the user's own process.
     budget: templateBudget(Number.POSITIVE_INFINITY),
     createError: (reason) => failure("invalid", `template parsing error: ${reason}`),
   });

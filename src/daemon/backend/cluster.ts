@@ -20,7 +20,7 @@ import { isDirty } from "../../manager/orchestrator/dirty.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { readPinned } from "../../store/pinned-reads.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { forecastLoss } from "./forecast.ts";
+import { simulateLoss } from "./forecast.ts";
 import { createJoinTokenBackend } from "./join-tokens.ts";
 import type { LocalNetworks } from "./local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
@@ -138,7 +138,7 @@ export function createClusterBackend(
     forecast: (references, signal) =>
       forecasts.run(async () => {
         signal.throwIfAborted();
-        return await forecastLoss((await linearizedState()).manager, references, {
+        return await simulateLoss((await linearizedState()).manager, references, {
           clock,
           random,
           signal,

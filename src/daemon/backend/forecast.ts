@@ -7,11 +7,11 @@ import type { Random } from "../../lib/random.ts";
 import { runInSlices, TimeSlices } from "../../lib/time-slices.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import type { Manager } from "../../manager/manager.ts";
-import { keepsMajority, simulateNodeLoss } from "../../manager/rehearsal.ts";
-import { saveInSteps } from "../../store/pinned-reads.ts";
+import { keepsMajority, simulateNodeLoss } from "../../manager/node-loss-simulation.ts";
+import { snapshotInSteps } from "../../store/pinned-reads.ts";
 
 /** Runs the simulation. It stops early if `signal` is aborted. */
-export async function forecastLoss(
+export async function simulateLoss(
   { store, raft }: Manager,
   references: readonly string[],
   options: { readonly clock: Clock; readonly random: Random; readonly signal: AbortSignal },
@@ -24,7 +24,7 @@ export async function forecastLoss(
     return { keepsMajority: false, tasks: [] };
   const slices = new TimeSlices(options.signal);
   const tasks = await simulateNodeLoss({
-    rows: await runInSlices(saveInSteps(store)),
+    rows: await runInSlices(snapshotInSteps(store)),
     lostNodeIds,
     losesLeader: nodes.some(({ id, manager }) => lostNodeIds.has(id) && manager?.raftId === leader),
     now: options.clock.now(),

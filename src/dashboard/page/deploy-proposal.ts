@@ -58,7 +58,7 @@ function describeStep(step: DeployStep, state: ClusterState): ComponentChild {
       return `remove service ${name}`;
     case "create-network":
       return `create network ${name}`;
-    case "write-file":
+    case "write-secret-or-config":
       return step.existing === null
         ? `create ${step.file} ${name}`
         : `check ${step.file} ${name}: changed content is rejected unless shoal.renew=auto is set`;

@@ -69,7 +69,7 @@ class Reader {
    * Maps the text of each line to the index of its last occurrence. Built when a heredoc delimiter
    * is first looked up.
    */
-  #lastLines: ReadonlyMap<string, number> | null = null;
+  #lastIndexByText: ReadonlyMap<string, number> | null = null;
 
   constructor(text: string) {
     this.#lines = (text.endsWith("\n") ? text.slice(0, -1) : text).split("\n", linesMax + 1);
@@ -85,7 +85,7 @@ class Reader {
       if (line.trim() === "") continue;
       this.#characters += line.length;
       if (this.#characters > instructionCharactersMax) {
-        const limit = `${instructionCharactersMax} characters without comments and heredocs`;
+        const limit = `${instructionCharactersMax} characters, excluding comments and heredocs`;
         throw parseError(start, `the instructions of a Dockerfile can have at most ${limit}`);
       }
       const lastLine = this.#lineIndex;
@@ -150,6 +150,7 @@ class Reader {
     if (name === "syntax") this.syntax = value;
     if (name !== "escape") return;
     if (value !== "\\" && value !== "`") {
+      // This is BuildKit's wording.
       throw parseError(this.#lineIndex, `invalid escape token '${value}' does not match \` or \\`);
     }
     this.escape = value;
@@ -157,8 +158,8 @@ class Reader {
 
   #withHeredocs(node: Node, start: number): Node {
     const hasLine = (text: string) => {
-      this.#lastLines ??= new Map(this.#lines.map((line, index) => [line.trim(), index]));
-      return (this.#lastLines.get(text) ?? -1) >= this.#lineIndex;
+      this.#lastIndexByText ??= new Map(this.#lines.map((line, index) => [line.trim(), index]));
+      return (this.#lastIndexByText.get(text) ?? -1) >= this.#lineIndex;
     };
     const heredocs = findHeredocs(node.text, hasLine).map((heredoc) => {
       let text = "";

@@ -1,6 +1,6 @@
 /**
- * Builds and caches the disk, kernel and RAM disk that all guests of a storage path share. They are
- * built once from Debian packages.
+ * Builds and caches the disk, kernel and RAM disk that guests boot from. They are built once
+ * for each storage path, from Debian packages.
  */
 
 import { createHash } from "node:crypto";
@@ -25,8 +25,8 @@ const diskSize = "20G";
 
 /** Returns the recipe of the default image, with Debian's Node.js if Shoal's package needs it. */
 export async function recipeForPackage(packageFile: string): Promise<ImageRecipe> {
-  const fields = ["dpkg-deb", "--field", packageFile, "Depends", "Recommends"];
-  const relations = await runOrThrow("reading the dependencies of Shoal's package", fields);
+  const command = ["dpkg-deb", "--field", packageFile, "Depends", "Recommends"];
+  const relations = await runOrThrow("reading the dependencies of Shoal's package", command);
   return minimalRecipe(needsDebianNode(relations));
 }
 

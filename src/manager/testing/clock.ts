@@ -6,10 +6,10 @@ export interface TestClock extends Clock {
   /** Advances the clock, firing timers in order and letting promises settle after each. */
   advance(durationMs: number): Promise<void>;
   /**
-   * Fires timers until `until` is true or `limitMs` is reached. Returns whether `until` became
+   * Fires timers until `condition` is true or `limitMs` is reached. Returns whether `condition` became
    * true.
    */
-  runUntil(until: () => boolean, limitMs: number): Promise<boolean>;
+  runUntil(condition: () => boolean, limitMs: number): Promise<boolean>;
   /** Sets the wall clock forward or back, as an administrator might. Timers are not affected. */
   jump(byMs: number): void;
   /** The number of pending timers. */
@@ -65,10 +65,10 @@ export function createTestClock(start = 1_700_000_000_000): TestClock {
       for (let id = next(end); id !== null; id = next(end)) await fire(id);
       now = end;
     },
-    async runUntil(until, limitMs) {
+    async runUntil(condition, limitMs) {
       const end = after(now, limitMs);
       await settle();
-      while (!until()) {
+      while (!condition()) {
         const id = next(end);
         if (id === null) return false;
         await fire(id);

@@ -7,7 +7,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { otherManagers } from "../../manager/control/one-manager.ts";
 import { requireCluster } from "../../manager/control/swarm.ts";
-import { saveInSteps } from "../../store/pinned-reads.ts";
+import { snapshotInSteps } from "../../store/pinned-reads.ts";
 import { createStore } from "../../store/store.ts";
 import type { Store } from "../../store/types.ts";
 import { decode, decodeStore, encode, encodeStoreInSteps } from "../../wire/codec.ts";
@@ -46,7 +46,7 @@ export interface BackupSummary {
 }
 
 export function* encodeBackup({ store, ...metadata }: BackupContent): Steps<Uint8Array> {
-  return encode({ ...metadata, state: yield* encodeStoreInSteps(yield* saveInSteps(store)) });
+  return encode({ ...metadata, state: yield* encodeStoreInSteps(yield* snapshotInSteps(store)) });
 }
 
 /**

@@ -5,7 +5,7 @@
 import type { ServiceSpecJson } from "../engine-types.ts";
 import { bodyLabelWarnings } from "./label-warnings.ts";
 import { fileBody, networkBody } from "./request-bodies.ts";
-import { networkNames, serviceSpec, swarmName } from "./services.ts";
+import { getObjectName, networkNames, serviceSpec } from "./services.ts";
 import { externalName, type Stack } from "./stack.ts";
 import { YamlNode } from "./yaml-node.ts";
 
@@ -56,7 +56,7 @@ export function toDesiredStack(
       if (path === "" && !hasDriver) {
         throw definition.invalid(": specify a file, or set external to true");
       }
-      const fileName = swarmName(stack, definition, key);
+      const fileName = getObjectName(stack, definition, key);
       const data = hasDriver ? "" : readFile(path, definition);
       return [{ kind, name: fileName, body: fileBody(stack, definition, fileName, data) }];
     }),
@@ -69,7 +69,7 @@ export function toDesiredStack(
   const usedNetworks = new Set(serviceEntries.flatMap(([, service]) => networkNames(service)));
   for (const key of [...usedNetworks].sort()) {
     const definition = new YamlNode(stack.file.networks, "networks").child(key);
-    const networkName = swarmName(stack, definition, key);
+    const networkName = getObjectName(stack, definition, key);
     if (externalName(definition, key) === null) {
       networks.push({ name: networkName, body: networkBody(stack, definition, networkName) });
     } else if (!predefinedNetworks.includes(networkName)) {

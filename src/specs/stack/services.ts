@@ -88,7 +88,7 @@ export function networkNames(service: YamlNode): readonly string[] {
 }
 
 /** Returns the name that a network, secret or config from the file has in the swarm. */
-export function swarmName(stack: Stack, definition: YamlNode, key: string): string {
+export function getObjectName(stack: Stack, definition: YamlNode, key: string): string {
   return (
     externalName(definition, key) ?? (definition.child("name").text() || stack.scopedName(key))
   );
@@ -207,7 +207,7 @@ function fileReferences(stack: Stack, node: YamlNode, kind: "secrets" | "configs
     if (!Object.hasOwn(stack.file[kind], source)) {
       throw item.invalid(`: undefined ${objectType} ${JSON.stringify(source)}`);
     }
-    const name = swarmName(stack, new YamlNode(stack.file[kind], kind).child(source), source);
+    const name = getObjectName(stack, new YamlNode(stack.file[kind], kind).child(source), source);
     const file = {
       Name: item.child("target").text() || source,
       UID: item.child("uid").text() || "0",
@@ -351,7 +351,7 @@ function networks(
       if (key !== "default" && !Object.hasOwn(stack.file.networks, key)) {
         throw failure("invalid", `service ${name}: undefined network ${JSON.stringify(key)}`);
       }
-      const target = swarmName(stack, definitions.child(key), key);
+      const target = getObjectName(stack, definitions.child(key), key);
       const attachment = service.child("networks").child(key);
       // The predefined networks have no service discovery.
       const isPredefined = ["host", "bridge", "none"].includes(target);

@@ -62,8 +62,8 @@ pub struct Hello {
     pub version: u32,
 }
 
-/// The body of `create` and `run`. It fully describes a container, and is stored as the container's
-/// journal.
+/// The body of `create` and `run`. It fully describes a container, and the core stores it on disk
+/// for crash recovery.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Create {
@@ -134,8 +134,8 @@ pub struct Healthcheck {
 pub struct Rootfs {
     pub layers: Vec<String>,
     pub directory: String,
-    /// Whether the caller owns `upper`. If so, it may already exist, it outlives the container, and
-    /// its contents survive a host crash.
+    /// Whether `upper` is kept when the container is deleted. A kept directory may already exist,
+    /// and its contents survive a host crash.
     #[serde(default)]
     pub keep: bool,
 }

@@ -148,15 +148,15 @@ pub(crate) fn expect(channel: BorrowedFd<'_>, message: ParentMessage) {
 /// the parent is gone.
 pub(crate) fn join_cgroups(channel: BorrowedFd<'_>) -> Result<Option<OwnedFd>, Failure> {
     let mut buffer = [0u8; 8];
-    let Ok((length, mut attach_fds)) = socket::receive_with_fds(channel, &mut buffer) else {
+    let Ok((length, mut prepare_attach)) = socket::receive_with_fds(channel, &mut buffer) else {
         process::exit_now(1);
     };
     let cgroup_tree = match &buffer[..length] {
         received if ParentMessage::Attached.matches(received) => None,
-        received if ParentMessage::AttachedWithView.matches(received) => attach_fds.pop(),
+        received if ParentMessage::AttachedWithView.matches(received) => prepare_attach.pop(),
         _ => process::exit_now(1),
     };
-    self_attach::enter(attach_fds)?;
+    self_attach::enter(prepare_attach)?;
     Ok(cgroup_tree)
 }
 
@@ -179,10 +179,10 @@ pub(crate) fn request_source(channel: BorrowedFd<'_>, index: usize) -> Result<Ow
 /// cgroup mount tree if there is one.
 pub(crate) fn send_attached(
     channel: BorrowedFd<'_>,
-    attach_fds: &[OwnedFd],
+    prepare_attach: &[OwnedFd],
     cgroup_tree: Option<&OwnedFd>,
 ) -> io::Result<()> {
-    let fds: Vec<BorrowedFd<'_>> = attach_fds
+    let fds: Vec<BorrowedFd<'_>> = prepare_attach
         .iter()
         .chain(cgroup_tree)
         .map(AsFd::as_fd)

@@ -222,7 +222,7 @@ fn try_create(
     // mounts, and a systemd scope needs init's PID.
     let cgroup = if options.scope.is_some() {
         None
-    } else if driver.clones_into(resources) {
+    } else if driver.can_clone_into_cgroup(resources) {
         driver.create_with(&plan.cgroup, resources, options.access)?;
         rollback.has_cgroup = true;
         driver.clone_target(&plan.cgroup)?
@@ -376,8 +376,8 @@ fn configure_init(
         driver.create_with(&plan.cgroup, &plan.spec.linux.resources, options.access)?;
         *has_cgroup = true;
     }
-    let attach_fds = driver.attach_fds(&plan.cgroup, pid)?;
-    let view = if attach_fds.is_empty() {
+    let prepare_attach = driver.prepare_attach(&plan.cgroup, pid)?;
+    let view = if prepare_attach.is_empty() {
         None
     } else {
         plan.files.view(&Kernel, context)
@@ -386,7 +386,7 @@ fn configure_init(
     // later.
     drop(channel::send_attached(
         channel.as_fd(),
-        &attach_fds,
+        &prepare_attach,
         view.as_ref(),
     ));
     Ok(())

@@ -229,8 +229,8 @@ fn configure_process(
     if let Some(score) = score {
         create::set_oom_score(pid, score)?;
     }
-    let attach_fds = if options.sub_cgroups.is_empty() {
-        options.driver.attach_fds(options.cgroup, pid)?
+    let prepare_attach = if options.sub_cgroups.is_empty() {
+        options.driver.prepare_attach(options.cgroup, pid)?
     } else {
         options
             .driver
@@ -239,7 +239,11 @@ fn configure_process(
     };
     // Ignore errors. If the process has failed, it has closed its end, and its report is read
     // later.
-    drop(channel::send_attached(channel.as_fd(), &attach_fds, None));
+    drop(channel::send_attached(
+        channel.as_fd(),
+        &prepare_attach,
+        None,
+    ));
     Ok(())
 }
 

@@ -16,7 +16,7 @@ fn a_process_joins_every_cgroup_through_attach_fds() {
     let Some(group) = group("admit") else { return };
     group.create(r#"{"pids":{"limit":7}}"#);
     let mut shell = Shell::new();
-    let own = group.driver.attach_fds(&group.path, shell.pid());
+    let own = group.driver.prepare_attach(&group.path, shell.pid());
     let own = own.expect("admitted");
     assert_eq!(own.is_empty(), !is_v1(), "only v1 needs them");
     for entrance in &own {

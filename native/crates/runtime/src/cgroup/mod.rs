@@ -86,7 +86,7 @@ pub trait Driver: Send + Sync {
     -> Result<(), Failure>;
     /// Returns whether a container with these limits is cloned directly into its cgroup, which must
     /// then be created first.
-    fn clones_into(&self, _resources: &Resources) -> bool {
+    fn can_clone_into_cgroup(&self, _resources: &Resources) -> bool {
         false
     }
     /// Returns a descriptor for cloning a process directly into the cgroup, if the layout supports
@@ -113,7 +113,7 @@ pub trait Driver: Send + Sync {
     /// Like `attach`, for a single-threaded process that is waiting for its parent. On v1, returns
     /// descriptors that the process passes to `self_attach::enter`, which is faster. An empty list
     /// means that the process is already attached.
-    fn attach_fds(&self, path: &str, pid: i32) -> Result<Vec<OwnedFd>, Failure> {
+    fn prepare_attach(&self, path: &str, pid: i32) -> Result<Vec<OwnedFd>, Failure> {
         self.attach(path, pid).map(|()| Vec::new())
     }
     /// Moves a process into `sub_cgroups`. For a controller that is not listed there, the process
@@ -300,6 +300,7 @@ fn handle_permission_error(
     }
     match limited_controller {
         None => Ok(()),
+        // The message ends with runc's wording, which callers match.
         Some(controller) => Err(Failure {
             message: format!(
                 "container could not join or create cgroup ({}: {}); rootless needs no limits + no cgrouppath when no permission is granted for cgroups",

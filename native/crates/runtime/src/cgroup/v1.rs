@@ -237,7 +237,7 @@ impl Driver for V1 {
             })
     }
 
-    fn clones_into(&self, resources: &Resources) -> bool {
+    fn can_clone_into_cgroup(&self, resources: &Resources) -> bool {
         // Errors are ignored here, because `create_with` reports them.
         self.unified_limits(resources)
             .is_ok_and(|v2_resources| self.unified_if_needed(&v2_resources).is_some())
@@ -270,7 +270,7 @@ impl Driver for V1 {
         }
     }
 
-    fn attach_fds(&self, path: &str, pid: i32) -> Result<Vec<OwnedFd>, Failure> {
+    fn prepare_attach(&self, path: &str, pid: i32) -> Result<Vec<OwnedFd>, Failure> {
         // Join the freezer last. If it is frozen, the process could not go on to join the other
         // cgroups.
         let (freezers, others): (Vec<_>, Vec<_>) = self

@@ -307,7 +307,7 @@ impl Driver for V2 {
             })
     }
 
-    fn clones_into(&self, _resources: &Resources) -> bool {
+    fn can_clone_into_cgroup(&self, _resources: &Resources) -> bool {
         true
     }
 

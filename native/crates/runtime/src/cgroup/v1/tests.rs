@@ -244,7 +244,7 @@ fn attach_fds_returns_files_for_existing_cgroups_with_the_freezer_last() {
     let driver = driver_of(&recording, &["freezer", "memory", "blkio", "pids"]);
     driver.create("/a", &Resources::default()).expect("created");
     recording.forget();
-    let fds = driver.attach_fds("/a", 7).expect("admitted");
+    let fds = driver.prepare_attach("/a", 7).expect("admitted");
     assert_eq!(fds.len(), 3);
     assert_eq!(
         recording.lines(),
@@ -263,7 +263,7 @@ fn attach_fds_falls_back_to_attach_if_the_files_cannot_be_opened() {
     driver.create("/a", &Resources::default()).expect("created");
     recording.forget();
     recording.refuse_once("/c/pids/a/tasks", libc::EACCES);
-    let fds = driver.attach_fds("/a", 7).expect("admitted");
+    let fds = driver.prepare_attach("/a", 7).expect("admitted");
     assert!(fds.is_empty());
     assert_eq!(
         recording.lines(),
@@ -287,7 +287,7 @@ fn a_container_gets_a_v2_cgroup_only_if_it_needs_one() {
     };
     let plain = resources(r#"{"memory":{"limit":5}}"#);
     let beside = resources(r#"{"hugepageLimits":[{"pageSize":"2MB","limit":9}]}"#);
-    assert!(!driver.clones_into(&plain) && driver.clones_into(&beside));
+    assert!(!driver.can_clone_into_cgroup(&plain) && driver.can_clone_into_cgroup(&beside));
     driver.create("/a", &plain).expect("created");
     assert_eq!(
         recording.lines(),

@@ -5,9 +5,9 @@
 import { describe, expect, test } from "vitest";
 import type { ServiceSpec } from "../model/service.ts";
 import { allocatorController } from "./allocator/allocator.ts";
+import { keepsMajority, simulateNodeLoss } from "./node-loss-simulation.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
-import { keepsMajority, simulateNodeLoss } from "./rehearsal.ts";
 import { type ClusterFixture, createClusterFixture } from "./testing/cluster-fixture.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testNode, testServiceSpec, testTaskSpec } from "./testing/rows.ts";
