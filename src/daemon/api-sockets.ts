@@ -80,9 +80,7 @@ export async function hasDockerdSocket(
 }
 
 /** Returns the API's first Unix socket, or null if it has none with a path. */
-export async function findApiSocket({
-  hosts,
-}: Pick<Config, "hosts">): Promise<{
+export async function findApiSocket({ hosts }: Pick<Config, "hosts">): Promise<{
   readonly path: string;
   readonly isInherited: boolean;
 } | null> {
