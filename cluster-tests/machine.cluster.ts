@@ -34,7 +34,7 @@ afterAll(() => {
 });
 
 it.skipIf(!isRoot)("a namespace can be removed after the host's first `ip netns add`", async () => {
-  const unpin = `import("${checkout}/dist/src/machine/netns/network.js").then((one) => one.unpin("ours"))`;
+  const unpin = `import("${checkout}/dist/src/machine/netns/network.js").then((network) => network.unpinNamespace("ours"))`;
   const script = `mount -t tmpfs none /run; mkdir /run/netns; touch /run/netns/ours
     unshare --net=/run/netns/ours true; ip netns add theirs; node -e '${unpin}'; ip netns exec theirs ls /run/netns`;
   expect(await must("unshare", ["--mount", "sh", "-ec", script])).toBe("theirs");
