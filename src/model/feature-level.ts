@@ -17,11 +17,15 @@ export const featureLevels = {
   stagedFailover: 3,
   /** The MTU of an overlay network can change while containers are connected to it. */
   liveMtu: 4,
+  /** Managed volumes, backups, exclusive services and volume plugins. */
+  storage: 5,
+  /** Users, quotas, task sockets, network policy and stored registry logins. */
+  accessControl: 6,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.liveMtu;
+export const currentLevel: FeatureLevel = featureLevels.accessControl;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {
