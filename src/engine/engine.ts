@@ -33,6 +33,7 @@ import { KeyedQueue } from "./keyed-queue.ts";
 import { isNativeError, type NativeCore } from "./native-core.ts";
 import { type ReadContainerFile, resolveExecUser } from "./oci/exec-user.ts";
 import { retryingCore } from "./retrying-core.ts";
+import { VolumeFreezer } from "./volumes/freeze.ts";
 import { withCurrentPaths } from "./volumes/mount-points.ts";
 import type { VolumeStore } from "./volumes/volume-store.ts";
 import { Volumes } from "./volumes/volumes.ts";
@@ -93,6 +94,7 @@ export interface EngineLogLine {
 export interface Engine {
   readonly events: EventLog;
   readonly volumes: Volumes;
+  readonly freezer: Pick<VolumeFreezer, "freeze">;
   readonly execs: ExecBackend;
   readonly control: ContainerControl;
   /**
@@ -158,6 +160,7 @@ export function createEngine(options: EngineOptions): Engine {
 class NativeEngine implements Engine {
   readonly events: EventLog;
   readonly volumes: Volumes;
+  readonly freezer: VolumeFreezer;
   readonly execs: Execs;
   readonly control: ContainerControl;
   readonly #options: EngineOptions;
@@ -190,6 +193,12 @@ class NativeEngine implements Engine {
     const { images, host } = options;
     const native = retryingCore(options.native, options.clock);
     this.#stopper = new Stopper({ ...options, native, table: this.#table });
+    this.freezer = new VolumeFreezer({
+      ...options,
+      native,
+      table: this.#table,
+      events: this.events,
+    });
     const sharedOptions = {
       ...options,
       native,
