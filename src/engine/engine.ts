@@ -13,6 +13,7 @@ import type { TaskSpec } from "../model/task.ts";
 import type { NativeExit } from "../wire/native.ts";
 import { ContainerOperations } from "./container-operations.ts";
 import { ContainerCreator } from "./containers/creator.ts";
+import { ContainerDeadlines } from "./containers/deadlines.ts";
 import type { ContainerDefaults } from "./containers/defaults.ts";
 import { ContainerEndpoints } from "./containers/endpoints.ts";
 import { Execs } from "./containers/execs.ts";
@@ -97,6 +98,7 @@ export interface Engine {
   readonly freezer: Pick<VolumeFreezer, "freeze">;
   readonly execs: ExecBackend;
   readonly control: ContainerControl;
+  readonly deadlines: ContainerDeadlines;
   /**
    * Loads the container records and reconciles them with the core. Waits until the core responds.
    */
@@ -162,6 +164,7 @@ class NativeEngine implements Engine {
   readonly volumes: Volumes;
   readonly freezer: VolumeFreezer;
   readonly execs: Execs;
+  readonly deadlines: ContainerDeadlines;
   readonly control: ContainerControl;
   readonly #options: EngineOptions;
   readonly #table: ContainerTable;
@@ -192,6 +195,7 @@ class NativeEngine implements Engine {
     });
     const { images, host } = options;
     const native = retryingCore(options.native, options.clock);
+    this.deadlines = new ContainerDeadlines(options.native, this.#table);
     this.#stopper = new Stopper({ ...options, native, table: this.#table });
     this.freezer = new VolumeFreezer({
       ...options,
@@ -270,6 +274,8 @@ class NativeEngine implements Engine {
         switch (event.event) {
           case "oom":
             return this.#table.publish(containerId, "oom", {});
+          case "pause-expired":
+            return this.deadlines.handlePauseExpired(containerId);
           case "exit":
             return this.#runInBackground(this.#handleExit(containerId, event));
           case "exec-exit":

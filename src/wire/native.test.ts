@@ -264,8 +264,17 @@ const requests: { readonly [Call in NativeCall]: Extract<NativeRequest, { call: 
   execs: { id: 16, call: "execs", containerId },
   attach: { id: 17, call: "attach", containerId, stdin: true, stdout: true, stderr: true },
   resize: { id: 18, call: "resize", containerId, execId: null, rows: 24, columns: 80 },
-  pause: { id: 19, call: "pause", containerId },
+  pause: { id: 19, call: "pause", containerId, resumeAfterMs: 30_000 },
   resume: { id: 20, call: "resume", containerId },
+  lease: {
+    id: 50,
+    call: "lease",
+    containerId,
+    deadlineMs: 90_000,
+    graceMs: 10_000,
+    stopSignal: "SIGTERM",
+  },
+  "boot-time": { id: 51, call: "boot-time" },
   update: {
     id: 21,
     call: "update",
@@ -410,6 +419,8 @@ const results: NativeResults = {
   resize: {},
   pause: {},
   resume: {},
+  lease: {},
+  "boot-time": { nowMs: 60_000 },
   update: {},
   stats: {
     readAtMs: 1_700_000_001_000,
@@ -481,6 +492,7 @@ const events: readonly NativeEvent[] = [
   { event: "oom", containerId },
   { event: "exec-exit", containerId, execId: "e1", ...execExit },
   { event: "health", containerId, status: "unhealthy" },
+  { event: "pause-expired", containerId },
 ];
 
 function byId(frames: readonly unknown[]): readonly unknown[] {

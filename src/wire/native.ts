@@ -109,6 +109,8 @@ export interface NativeExit {
   readonly signal: string | null;
   readonly oomKilled: boolean;
   readonly finishedAtMs: number;
+  /** True if the monitor stopped the container because its lease was not renewed. */
+  readonly leaseExpired?: true;
 }
 
 /**
@@ -305,7 +307,24 @@ export type NativeRequest = {
       readonly rows: number;
       readonly columns: number;
     }
-  | { readonly call: "pause"; readonly containerId: string }
+  /**
+   * With `resumeAfterMs`, the monitor resumes the container after that time. A core without
+   * `boot-time` ignores the field.
+   */
+  | { readonly call: "pause"; readonly containerId: string; readonly resumeAfterMs?: number }
+  /**
+   * Sets or extends a lease. The monitor kills the container at `deadlineMs` on CLOCK_BOOTTIME, and
+   * sends `stopSignal` `graceMs` earlier. An older core or monitor rejects the call.
+   */
+  | {
+      readonly call: "lease";
+      readonly containerId: string;
+      readonly deadlineMs: number;
+      readonly graceMs: number;
+      readonly stopSignal: string;
+    }
+  /** Reads CLOCK_BOOTTIME. An older core rejects the call. */
+  | { readonly call: "boot-time" }
   | { readonly call: "resume"; readonly containerId: string }
   /** Updates resource limits. Null fields are left unchanged. */
   | {
@@ -429,6 +448,8 @@ export interface NativeResults extends NativeFirewallResults {
   readonly resize: Record<string, never>;
   readonly pause: Record<string, never>;
   readonly resume: Record<string, never>;
+  readonly lease: Record<string, never>;
+  readonly "boot-time": { readonly nowMs: number };
   readonly update: Record<string, never>;
   readonly stats: NativeStats;
   /** One result per operation, in order. Null means success. */
@@ -472,6 +493,8 @@ export type NativeEvent =
    */
   | ({ readonly event: "exit"; readonly containerId: string } & NativeExit)
   | { readonly event: "oom"; readonly containerId: string }
+  /** The monitor resumed the container because the time limit of its pause had passed. */
+  | { readonly event: "pause-expired"; readonly containerId: string }
   /** A client that missed this event can get the same data from `execs`. */
   | ({
       readonly event: "exec-exit";

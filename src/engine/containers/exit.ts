@@ -4,6 +4,9 @@ import type { Container } from "../../model/container.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import type { ContainerExit } from "./table.ts";
 
+/** The error of a container that its monitor stopped because its lease was not renewed. */
+export const leaseExpiredError = "lease expired: the node could not renew it with the managers";
+
 /** Returns the changes to a container's record for an exit that the core reported. */
 export function toExitedFields(exit: NativeExit): Partial<Container> {
   return {
@@ -13,6 +16,7 @@ export function toExitedFields(exit: NativeExit): Partial<Container> {
     exitCode: exit.exitCode,
     oomKilled: exit.oomKilled,
     finishedAt: exit.finishedAtMs as InstantMs,
+    ...(exit.leaseExpired && { error: leaseExpiredError }),
   };
 }
 
@@ -23,7 +27,7 @@ export function toContainerExit(exit: NativeExit, error: string): ContainerExit 
     known: exit.exitCodeKnown,
     oomKilled: exit.oomKilled,
     finishedAt: exit.finishedAtMs as InstantMs,
-    error,
+    error: exit.leaseExpired ? leaseExpiredError : error,
   };
 }
 

@@ -95,6 +95,17 @@ pub enum Command {
     /// Subscribes the connection to all events. The response is `Status`.
     Subscribe,
     Pause,
+    /// Pauses the container for a limited time. This is not a field of `Pause`, because a monitor
+    /// of an earlier release ignores unknown fields but rejects unknown commands.
+    TimedPause {
+        resume_after_ms: u32,
+    },
+    /// Sets or extends the container's lease. `deadline_ms` is on CLOCK_BOOTTIME.
+    Lease {
+        deadline_ms: u64,
+        grace_ms: u64,
+        stop_signal: i32,
+    },
     Resume,
     /// Sent with the client's connection, which the monitor owns once it responds with `Done`.
     Attach {
@@ -163,6 +174,8 @@ pub enum Message {
     Changed {
         status: Status,
     },
+    /// The monitor resumed the container because the time limit of its pause had passed.
+    PauseExpired,
     ExecStarted {
         pid: i32,
     },

@@ -14,6 +14,7 @@ use shoal_protocol::calls::{
 };
 use shoal_protocol::{Failure, FailureCode, VERSION, WithContext, read_frame};
 use shoal_runtime::cgroup::{self, detect};
+use shoal_runtime::sys::boot_timer;
 use shoal_runtime::sys::{affinity, file, process, socket};
 use shoal_runtime::{host_check, rlimits};
 use std::io::BufReader;
@@ -349,7 +350,9 @@ impl Server {
             }
             CallName::Execs => Ok(json!({"execs": containers.execs(&id("execs")?)?})),
             CallName::Resize => containers.resize(parse("resize", body)?).map(done),
-            CallName::Pause => containers.pause(&id("pause")?).map(done),
+            CallName::Pause => containers.pause(&parse("pause", body)?).map(done),
+            CallName::Lease => containers.lease(&parse("lease", body)?).map(done),
+            CallName::BootTime => Ok(json!({"nowMs": boot_timer::now_ms()})),
             CallName::Resume => containers.resume(&id("resume")?).map(done),
             CallName::Update => containers.update(&parse("update", body)?).map(done),
             CallName::Stats => Ok(json!(containers.stats(&id("stats")?)?)),

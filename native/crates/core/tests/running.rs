@@ -357,6 +357,97 @@ fn a_paused_container_is_frozen_and_is_thawed_to_be_killed() {
 }
 
 #[test]
+fn a_timed_pause_ends_without_a_request() {
+    if !requires_root() {
+        return;
+    }
+    let core = Core::start();
+    let mut client = core.client();
+    begin(&core, &mut client, core.create("a", &["sleep", "1000"]));
+    client.ok(json!({"call": "pause", "containerId": "a", "resumeAfterMs": 200}));
+    assert_eq!(client.event("pause-expired", "a")["containerId"], "a");
+    assert_eq!(client.by_id("state", "a")["status"], "running");
+    let resume = json!({"call": "resume", "containerId": "a"});
+    assert_eq!(client.fails(resume)["code"], "conflict");
+    client.delete("a");
+    core.expect_clean();
+}
+
+/// Sets a lease that expires after `duration_ms`, and returns its deadline.
+fn set_lease(client: &mut Client, id: &str, duration_ms: u64, grace_ms: u64) -> u64 {
+    let deadline_ms = boot_time_ms(client) + duration_ms;
+    client.ok(json!({"call": "lease", "containerId": id, "deadlineMs": deadline_ms, "graceMs": grace_ms, "stopSignal": "SIGUSR1"}));
+    deadline_ms
+}
+
+fn boot_time_ms(client: &mut Client) -> u64 {
+    client.ok(json!({"call": "boot-time"}))["nowMs"]
+        .as_u64()
+        .expect("a time")
+}
+
+#[test]
+fn an_expiring_lease_sends_the_stop_signal_and_then_kills() {
+    if !requires_root() {
+        return;
+    }
+    let core = Core::start();
+    let mut client = core.client();
+    let script = "trap 'exit 0' USR1; echo ready; while :; do sleep 0.01; done";
+    begin(&core, &mut client, core.create("a", &["sh", "-c", script]));
+    until("the trap is set", || core.log_text("a").contains("ready"));
+    set_lease(&mut client, "a", 60_000, 59_900);
+    let exit = client.exit("a");
+    assert_eq!(
+        (&exit["exitCode"], &exit["leaseExpired"]),
+        (&json!(0), &json!(true))
+    );
+
+    begin(&core, &mut client, core.create("b", &["sleep", "1000"]));
+    client.by_id("pause", "b");
+    let deadline_ms = set_lease(&mut client, "b", 300, 100);
+    assert_eq!(client.exit("b")["exitCode"], 137);
+    assert!(boot_time_ms(&mut client) >= deadline_ms);
+    client.delete("a");
+    client.delete("b");
+    core.expect_clean();
+}
+
+#[test]
+fn a_container_does_not_start_after_its_lease_has_expired() {
+    if !requires_root() {
+        return;
+    }
+    let core = Core::start();
+    let mut client = core.client();
+    client.ok(core.create("a", &["echo", "started"]));
+    set_lease(&mut client, "a", 60_000, 60_000);
+    client.fails(json!({"call": "start", "containerId": "a"}));
+    assert_eq!(client.exit("a")["leaseExpired"], true);
+    assert_eq!(core.log_text("a"), "");
+    client.delete("a");
+    core.expect_clean();
+}
+
+#[test]
+fn a_lease_also_expires_while_the_monitor_is_stopped() {
+    if !requires_root() {
+        return;
+    }
+    let core = Core::start();
+    let mut client = core.client();
+    begin(&core, &mut client, core.create("a", &["sleep", "1000"]));
+    set_lease(&mut client, "a", 1_000, 0);
+    for pid in core.monitors() {
+        // SAFETY: kill takes no pointers; the monitor belongs to this test's core.
+        unsafe { libc::kill(pid, libc::SIGSTOP) };
+    }
+    assert_eq!(client.exit("a")["exitCode"], 137);
+    client.delete("a");
+    core.expect_clean();
+}
+
+#[test]
 fn a_paused_container_is_killed_when_its_monitor_dies() {
     if !requires_root() {
         return;

@@ -31,6 +31,8 @@ pub enum CallName {
     Resize,
     Pause,
     Resume,
+    Lease,
+    BootTime,
     Update,
     Stats,
     Network,
@@ -184,11 +186,33 @@ fn buffer_bytes_default() -> u64 {
     1024 * 1024
 }
 
-/// The body of `start`, `state`, `pids`, `execs`, `pause`, `resume` and `stats`.
+/// The body of `start`, `state`, `pids`, `execs`, `resume` and `stats`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ContainerRef {
     pub container_id: String,
+}
+
+/// The body of `pause`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Pause {
+    pub container_id: String,
+    /// If set, the monitor resumes the container after this time.
+    #[serde(default)]
+    pub resume_after_ms: Option<u32>,
+}
+
+/// The body of `lease`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Lease {
+    pub container_id: String,
+    /// The time on CLOCK_BOOTTIME at which the monitor kills the container.
+    pub deadline_ms: u64,
+    /// How long before the deadline the monitor sends `stop_signal`.
+    pub grace_ms: u64,
+    pub stop_signal: String,
 }
 
 /// The body of `kill`.
@@ -333,6 +357,9 @@ pub struct Exit {
     pub signal: Option<String>,
     pub oom_killed: bool,
     pub finished_at_ms: u64,
+    /// Whether the monitor stopped the container because its lease was not renewed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lease_expired: bool,
 }
 
 /// A container as reported by `state` and `list`.
@@ -364,6 +391,10 @@ pub enum Event {
         exit: Exit,
     },
     Oom {
+        container_id: String,
+    },
+    /// The monitor resumed the container because the time limit of its pause had passed.
+    PauseExpired {
         container_id: String,
     },
     /// An exec has exited. A client that missed the event can get the result from `execs`.

@@ -4,7 +4,7 @@
 use serde_json::{Value, from_value, json, to_value};
 use shoal_protocol::calls::{
     Attach, CallName, Container, ContainerRef, Create, Delete, Event, Exec, ExecState, Hello, Kill,
-    RequestHeader, Resize, Update, reply,
+    Lease, Pause, RequestHeader, Resize, Update, reply,
 };
 use shoal_protocol::stats::Stats;
 use shoal_protocol::{Failure, read_frame, write_frame};
@@ -41,7 +41,7 @@ fn without_defaults(value: Value) -> Value {
 #[test]
 fn every_request_is_parsed_completely() {
     let requests = frames("requests.json");
-    assert_eq!(requests.len(), 28, "one for each call");
+    assert_eq!(requests.len(), 30, "one for each call");
     for request in requests {
         let head: RequestHeader = from_value(request.clone()).expect("head");
         let read = match head.call {
@@ -63,7 +63,9 @@ fn every_request_is_parsed_completely() {
             }
             CallName::Kill => from_value::<Kill>(request.clone()).map(drop),
             CallName::Delete => from_value::<Delete>(request.clone()).map(drop),
-            CallName::Execs | CallName::Pause | CallName::Resume | CallName::Stats => {
+            CallName::Pause => from_value::<Pause>(request.clone()).map(drop),
+            CallName::Lease => from_value::<Lease>(request.clone()).map(drop),
+            CallName::Execs | CallName::Resume | CallName::Stats => {
                 from_value::<ContainerRef>(request.clone()).map(drop)
             }
             CallName::Exec => from_value::<Exec>(request.clone()).map(drop),

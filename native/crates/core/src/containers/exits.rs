@@ -31,6 +31,9 @@ impl Containers {
                 self.exited(&id, token, record);
             }
             Some(Message::Oom) => self.events.send(&Event::Oom { container_id: id }),
+            Some(Message::PauseExpired) => {
+                self.events.send(&Event::PauseExpired { container_id: id })
+            }
             Some(Message::Rotated) => self.compress_log(&id),
             Some(Message::Changed { status }) => {
                 let mut table = self.lock();
@@ -178,6 +181,7 @@ fn unknown_exit(oom_killed: bool) -> ExitRecord {
             signal: None,
             oom_killed,
             finished_at_ms: process::now_ms(),
+            lease_expired: false,
         },
         started_at_ms: None,
         lost_log_records: 0,

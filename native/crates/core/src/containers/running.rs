@@ -4,11 +4,13 @@ use super::Containers;
 use crate::logs::compress;
 use crate::records::{self, Attached, Command, Message, RequestedStreams};
 use crate::store;
-use shoal_protocol::calls::{Attach, Create, Exec, ExecState, Resize, Status, Update};
+use shoal_protocol::calls::{
+    Attach, Create, Exec, ExecState, Lease, Pause, Resize, Status, Update,
+};
 use shoal_protocol::stats::Stats;
 use shoal_protocol::{Failure, WithContext};
-use shoal_runtime::cgroup;
 use shoal_runtime::sys::file;
+use shoal_runtime::{cgroup, signals};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
@@ -93,11 +95,48 @@ impl Containers {
     }
 
     /// Freezes every process of a container.
-    pub fn pause(&self, id: &str) -> Result<(), Failure> {
+    pub fn pause(&self, pause: &Pause) -> Result<(), Failure> {
+        let id = &pause.container_id;
         let operation = format!("pausing container {id}");
+        if let Some(resume_after_ms) = pause.resume_after_ms {
+            // The monitor's messages update the status, because the pause may already have ended.
+            return self.set_deadline(&operation, id, &Command::TimedPause { resume_after_ms });
+        }
         self.call_monitor(&operation, id, &Command::Pause, &[])?;
         self.change_status(id, Status::Running, Status::Paused);
         Ok(())
+    }
+
+    /// Sets or extends the lease of a container that has not exited.
+    pub fn lease(&self, lease: &Lease) -> Result<(), Failure> {
+        let id = &lease.container_id;
+        let operation = format!("renewing the lease of container {id}");
+        let stop_signal = signals::number(&lease.stop_signal).ok_or_else(|| {
+            Failure::invalid(&operation, format!("Invalid signal: {}", lease.stop_signal))
+        })?;
+        let command = Command::Lease {
+            deadline_ms: lease.deadline_ms,
+            grace_ms: lease.grace_ms,
+            stop_signal,
+        };
+        self.set_deadline(&operation, id, &command)
+    }
+
+    /// Sends a command that sets a deadline. A monitor of an earlier release does not execute such
+    /// a command, and closes the connection.
+    fn set_deadline(&self, operation: &str, id: &str, command: &Command) -> Result<(), Failure> {
+        self.call_monitor(operation, id, command, &[])
+            .map(drop)
+            .map_err(|failure| {
+                let is_disconnect = failure == not_running(operation.to_owned(), id);
+                if is_disconnect && self.execs(id).is_ok() {
+                    return Failure::invalid(
+                        operation,
+                        "its monitor was started by an earlier release and cannot hold a deadline; recreate the container",
+                    );
+                }
+                failure
+            })
     }
 
     /// Resumes a paused container.

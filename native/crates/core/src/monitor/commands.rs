@@ -11,10 +11,13 @@ use shoal_runtime::{cgroup, signals};
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::os::fd::{AsFd, OwnedFd};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The maximum size of a command. Larger payloads are passed as a file descriptor.
 const COMMAND_BYTES_MAX: usize = 4096;
+
+/// The delay before a failed attempt to end a pause is repeated.
+const THAW_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Sends a message to the core. Errors are ignored, because a disconnected core later reads the
 /// state from disk.
@@ -62,6 +65,19 @@ impl Monitor {
             Command::Start => self.begin_start(index).map(|()| None),
             Command::Kill { signal, all } => self.kill(signal, all).map(done),
             Command::Pause => self.pause().map(done),
+            Command::TimedPause { resume_after_ms } => {
+                let resume_at = Instant::now() + Duration::from_millis(resume_after_ms.into());
+                self.pause()?;
+                self.resume_at = Some(resume_at);
+                Ok(Some(Message::Done))
+            }
+            Command::Lease {
+                deadline_ms,
+                grace_ms,
+                stop_signal,
+            } => self
+                .renew_lease(deadline_ms, grace_ms, stop_signal)
+                .map(done),
             Command::Resume => self.resume().map(done),
             Command::Attach { attached } => self.attach(attached, fds.next()).map(done),
             Command::Resize { exec, size } => self.resize(exec.as_deref(), size).map(done),
@@ -116,6 +132,9 @@ impl Monitor {
                 "the container has already been started",
             ));
         }
+        if self.lease.as_ref().is_some_and(|lease| lease.has_expired()) {
+            return Err(Failure::conflict(operation, "its lease has expired"));
+        }
         let Some(channel) = &self.channel else {
             return Err(Failure::conflict(operation, "its init process has exited"));
         };
@@ -133,7 +152,7 @@ impl Monitor {
         Ok(())
     }
 
-    fn kill(&mut self, signal: i32, all: bool) -> Result<(), Failure> {
+    pub(super) fn kill(&mut self, signal: i32, all: bool) -> Result<(), Failure> {
         let operation = format!(
             "signalling container {} with {}",
             self.container.id,
@@ -166,11 +185,23 @@ impl Monitor {
     fn resume(&mut self) -> Result<(), Failure> {
         self.check_status("resuming", Status::Paused, "is not paused")?;
         self.driver.thaw(&self.container.cgroup)?;
+        self.resume_at = None;
         if let Some(health) = &mut self.health {
             health.resume(Instant::now());
         }
         self.set_status(Status::Running);
         Ok(())
+    }
+
+    /// Resumes the container if the time limit of its pause has passed.
+    pub(super) fn end_expired_pause(&mut self) {
+        if self.resume_at.is_none_or(|at| Instant::now() < at) {
+            return;
+        }
+        match self.resume() {
+            Ok(()) => self.broadcast(&Message::PauseExpired),
+            Err(_) => self.resume_at = Some(Instant::now() + THAW_RETRY_DELAY),
+        }
     }
 
     fn check_status(&self, action: &str, expected: Status, message: &str) -> Result<(), Failure> {

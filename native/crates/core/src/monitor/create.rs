@@ -162,6 +162,8 @@ pub(super) fn create(
         streams,
         execs: Execs::default(),
         health,
+        lease: None,
+        resume_at: None,
         seccomp,
         status: Status::Created,
         started_at_ms: None,

@@ -30,6 +30,8 @@ impl Monitor {
     }
 
     pub(super) fn finish(&mut self, status: i32) -> ! {
+        // Dropping the lease disarms its watchdog.
+        let lease_expired = self.lease.take().is_some_and(|lease| lease.has_expired());
         // Read the last messages of init.
         while self.channel.is_some() && self.start_failure.is_none() {
             self.read_init_report();
@@ -48,6 +50,7 @@ impl Monitor {
                 signal,
                 oom_killed: self.driver.oom_kills(&self.container.cgroup) > 0,
                 finished_at_ms: process::now_ms(),
+                lease_expired,
             },
             started_at_ms: self.started_at_ms,
             lost_log_records,

@@ -10,12 +10,14 @@ mod create;
 mod execs;
 mod exit;
 mod health;
+mod lease;
 mod streams;
 
 pub use self::create::CreateHandoff;
 use self::execs::Execs;
 use self::health::Health;
 pub use self::health::RESULTS_MAX as HEALTH_RESULTS_MAX;
+use self::lease::Lease;
 use self::streams::{PollResults, Streams};
 use crate::records::{self, Message};
 use shoal_protocol::Failure;
@@ -108,6 +110,10 @@ struct Monitor {
     execs: Execs,
     /// `None` if the container has no health check.
     health: Option<Health>,
+    /// `None` if the container may run without a lease.
+    lease: Option<Box<Lease>>,
+    /// When a pause with a time limit ends.
+    resume_at: Option<Instant>,
     seccomp: Option<Cow<'static, Filter>>,
     oom: Option<OomWatch>,
     status: Status,
@@ -137,6 +143,7 @@ impl Monitor {
             .chain(self.connections.iter().map(|peer| &peer.socket))
             .map(|fd| process::watch(fd, libc::POLLIN))
             .chain(self.oom.iter().map(OomWatch::poll_entry))
+            .chain(self.lease.as_deref().map(Lease::poll_entry))
             .collect();
         self.streams.watch(&mut fds);
         self.execs.watch(&mut fds);
@@ -162,6 +169,9 @@ impl Monitor {
         }
         let ready = PollResults(fds);
 
+        // Check the lease first, so that a container is neither started nor renewed after it expires.
+        self.enforce_lease();
+        self.end_expired_pause();
         self.streams.handle_ready(&ready, &mut self.buffer, true);
         if self.streams.has_rotated() {
             self.broadcast(&Message::Rotated);
@@ -201,10 +211,15 @@ impl Monitor {
     /// Returns the earliest timer deadline.
     fn deadline(&self) -> Option<Instant> {
         let health = self.health.as_ref().and_then(Health::deadline);
-        [self.streams.deadline(), self.execs.deadline(), health]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.streams.deadline(),
+            self.execs.deadline(),
+            health,
+            self.resume_at,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Releases unused memory. This matters because every running container has its own monitor.

@@ -9,6 +9,7 @@ fn exit_event_is_flat() {
             exit_code_known: true,
             signal: Some("SIGKILL".into()),
             oom_killed: false,
+            lease_expired: false,
             finished_at_ms: 5,
         },
     };

@@ -3,6 +3,7 @@
 //! error unchanged.
 
 pub mod affinity;
+pub mod boot_timer;
 pub mod bpf;
 pub mod cloned_binary;
 pub mod file;
