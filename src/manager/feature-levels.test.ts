@@ -55,7 +55,8 @@ test.each([
   ["first", "first", null],
   ["first", "second", "node first cannot become a manager"],
   ["first", "current", "does not support secrets; upgrade it first"],
-  ["second", "current", null],
+  ["second", "second", null],
+  ["second", "current", "node second cannot become a manager"],
   ["current", "first", null],
 ] as const)(
   "promoting a %s-release node in a swarm with a %s-release manager: %s",

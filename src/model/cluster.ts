@@ -6,6 +6,7 @@ import type { StoredNetworkSecrets } from "./encryption.ts";
 import type { JoinToken } from "./join-token.ts";
 import type { SignInRecord } from "./sign-ins.ts";
 import type { Labels, Stored } from "./stored.ts";
+import type { UserAuthority } from "./user.ts";
 
 export interface ClusterSpec {
   readonly name: string;
@@ -88,6 +89,8 @@ export interface Cluster extends Stored {
   readonly networkSecrets?: StoredNetworkSecrets | null;
   /** Absent until the first sign-in to a dashboard. */
   readonly signIns?: SignInRecord;
+  /** Absent until the first user is created. */
+  readonly userAuthority?: UserAuthority;
   /** The IDs of removed nodes. Their certificates are rejected. */
   readonly removedNodes: readonly string[];
 }

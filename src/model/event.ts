@@ -15,6 +15,8 @@ export interface EngineEvent {
   readonly actorId: string;
   readonly attributes: Readonly<Record<string, string>>;
   readonly scope: "local" | "swarm";
+  /** The labels of a swarm object, which decide which users see the event. Clients do not get them. */
+  readonly ownerLabels?: Readonly<Record<string, string>>;
   /** Unix time in nanoseconds. */
   readonly timeNs: bigint;
 }

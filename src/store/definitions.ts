@@ -87,6 +87,20 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.hostedManifests,
     name: (row) => row.id,
   },
+  users: {
+    noun: "user",
+    level: featureLevels.accessControl,
+    feature: "users",
+    indexes: tableIndexes.users,
+    name: specName,
+  },
+  quotas: {
+    noun: "quota",
+    level: featureLevels.accessControl,
+    feature: "quotas",
+    indexes: tableIndexes.quotas,
+    name: (row) => row.stack,
+  },
 };
 
 export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];

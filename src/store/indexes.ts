@@ -117,6 +117,16 @@ export const tableIndexes: TableIndexes = {
   configs: {
     name: { unique: "name-taken", indexValues: (row: Config) => [row.spec.name.toLowerCase()] },
   },
+  users: {
+    name: { unique: "name-taken", indexValues: ({ spec }) => [spec.name] },
+    certificate: {
+      unique: null,
+      indexValues: ({ certificates }) => certificates.map(({ fingerprint }) => fingerprint),
+    },
+  },
+  quotas: {
+    stack: { unique: "stale", indexValues: ({ stack }) => [stack] },
+  },
   hostedManifests: {
     repository: { unique: null, indexValues: (row: HostedManifest) => [row.repository] },
     // If the same tag is pushed twice concurrently, the second write is retried and takes the tag

@@ -419,7 +419,7 @@ test("50,000 tasks are applied, read in order, saved and loaded", () => {
   copy.load(store.save());
   expect(copy.digest()).toBe(store.digest());
   const sizes = tableNames.map((name) => copy.view().table(name).size);
-  expect(sizes).toEqual([0, 0, 0, count, 0, 0, 0, 0]);
+  expect(sizes).toEqual(tableNames.map((name) => (name === "tasks" ? count : 0)));
 });
 
 test("a pinned view keeps its rows and indexes while entries are applied", () => {

@@ -6,9 +6,11 @@ import type { Cluster } from "../model/cluster.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
+import type { Quota } from "../model/quota.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
+import type { User } from "../model/user.ts";
 
 /** The tables of the cluster. Each one has a definition in definitions.ts. */
 export interface Tables {
@@ -20,6 +22,8 @@ export interface Tables {
   secrets: Secret;
   configs: Config;
   hostedManifests: HostedManifest;
+  users: User;
+  quotas: Quota;
 }
 export type TableName = keyof Tables;
 
@@ -81,6 +85,8 @@ export interface Indexes {
   secrets: "name";
   configs: "name";
   hostedManifests: "repository" | "tag";
+  users: "name" | "certificate";
+  quotas: "stack";
 }
 export interface TableView<T extends TableName> {
   readonly size: number;

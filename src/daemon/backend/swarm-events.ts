@@ -5,6 +5,7 @@ import type { EngineEvent } from "../../model/event.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
+import type { Labels } from "../../model/stored.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { dataNotice } from "../../model/task-notice.ts";
 import { isSeparatedFromData } from "../../model/task-volumes.ts";
@@ -20,11 +21,19 @@ export function createSwarmEvents(events: EventLog): { follow(manager: Manager |
         manager?.store.watch(({ changes }) => {
           for (const change of changes) {
             const event = toSwarmEvent(change);
-            if (event !== null) events.publish(event);
+            if (event !== null) events.publish({ ...event, ownerLabels: getOwnerLabels(change) });
           }
         }) ?? (() => {});
     },
   };
+}
+
+/** Returns the labels that assign the changed row to a stack. */
+function getOwnerLabels({ before, after }: Change): Labels {
+  const row = after ?? before;
+  if (row === null) return {};
+  if ("serviceLabels" in row) return row.serviceLabels;
+  return "spec" in row && "labels" in row.spec ? row.spec.labels : {};
 }
 
 /**
@@ -74,6 +83,8 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     }
     case "tasks":
       return dataLeftEvent(change.before, change.after);
+    case "users":
+    case "quotas":
     case "hostedManifests":
     case "clusters":
       return null;
