@@ -199,6 +199,7 @@ class NativeEngine implements Engine {
     this.#stopper = new Stopper({ ...options, native, table: this.#table });
     this.freezer = new VolumeFreezer({
       ...options,
+      deadlines: this.deadlines,
       native,
       table: this.#table,
       events: this.events,

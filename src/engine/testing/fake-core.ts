@@ -113,6 +113,7 @@ export class FakeCore {
     if (call === "list") {
       return { containers: [...this.containers.values()].map(({ state }) => state) };
     }
+    if (call === "boot-time") return { nowMs: this.#now() };
     if (call === "create") return this.#create(fields as unknown as NativeCreate);
     const container = this.#require(call, id);
     if (call === "state") return container.state;

@@ -1,6 +1,7 @@
 /**
  * Freezes the containers that can write to a volume, so that a copy of it equals the state after a
- * power failure. The monitor suspends a container's health checks while it is paused.
+ * power failure. A container's monitor suspends its health checks meanwhile, and resumes it at
+ * the deadline even if the daemon has died.
  */
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -8,10 +9,14 @@ import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import type { Container } from "../../model/container.ts";
+import type { ContainerDeadlines } from "../containers/deadlines.ts";
 import type { ContainerTable, Entry } from "../containers/table.ts";
 import type { EventLog } from "../event-log.ts";
-import { isNativeError, type NativeCore } from "../native-core.ts";
+import { isNativeError, type NativeCore, NativeError } from "../native-core.ts";
 import { retryOnCoreCrash } from "../retrying-core.ts";
+
+/** The monitor's deadline is later than the daemon's, so that it applies only if the daemon fails. */
+const monitorDelayMs = 250;
 
 export type FreezeResult =
   | { readonly held: true }
@@ -30,6 +35,7 @@ export interface VolumeFreeze {
 export interface VolumeFreezerOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
+  readonly deadlines: Pick<ContainerDeadlines, "pauseFor">;
   readonly events: EventLog;
   readonly clock: Clock;
   readonly log: Log;
@@ -117,28 +123,19 @@ class ActiveFreeze implements VolumeFreeze {
   }
 
   async #pauseAndWatch(entry: Entry): Promise<void> {
-    const { native, table } = this.#options;
     const { id, name } = entry.container;
     if (isExecuting(entry.container)) {
       try {
-        await native.call("pause", { containerId: id });
+        await this.#options.deadlines.pauseFor(id, this.#durationMsMax + monitorDelayMs);
+        this.#paused.add(entry);
       } catch (error) {
-        // The container may have exited in the meantime.
-        if (!isNativeError(error, "conflict") && !isNativeError(error, "not-found")) {
-          // The pause may have taken effect although its response was lost.
-          this.#paused.add(entry);
-          throw error;
-        }
+        // The pause may have taken effect although its response was lost.
+        if (!(error instanceof NativeError)) this.#paused.add(entry);
+        // The error does not matter if the container has exited or was paused in the meantime.
         if (isExecuting(entry.container)) throw error;
       }
     }
-    if (isExecuting(entry.container)) {
-      this.#paused.add(entry);
-      table.change(entry, { paused: true });
-      table.publish(id, "pause", {});
-    } else if (entry.container.paused) {
-      this.#alreadyPaused.add(entry);
-    }
+    if (entry.container.paused && !this.#paused.has(entry)) this.#alreadyPaused.add(entry);
     const wasRunning = entry.container.state === "running";
     const watcher = () => {
       if (entry.container.paused || (!wasRunning && entry.container.state !== "running")) return;
