@@ -5,6 +5,7 @@
 
 import { assert } from "../lib/assert.ts";
 import { after } from "../lib/clock.ts";
+import { failure } from "../lib/errors.ts";
 import type { Proposer, Store } from "../store/types.ts";
 import type { Channel } from "../wire/channel.ts";
 import type {
@@ -176,7 +177,17 @@ class ClusterManager implements Manager {
       const dependencies = { store, proposer, clock, random, log };
       const loop = createControllerLoop({ ...dependencies, controllers: this.#controllers });
       const { timeouts, probeHost } = this.#options;
-      const dispatcher = createDispatcher({ ...dependencies, timeouts, probeHost });
+      const confirmLeadership = async (): Promise<void> => {
+        // A read also succeeds on a follower, so check afterward that the term has not changed.
+        await raft.linearize();
+        if (raft.status().term !== term) throw failure("unavailable", "the leader has changed");
+      };
+      const dispatcher = createDispatcher({
+        ...dependencies,
+        confirmLeadership,
+        timeouts,
+        probeHost,
+      });
       this.#leadership = { loop, dispatcher };
       loop.start();
       dispatcher.start();

@@ -49,6 +49,19 @@ export const positiveDurationMs: LabelParser<number> = {
   parse: (value) => durationMs.parse(value) || undefined,
 };
 
+const leaseMsMin = 10_000;
+const leaseMsMax = 3_600_000;
+
+/** Parses `wait`, or the duration of a lease into milliseconds. */
+export const waitOrLeaseMs: LabelParser<"wait" | number> = {
+  expected: "wait, or a lease from 10s to 1h such as 30s",
+  parse(value) {
+    if (value === "wait") return value;
+    const leaseMs = durationMs.parse(value) ?? 0;
+    return leaseMs >= leaseMsMin && leaseMs <= leaseMsMax ? leaseMs : undefined;
+  },
+};
+
 /** Names are converted to lower case, because services are looked up that way. */
 export const serviceNames: LabelParser<readonly string[]> = {
   expected: "a comma-separated list of service names",

@@ -48,6 +48,7 @@ interface LabelValues {
   dependsOn: string | null;
   devices: string | null;
   drain: "start-first" | "stop-first" | null;
+  exclusive: "wait" | number | null;
   nodeGrace: number | null;
   placement: "spread" | "binpack";
   priority: number;
@@ -112,6 +113,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.oneOf("start-first", "stop-first"),
     fallback: null,
     level: secrets,
+  }),
+  exclusive: label({
+    key: "shoal.exclusive",
+    targets: ["service"],
+    parser: parse.waitOrLeaseMs,
+    fallback: null,
+    level: featureLevels.storage,
   }),
   nodeGrace: label({
     key: "shoal.node-grace",

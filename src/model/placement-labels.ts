@@ -2,6 +2,7 @@
  * Service labels that control how tasks are placed and moved. Labels are used because the Docker
  * CLI passes them through.
  */
+import { isExclusive } from "./exclusive.ts";
 import { readLabel, shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
@@ -62,6 +63,7 @@ export function usesStartFirstOnDrain({
 export function usesStartFirstOnShutdown(spec: ServiceSpec): boolean {
   if (usesStartFirstOnDrain(spec)) return true;
   const { labels, mode, task } = spec;
+  if (isExclusive(labels)) return false;
   if (isSticky(spec) || readLabel(shoalLabels.drain, labels) === "stop-first") return false;
   const hasOwnData =
     localVolumes(task.container).length > 0 ||

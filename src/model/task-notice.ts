@@ -30,6 +30,7 @@ function stopNotice(task: Task): string | null {
   if (preemptor !== undefined) {
     return `made room for ${preemptor.name}, whose priority is ${preemptor.priority}`;
   }
+  if (task.isEvicted === true) return "assigned node no longer meets constraints";
   // A task on a silent node has no notice, so that API clients see the same as with Docker.
   if (stopReason !== "original-returned" || isSuspended(task)) return null;
   return "stopped because the node of the original task came back";

@@ -302,6 +302,11 @@ export interface Task extends Stored {
    * placed yet. Absent if the slot had no data.
    */
   readonly data?: DataLocation;
+  /**
+   * Set if an exclusive task must leave a node that no longer meets its constraints. Other tasks are
+   * marked as rejected instead, before their containers have stopped.
+   */
+  readonly isEvicted?: true;
   /** Use `isSuspended` to read this field, because it can remain set on a task that has ended. */
   readonly suspension?: Suspension | null;
   /**

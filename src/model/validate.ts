@@ -13,6 +13,7 @@ import { parseConstraints } from "./constraint.ts";
 import { nsPerSecond } from "./defaults.ts";
 import { validateDependsOn } from "./depends-on.ts";
 import { validateEtcEntries } from "./etc-entries.ts";
+import { validateExclusive } from "./exclusive.ts";
 import { sampleContainerSpec } from "./expand.ts";
 import { validateLabelValues } from "./labels.ts";
 import { parseLogOptions } from "./log-options.ts";
@@ -69,6 +70,7 @@ function validateLabels(spec: ServiceSpec): void {
   try {
     validateLabelValues("service", spec.labels);
     validateDependsOn(spec.labels);
+    validateExclusive(spec);
     checkClientAddressLabels(spec);
     parseTaskDevices(spec.labels);
     if (parseSchedule(spec.labels) === null || isJob(spec)) return;

@@ -5,6 +5,7 @@
 
 import { formatConstraint } from "../model/constraint.ts";
 import { canEncrypt } from "../model/encryption.ts";
+import { hasLevel } from "../model/feature-level.ts";
 import {
   claimResources,
   countResources,
@@ -120,6 +121,14 @@ const encryption: NodeFilter = {
     `it has an encrypted network, and ${node.description?.encryptionProblem ?? "the node runs an earlier release"}`,
 };
 
+const release: NodeFilter = {
+  name: "release",
+  admits: ({ feature }, { node }) => feature === null || hasLevel(node, feature.level),
+  explain: (nodeCount) => `Shoal release too old on ${formatNodeCount(nodeCount)}`,
+  rejectionReason: ({ feature }) =>
+    `it runs an earlier release that does not support ${feature?.name}; upgrade it`,
+};
+
 const maxReplicas: NodeFilter = {
   name: "max replicas",
   admits: (requirements, { serviceTasks }) =>
@@ -155,6 +164,7 @@ export const filters: readonly NodeFilter[] = [
   constraints,
   platform,
   encryption,
+  release,
   hostPort,
   maxReplicas,
   affinity,

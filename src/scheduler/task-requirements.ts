@@ -5,6 +5,7 @@ import { type AffinityRules, parseAffinityRules } from "../model/placement-label
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import { groupKey, hostPortKeys, incrementCount } from "./node-view.ts";
+import { findRequiredFeature, type RequiredFeature } from "./required-feature.ts";
 
 export interface TaskRequirements {
   readonly serviceId: string;
@@ -31,6 +32,8 @@ export interface TaskRequirements {
   readonly hostPorts: readonly string[];
   /** True if the task is attached to an encrypted network. */
   readonly isEncrypted: boolean;
+  /** The feature that the node's release must support, or null. */
+  readonly feature: RequiredFeature | null;
   /** The number of recent failures of the task's slot, by node ID. */
   readonly failuresByNode: ReadonlyMap<string, number>;
 }
@@ -68,6 +71,7 @@ export function taskRequirements(
     spreadOver: (placement?.spreadOver ?? []).filter(isLabel),
     hostPorts: hostPortKeys(task),
     isEncrypted: task.attachments.some(({ encrypted }) => encrypted === true),
+    feature: findRequiredFeature(task),
     failuresByNode,
   };
 }
@@ -79,7 +83,8 @@ export function taskRequirements(
 export function requirementsKey(requirements: TaskRequirements): string {
   const { reservations, constraintError } = requirements;
   const { genericReservations, constraints, platforms, spreadOver, hostPorts } = requirements;
-  const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${requirements.isEncrypted ? " encrypted" : ""}`;
+  const level = requirements.feature === null ? "" : ` level ${requirements.feature.level}`;
+  const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${requirements.isEncrypted ? " encrypted" : ""}`;
   const lists = [genericReservations, constraints, platforms, spreadOver, hostPorts];
   // This is the fast path for most services, which have no other requirements.
   if (constraintError === null && lists.every((list) => list.length === 0)) return size;

@@ -2,6 +2,7 @@
 import type { Cluster } from "../model/cluster.ts";
 import { parseDependencies } from "../model/depends-on.ts";
 import { needsEndpointAllocation } from "../model/endpoint.ts";
+import { isExclusive, leaseDurationMs } from "../model/exclusive.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
@@ -10,6 +11,7 @@ import { portKey } from "../model/port.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import { slotKey, type Task } from "../model/task.ts";
+import { isBefore, isTerminal } from "../model/task-state.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
 export interface IndexDefinition<R> {
@@ -95,6 +97,9 @@ export const tableIndexes: TableIndexes = {
     // The observed state, which lets controllers find new and pending tasks without scanning
     // running ones.
     state: { unique: null, indexValues: (row: Task) => [row.status.state] },
+    exclusive: { unique: null, indexValues: exclusiveKeys },
+    // The only value is "yes", for assigned tasks that have a lease and have not ended.
+    leased: { unique: null, indexValues: (row: Task) => (holdsLease(row) ? ["yes"] : []) },
   },
   networks: {
     name: {
@@ -150,6 +155,22 @@ function taskNetworkIds(task: Task): readonly string[] {
     ...task.spec.networks.map(getTarget),
     ...task.attachments.map((attachment) => attachment.networkId),
   ];
+}
+
+/**
+ * Returns `name` and `name/slot` for a task that an exclusive service of that name may have to wait
+ * for. The name is used because a service can be removed and created again.
+ */
+function exclusiveKeys(task: Task): readonly string[] {
+  if (isTerminal(task.status.state)) return [];
+  if (task.desired !== "remove" && !isExclusive(task.serviceLabels)) return [];
+  const name = task.serviceName.toLowerCase();
+  return [name, `${name}/${task.slot}`];
+}
+
+function holdsLease({ serviceLabels, status: { state } }: Task): boolean {
+  if (leaseDurationMs(serviceLabels) === null) return false;
+  return !isBefore(state, "assigned") && !isTerminal(state);
 }
 
 function uniqueIds(references: readonly { readonly id: string }[]): readonly string[] {

@@ -80,7 +80,7 @@ export interface Indexes {
     | "dependency"
     | "lacks-endpoint"
     | "rebalances";
-  tasks: "service" | "node" | "network" | "slot" | "waits-for" | "state";
+  tasks: "service" | "node" | "network" | "slot" | "waits-for" | "state" | "exclusive" | "leased";
   networks: "name" | "vni" | "subnet" | "ingress";
   secrets: "name";
   configs: "name";

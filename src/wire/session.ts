@@ -46,6 +46,11 @@ export type ToManager =
       readonly load?: NodeLoad;
       readonly patience?: number;
     }
+  /**
+   * Requests permission to run exclusive tasks. Unlike a heartbeat, only the leader responds, after
+   * a majority of the managers has confirmed it.
+   */
+  | ({ readonly kind: "lease-request" } & LeaseMessage)
   | { readonly kind: "describe"; readonly description: NodeDescription }
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
   /**
@@ -72,6 +77,11 @@ export type ToManager =
    * The node has applied the assignments of this revision, including networks, DNS names and peers.
    */
   | { readonly kind: "applied"; readonly revision: number };
+export interface LeaseMessage {
+  /** When the node sent the request, on its CLOCK_BOOTTIME. The leader returns it unchanged. */
+  readonly sentAtMs: number;
+  readonly taskIds: readonly string[];
+}
 export interface StatusReport {
   readonly taskId: string;
   readonly status: TaskStatus;
@@ -142,6 +152,8 @@ export type ToAgent =
    */
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
   | { readonly kind: "heartbeat-reply"; readonly sequence: number }
+  /** The tasks of a `lease-request` that may run. */
+  | ({ readonly kind: "lease-grant" } & LeaseMessage)
   /** `image` is null if no manager has an image with that name. */
   | { readonly kind: "image-found"; readonly sequence: number; readonly image: NamedImage | null }
   /** The statuses of these tasks are committed. */

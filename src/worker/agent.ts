@@ -31,6 +31,7 @@ import {
 } from "./assignments.ts";
 import type { Executor } from "./executor.ts";
 import { HostShutdown } from "./host-shutdown.ts";
+import { TaskLeases } from "./leases.ts";
 import { concurrentStartsMax, describeMs, leaveNetworksMs, removedTasksMax } from "./limits.ts";
 import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
 import { Signal } from "./signal.ts";
@@ -138,6 +139,7 @@ class WorkerAgent implements Agent {
   readonly #options: AgentOptions;
   readonly #session: Session;
   readonly #reports: StatusReports;
+  readonly #leases: TaskLeases;
   readonly #semaphore = new Semaphore(concurrentStartsMax);
   readonly #runners = new Map<string, TaskRunner>();
   /**
@@ -196,6 +198,7 @@ class WorkerAgent implements Agent {
     this.#reports = new StatusReports(options.clock, (updates) =>
       this.#session.send({ kind: "status", updates }),
     );
+    this.#leases = new TaskLeases(options, this.#runners, (message) => this.#session.send(message));
     this.#session = new Session({
       timeouts: options.timeouts,
       ownAddress: () => this.#clusterAddress,
@@ -228,6 +231,7 @@ class WorkerAgent implements Agent {
         if (connected) this.#reports.onSessionStarted();
         if (connected && this.#stopNotice !== null) this.#session.send(this.#stopNotice);
         if (connected) this.hostShutdown.repeatNotice();
+        if (connected) this.#leases.request();
       },
       onGoodbye: (reason) => options.onGoodbye?.(reason),
       load: options.load ?? (() => null),
@@ -314,6 +318,7 @@ class WorkerAgent implements Agent {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#unsubscribeAvailable();
+    this.#leases.stop();
     this.#cancelDescribe();
     this.#session.stop();
     this.#reports.stop();
@@ -367,6 +372,9 @@ class WorkerAgent implements Agent {
         return;
       case "suspects":
         this.#setSuspects(message.nodeIds);
+        return;
+      case "lease-grant":
+        this.#leases.onGranted(message);
         return;
       case "status-stored":
         this.#reports.stored(message.taskIds);
@@ -465,6 +473,7 @@ class WorkerAgent implements Agent {
         clock,
         log,
         semaphore: this.#semaphore,
+        leases: this.#leases,
         resolveContent: (assignedTask) =>
           resolveTaskContent(assignedTask, () => this.#assignments, this.#requireDescription()),
         getWaitReason: (assignedTask) => {
@@ -481,6 +490,7 @@ class WorkerAgent implements Agent {
       this.#reports.get(task.id),
     );
     this.#runners.set(task.id, runner);
+    this.#leases.track(task);
     runner.start();
   }
 

@@ -30,6 +30,11 @@ export interface EngineExecutorOptions {
 export function createEngineExecutor(options: EngineExecutorOptions): Executor {
   const { engine, images, clock, waitForDrain } = options;
   return {
+    leases: {
+      now: () => engine.deadlines.bootTimeMs(),
+      renew: (taskId, deadlineMs, graceMs) =>
+        engine.deadlines.renewLease(taskContainerId(taskId), deadlineMs, graceMs),
+    },
     fetch: (task, onProgress, signal) => images.fetch(task.spec.container, onProgress, signal),
     async prepare(task, signal) {
       signal.throwIfAborted();

@@ -23,12 +23,25 @@ export interface ExecutedTask {
   readonly networking: Networking;
 }
 
+/** Stops the containers whose leases are not renewed, even while the daemon is not running. */
+export interface LeaseEnforcer {
+  /** Returns the time in ms on the clock that measures deadlines. */
+  now(): Promise<number>;
+  /**
+   * Sets or extends the deadline at which the task's container is killed. The container receives its
+   * stop signal `graceMs` earlier. Rejects if it has exited or cannot be given a deadline.
+   */
+  renew(taskId: string, deadlineMs: number, graceMs: number): Promise<void>;
+}
+
 /**
  * The steps of a task's lifecycle. Each step is idempotent, so it can be repeated after a crash at
  * any point. A step that rejects with ShoalError("unavailable") is retried, and any other
  * ShoalError means that the task cannot run.
  */
 export interface Executor {
+  /** If absent, tasks with a lease are rejected. */
+  readonly leases?: LeaseEnforcer;
   /**
    * Pulls the task's image, which may take a long time. `onProgress` receives progress messages.
    */

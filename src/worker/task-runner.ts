@@ -3,6 +3,7 @@
  * between any two steps. If a step has to wait, the task status contains the reason.
  */
 
+import { leaseExpiredError } from "../engine/containers/exit.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, nsPerMs } from "../lib/clock.ts";
@@ -10,11 +11,13 @@ import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
+import { isExclusive } from "../model/exclusive.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor, TaskExit } from "./executor.ts";
+import type { TaskLeases } from "./leases.ts";
 import { retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import type { TaskContent } from "./task-content.ts";
@@ -26,6 +29,7 @@ export interface RunnerOptions {
   readonly log: Log;
   /** Limits how many tasks are prepared or started concurrently. All tasks on the node share it. */
   readonly semaphore: Semaphore;
+  readonly leases: Pick<TaskLeases, "acquire">;
   readonly resolveContent: (task: AssignedTask) => TaskContent;
   /** Returns the reason why the task has to wait before it is prepared, or null. */
   readonly getWaitReason?: (task: AssignedTask) => string | null;
@@ -180,9 +184,12 @@ export class TaskRunner {
         );
         return this.#report("ready", "prepared", {});
       case "start": {
+        const setDeadline = isExclusive(this.#task.serviceLabels)
+          ? await this.#runAbortable((signal) => this.#options.leases.acquire(this.#task, signal))
+          : null;
         this.#report("starting", "starting", {});
         const containerStatus = await semaphore.run(() =>
-          this.#runAbortable((signal) => this.#startContainer(signal)),
+          this.#runAbortable((signal) => this.#startContainer(signal, setDeadline)),
         );
         if (!(await this.#runAbortable((signal) => executor.waitUntilHealthy(id, signal)))) {
           return this.#reportExit(await this.#runAbortable((signal) => executor.wait(id, signal)));
@@ -221,6 +228,7 @@ export class TaskRunner {
    */
   async #startContainer(
     signal: AbortSignal,
+    setDeadline: (() => Promise<void>) | null,
   ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
     const { executor, networks, resolveContent } = this.#options;
     const { task, files } = resolveContent(this.#task);
@@ -231,6 +239,7 @@ export class TaskRunner {
     // A container that has already exited has no interfaces to attach. Only its exit status remains
     // to be reported.
     if (!hasEnded) await networks.attach(task, containerId);
+    if (!hasEnded && setDeadline !== null) await setDeadline();
     signal.throwIfAborted();
     const { pid } = await executor.start(task.id);
     const { ports } = networking;
@@ -239,6 +248,11 @@ export class TaskRunner {
 
   #reportExit(exit: TaskExit): void {
     this.#options.networks.release(this.#task.id);
+    if (exit.error === leaseExpiredError) {
+      // The task did not fail or complete, so it is replaced like a task whose node was lost.
+      this.#report("shutdown", "shutdown", { error: exit.error, exitCode: exit.exitCode, pid: 0 });
+      return;
+    }
     if (exit.exitCode === 0 && exit.known && exit.error === "") {
       this.#report("complete", "finished", { exitCode: 0, pid: 0 });
       return;
@@ -261,7 +275,8 @@ export class TaskRunner {
     if (this.#stopped || (this.#changeCount !== seenChangeCount && isAbort(error))) return;
     const errorText = errorMessage(error);
     const isTransient = error instanceof ShoalError && error.code === "unavailable";
-    if (isTransient || step === "shutdown" || step === "remove") {
+    const isRetried = isTransient || step === "shutdown" || step === "remove";
+    if (isRetried || (isExclusive(this.#task.serviceLabels) && !(await this.#kill()))) {
       this.#options.log.warn(
         { task: this.#task.id, step, error: errorText },
         "task step failed and will be retried",
@@ -286,6 +301,17 @@ export class TaskRunner {
         : errorText,
       pid: 0,
     });
+  }
+
+  /**
+   * Kills the container, and returns whether that succeeded. A step can fail after the process has
+   * started, and the failure of an exclusive task lets its replacement start.
+   */
+  async #kill(): Promise<boolean> {
+    return await this.#options.executor.shutdown(this.#task.id, 0).then(
+      () => true,
+      () => false,
+    );
   }
 
   #report(state: TaskState, message: string, overrides: Partial<TaskStatus>): void {

@@ -8,6 +8,8 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
+import { isExclusive } from "../../model/exclusive.ts";
+import { shoalLabels } from "../../model/labels.ts";
 import {
   isJob,
   nextJobStatus,
@@ -20,6 +22,7 @@ import type { NetworkAttachmentSpec } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import { requireLevel } from "../feature-levels.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 import { checkFiles } from "./secrets.ts";
@@ -49,6 +52,7 @@ export function createService(
     );
   }
   checkDependencies(view, spec);
+  checkExclusive(view, spec);
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
   const id = random.id();
@@ -90,6 +94,7 @@ export function updateService(
   }
   checkDependencies(view, spec);
   const fileChecks = checkFiles(view, spec);
+  checkExclusive(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
   const changes = {
@@ -116,6 +121,12 @@ function rollbackTarget(
   return isSameDeployment && previousSpec !== null
     ? { previousSpec, previousSpecVersion }
     : { previousSpec: spec, previousSpecVersion: specVersion };
+}
+
+/** Rejects an exclusive service while any manager would ignore the label as the leader. */
+function checkExclusive(view: View, { labels }: ServiceSpec): void {
+  const { key, level } = shoalLabels.exclusive;
+  if (isExclusive(labels)) requireLevel(view, level, `the label ${key}`);
 }
 
 /** Rejects dependency cycles, because the services in one would never start. */
@@ -163,6 +174,7 @@ export function rollBackService(
   if (service.previousSpec === null) {
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
+  checkExclusive(view, service.previousSpec);
   const fileChecks = checkFiles(view, service.previousSpec);
   const { checks } = resolveNetworks(view, service.previousSpec, service.spec);
   const changes = {

@@ -25,6 +25,7 @@ import {
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
+import { Leases } from "./leases.ts";
 import { isStopRequest, LeavingTasks, nodesOnNetworks } from "./leaving-tasks.ts";
 import { assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
 import { findCluster, managerAddresses } from "./node-rows.ts";
@@ -50,6 +51,8 @@ export interface DispatcherOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** See `LeasesOptions`. If absent, no lease is granted. */
+  readonly confirmLeadership?: () => Promise<void>;
   readonly probeHost?: ProbeHost | undefined;
   /** The daemon's timeouts. If absent, the dispatcher creates its own. */
   readonly timeouts?: Timeouts | undefined;
@@ -95,6 +98,7 @@ class LeaderDispatcher implements Dispatcher {
   readonly #timeouts: Timeouts;
   readonly #heartbeats: HeartbeatMonitor;
   readonly #states: NodeStates;
+  readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
   readonly #leavingTasks = new LeavingTasks();
   readonly #isHeld = (taskId: string): boolean => this.#leavingTasks.isHeld(taskId);
@@ -111,6 +115,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#options = options;
     this.#wallClock = input.clock;
     this.#writer = createRowWriter(options);
+    this.#leases = new Leases({ ...input, writer: this.#writer });
     this.#states = new NodeStates({
       ...options,
       writer: this.#writer,
@@ -141,6 +146,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#ingressNetworkId = activeIngressNetwork(view)?.id ?? null;
     this.#absentNodes.expectAll();
     this.#states.start();
+    this.#leases.observe();
     // Hold the pending stop requests again. The previous leader may have been delaying them, or may
     // not have told the other nodes to stop routing to these tasks.
     const running = [...view.table("tasks").by("state", "running")];
@@ -157,6 +163,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#absentNodes.forgetAll();
     this.#heartbeats.stop();
     this.#states.stop();
+    this.#leases.stop();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
     for (const channel of this.#arrivals.removeAll()) this.#closeChannel(channel, "not-leader");
   }
@@ -283,6 +290,11 @@ class LeaderDispatcher implements Dispatcher {
       case "status":
         this.#storeStatuses(session, message.updates);
         return;
+      case "lease-request":
+        this.#leases.request(session.nodeId, message, (granted) =>
+          session.channel.send({ kind: "lease-grant", ...granted }),
+        );
+        return;
       case "applied":
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
           session.appliedRevision = Math.max(session.appliedRevision, message.revision);
@@ -375,6 +387,7 @@ class LeaderDispatcher implements Dispatcher {
       if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);
     }
     this.#holdTaskStops(leaving);
+    this.#leases.observe();
     const ingressId = activeIngressNetwork(view)?.id ?? null;
     if (ingressId === this.#ingressNetworkId) return;
     this.#ingressNetworkId = ingressId;

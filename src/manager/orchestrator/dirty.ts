@@ -3,6 +3,7 @@
  * manager/orchestrator/task.go).
  */
 import { publishesIngress } from "../../model/endpoint.ts";
+import { leaseDurationMs } from "../../model/exclusive.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Placement, Task, TaskSpec } from "../../model/task.ts";
@@ -14,11 +15,12 @@ import { meetsConstraints } from "./constraints.ts";
  * Returns whether `task` is dirty, which means that it must be replaced to match its service. A
  * task with the same spec version or an equal task spec is not dirty. A placement change alone does
  * not replace a task whose node meets the new constraints. The service's replicas, labels and
- * update settings do not affect tasks. Port changes matter only in host mode, or if the task must
- * join or leave the ingress network.
+ * update settings do not affect tasks, except for the duration of a lease. Port changes matter only
+ * in host mode, or if the task must join or leave the ingress network.
  */
 export function isDirty(task: Task, service: Service, view: View): boolean {
   if (task.specVersion === service.specVersion) return false;
+  if (leaseDurationMs(task.serviceLabels) !== leaseDurationMs(service.spec.labels)) return true;
   const desiredSpec = service.spec.task;
   if (!matchesPorts(task, service.spec, view)) return true;
   switch (cachedDifference(task.spec, desiredSpec)) {

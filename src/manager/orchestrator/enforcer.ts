@@ -13,6 +13,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { meetsConstraints } from "./constraints.ts";
+import { isExclusiveTask } from "./exclusive.ts";
 import { affectsEligibility } from "./service-keys.ts";
 import { byAge, isLive } from "./slots.ts";
 
@@ -44,7 +45,7 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
   const tasks = [...view.table("tasks").by("node", node.id)].sort(byAge);
   for (const task of tasks) {
     const mayContinue = isLive(task) || isSuspended(task);
-    if (!isOnNode(task) || !mayContinue || task.attached !== undefined) continue;
+    if (!isOnNode(task) || !mayContinue || task.attached !== undefined || task.isEvicted) continue;
     const service = view.table("services").get(task.serviceId);
     const placement = (service?.spec.task ?? task.spec).placement;
     const reserved = task.spec.reservations ?? noResources;
@@ -54,6 +55,10 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
     if (meetsConstraints(placement, node) && fits) {
       free = subtract(free, reserved);
       freeGeneric = subtractResources(freeGeneric, task.genericResources);
+      continue;
+    }
+    if (isExclusiveTask(task, view)) {
+      groups.push([updateRow("tasks", task, { isEvicted: true })]);
       continue;
     }
     const status: TaskStatus = {

@@ -10,6 +10,7 @@ import type { ActionGroup } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { mayAbandonTasks, orphanAfterMs } from "../silence-policy.ts";
 import { isOnNode } from "./enforcer.ts";
+import { hasLease, isExclusiveTask } from "./exclusive.ts";
 
 /** The controller's keys are node IDs, including those of removed nodes. */
 export const orphanController: Controller = {
@@ -32,7 +33,10 @@ export const orphanController: Controller = {
     const node = view.table("nodes").get(key);
     if (!isLost(node)) return noChange;
     const tasks = [...view.table("tasks").by("node", key)].filter(isOnNode);
-    return markOrphaned(node === undefined ? tasks : tasks.filter((task) => !canResume(task)), now);
+    // A task with a lease ends when the lease expires. Other exclusive tasks wait for an operator.
+    const isOrphan = (task: Task): boolean =>
+      node === undefined ? !hasLease(task) : !canResume(task) && !isExclusiveTask(task, view);
+    return markOrphaned(tasks.filter(isOrphan), now);
   },
 };
 

@@ -10,6 +10,7 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { Action, Change, View } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
+import { hasLease } from "./exclusive.ts";
 import { defaultTaskHistoryLimit } from "./limits.ts";
 import { countsAsAttempt } from "./restart.ts";
 import { setDesiredState } from "./rows.ts";
@@ -174,6 +175,8 @@ function findFirstUpdateTask(slot: Slot, service: Service): Task | null {
 /** Returns whether the task has ended, will never run, or is on a node that was removed. */
 function isRemovable(task: Task, view: View): boolean {
   if (isTerminal(task.status.state) || isBefore(task.status.state, "assigned")) return true;
+  // A removed node may run the task until its lease expires.
+  if (hasLease(task)) return false;
   return task.nodeId === null || view.table("nodes").get(task.nodeId) === undefined;
 }
 

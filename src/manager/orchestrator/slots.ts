@@ -125,12 +125,13 @@ export function stoppingTasks(slot: Slot, view: View): readonly Task[] {
 export function nodeLossReason(
   task: Task,
   view: View,
-): "gone" | "down" | "drain" | "shutdown" | null {
+): "gone" | "down" | "drain" | "shutdown" | "evicted" | null {
   if (task.nodeId === null) return null;
   const node = view.table("nodes").get(task.nodeId);
   if (node === undefined) return "gone";
   if (isBefore(task.status.state, "assigned") && isStickyTask(task, view)) return null;
   if (node.state === "down") return "down";
+  if (task.isEvicted === true) return "evicted";
   if (node.spec.availability === "drain") {
     return servesUntilReplaced(task, view, usesStartFirstOnDrain) ? null : "drain";
   }

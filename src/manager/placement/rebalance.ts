@@ -6,6 +6,7 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
+import { isExclusive } from "../../model/exclusive.ts";
 import { isSticky, parseAffinityRules, rebalanceMode } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
@@ -128,6 +129,8 @@ function movableTask(view: View, service: Service, slot: Slot, now: InstantMs): 
   // The orchestrator already moves tasks off a drained node.
   if (node?.state !== "ready" || node.spec.availability === "drain") return null;
   if (parseAffinityRules(service.spec.labels).binpack || isSticky(service.spec)) return null;
+  // A move starts the replacement first, which an exclusive service does not allow.
+  if (isExclusive(service.spec.labels)) return null;
   if (!isRunning || isDirty(task, service, view) || hasNamedVolume(task)) return null;
   // Do not retry a failed move immediately.
   const failedRecently = slot.tasks.some(

@@ -1,0 +1,19 @@
+/** Determines the feature level that a task needs on its node. */
+import { isExclusive } from "../model/exclusive.ts";
+import { type FeatureLevel, featureLevels } from "../model/feature-level.ts";
+import type { Task } from "../model/task.ts";
+
+export interface RequiredFeature {
+  readonly level: FeatureLevel;
+  /** Completes the sentence "the node does not support ...". */
+  readonly name: string;
+}
+
+const exclusive: RequiredFeature = { level: featureLevels.storage, name: "shoal.exclusive" };
+
+/** Returns the task's feature with the highest level, or null if every release can run the task. */
+export function findRequiredFeature(
+  task: Pick<Task, "serviceLabels" | "spec">,
+): RequiredFeature | null {
+  return isExclusive(task.serviceLabels) ? exclusive : null;
+}
