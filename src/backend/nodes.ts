@@ -36,6 +36,8 @@ export interface NodeBackend {
   forecast(lostNodes: readonly string[], signal: AbortSignal): Promise<LossForecast>;
   update(reference: string, version: number, spec: NodeSpec): Promise<void>;
   remove(reference: string, force: boolean): Promise<void>;
+  /** Marks the exclusive tasks of a node that is off as stopped, and returns their names. */
+  fence(reference: string): Promise<readonly string[]>;
 }
 
 /**

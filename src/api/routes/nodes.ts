@@ -93,6 +93,13 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     },
   );
 
+  routes.post(
+    "/shoal/v1/nodes/:id/fence",
+    { action: "update", resource: "node" },
+    async (request, reply) =>
+      sendJson(reply, { Tasks: await backend.nodes.fence(pathParameter(request, "id")) }),
+  );
+
   routes.delete("/nodes/:id", { action: "delete", resource: "node" }, async (request, reply) => {
     await backend.nodes.remove(pathParameter(request, "id"), getQuery(request).flag("force"));
     return sendEmpty(reply, 200);

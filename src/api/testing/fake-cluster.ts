@@ -34,6 +34,7 @@ export function fakeCluster(
         { nodeId: ids.node, leader: true, reachability: "reachable", address: "192.0.2.1:2377" },
       ],
       forecast: async (lostNodes) => ({ keepsMajority: lostNodes.length < 2, tasks: [] }),
+      fence: async (reference) => [`db.1.${node(reference).id}`],
       loads: async () =>
         new Map(
           state.nodes.map(({ id }, index) => [

@@ -1,4 +1,4 @@
-/** The `shoal node` commands: ls, ps, inspect, update, drain, promote, demote and rm. */
+/** The `shoal node` commands: ls, ps, inspect, update, drain, fence, promote, demote and rm. */
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
@@ -167,6 +167,23 @@ const drain: CommandSpec = {
   },
 };
 
+const fence: CommandSpec = {
+  name: "fence",
+  usage: "NODE [NODE...]",
+  summary: "Declare that nodes are powered off, so that their exclusive tasks are replaced",
+  arguments: [1, null],
+  run: async ({ cli, args }) =>
+    await forEach(cli, args, async (node) => {
+      const path = `/shoal/v1/nodes/${await resolveSelf(cli, node)}/fence`;
+      const { Tasks: tasks } = await cli
+        .engine()
+        .unversionedJson<{ Tasks: string[] }>("POST", path);
+      if (tasks.length === 0) printLine(cli, `Node ${node} has no exclusive tasks.`);
+      for (const task of tasks)
+        printLine(cli, `Task ${task} on node ${node} is marked as stopped.`);
+    }),
+};
+
 const promote: CommandSpec = {
   name: "promote",
   usage: "NODE [NODE...]",
@@ -213,7 +230,7 @@ const rm: CommandSpec = {
 export const nodeGroup: GroupSpec = {
   name: "node",
   summary: "Manage Swarm nodes",
-  commands: [demote, drain, inspect, ls, promote, ps, rm, update],
+  commands: [demote, drain, fence, inspect, ls, promote, ps, rm, update],
 };
 
 async function resolveSelf(cli: Cli, reference: string): Promise<string> {

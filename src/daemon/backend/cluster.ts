@@ -11,6 +11,7 @@ import { filterInSteps, type Steps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { planRootChange } from "../../manager/ca/root-rotation.ts";
 import { commit } from "../../manager/control/commit.ts";
+import { fenceNode } from "../../manager/control/fence.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { removeNode, updateNode } from "../../manager/control/nodes.ts";
 import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
@@ -18,6 +19,7 @@ import { requireCluster, updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { isDirty } from "../../manager/orchestrator/dirty.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
+import { taskName } from "../../model/task.ts";
 import { readPinned } from "../../store/pinned-reads.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { simulateLoss } from "./forecast.ts";
@@ -153,6 +155,10 @@ export function createClusterBackend(
       const { manager, view } = await linearizedState();
       await waitForDemotion(manager, lookUp(view, "nodes", reference).id, clock);
       await change(reference, (view) => removeNode(view, reference, force));
+    },
+    async fence(reference) {
+      const { tasks } = await change(reference, (view) => fenceNode(view, reference, clock.now()));
+      return tasks.map(taskName);
     },
   };
 

@@ -5,6 +5,7 @@
 
 import type { PlacementBackend, RebalanceView } from "../../backend/services.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import type { Steps } from "../../lib/steps.ts";
@@ -12,6 +13,7 @@ import { lookUp } from "../../manager/control/lookup.ts";
 import { withName } from "../../manager/control/service-name.ts";
 import { countMoves, planRebalance, type ServiceMove } from "../../manager/placement/rebalance.ts";
 import { predictPlacement } from "../../manager/placement/trial.ts";
+import { isExclusive } from "../../model/exclusive.ts";
 import type { Service } from "../../model/service.ts";
 import { formatSlot } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -76,10 +78,16 @@ interface Plan {
   readonly moves: readonly ServiceMove[];
 }
 
-/** Resolves service references. An empty list selects all services. */
+/** Resolves service references. An empty list selects all services. Throws for an exclusive service. */
 function resolveServices(view: View, references: readonly string[]): readonly Service[] {
   if (references.length === 0) return [...view.table("services").all()];
-  return [...new Set(references.map((reference) => lookUp(view, "services", reference)))];
+  const services = [...new Set(references.map((reference) => lookUp(view, "services", reference)))];
+  const name = services.find(({ spec }) => isExclusive(spec.labels))?.spec.name;
+  if (name === undefined) return services;
+  throw failure(
+    "invalid",
+    `cannot rebalance service ${name}: rebalancing starts the new task first, which shoal.exclusive does not allow; run "docker service update --force ${name}" instead`,
+  );
 }
 
 function getNodeName(view: View, nodeId: string): string {
