@@ -95,7 +95,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
 
   routes.post(
     "/shoal/v1/nodes/:id/fence",
-    { action: "update", resource: "node" },
+    { action: "administer", resource: "node" },
     async (request, reply) =>
       sendJson(reply, { Tasks: await backend.nodes.fence(pathParameter(request, "id")) }),
   );
