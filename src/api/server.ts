@@ -24,13 +24,13 @@ import { containerFileRoutes } from "./routes/container-files.ts";
 import { containerWatchRoutes } from "./routes/container-watch.ts";
 import { containerRoutes } from "./routes/containers.ts";
 import { diskUsageRoutes } from "./routes/disk-usage.ts";
-import { emptyListRoutes } from "./routes/empty-lists.ts";
 import { execRoutes } from "./routes/execs.ts";
 import { imageRoutes } from "./routes/images.ts";
 import { joinTokenRoutes } from "./routes/join-tokens.ts";
 import { networkRoutes } from "./routes/networks.ts";
 import { nodeRoutes } from "./routes/nodes.ts";
 import { placementRoutes } from "./routes/placement.ts";
+import { pluginRoutes } from "./routes/plugins.ts";
 import { registryRoutes } from "./routes/registry.ts";
 import { secretRoutes } from "./routes/secrets.ts";
 import { serviceRoutes } from "./routes/services.ts";
@@ -65,7 +65,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   execRoutes,
   secretRoutes,
   volumeRoutes,
-  emptyListRoutes,
+  pluginRoutes,
   unsupportedRoutes,
 ];
 

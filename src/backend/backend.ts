@@ -8,6 +8,7 @@ import type { ContainerBackend } from "./containers.ts";
 import type { ImageBackend } from "./images.ts";
 import type { NetworkBackend } from "./networks.ts";
 import type { NodeBackend } from "./nodes.ts";
+import type { PluginBackend } from "./plugins.ts";
 import type { RegistryBackend } from "./registry.ts";
 import type { SecretBackend } from "./secrets.ts";
 import type {
@@ -39,6 +40,7 @@ export interface Backend {
   readonly builds: BuildBackend;
   readonly containers: ContainerBackend;
   readonly volumes: VolumeBackend;
+  readonly plugins: PluginBackend;
   readonly taskContainers: TaskContainerLocator;
   readonly dashboard: DashboardBackend;
 }

@@ -30,6 +30,8 @@ export interface LocalSwarm {
   readonly warnings: readonly string[];
 }
 export interface SystemInfo {
+  /** The names of the volume plugins that are available. */
+  readonly volumePlugins?: readonly string[];
   /**
    * The configured addresses of `host-gateway`. If absent or empty, the default address is used.
    */

@@ -3,7 +3,13 @@ import type { Volume, VolumeSpec } from "../model/volume.ts";
 
 /** The operations on this node's volumes. Volumes are referenced by their full name. */
 export interface VolumeBackend {
+  /** Lists the local volumes. */
   list(): Promise<readonly Volume[]>;
+  /** Lists the volumes of plugins, with a warning for each plugin that did not respond. */
+  listFromPlugins(): Promise<{
+    readonly volumes: readonly Volume[];
+    readonly warnings: readonly string[];
+  }>;
   get(name: string): Promise<Volume>;
   /**
    * Creates a volume, or returns the existing volume with that name unchanged. If the name is

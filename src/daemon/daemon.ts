@@ -32,6 +32,7 @@ import { createClusterBackend } from "./backend/cluster.ts";
 import { createEngineBackend, taskLogLines } from "./backend/engine.ts";
 import { createLocalNetworks } from "./backend/local-networks.ts";
 import { createSwarmLogs } from "./backend/logs.ts";
+import { createPluginBackend } from "./backend/plugins.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
@@ -116,6 +117,7 @@ export async function startDaemon(
       await api.close();
       await swarm.stop();
       nodeEngine.networks.stop();
+      nodeEngine.plugins.close();
       nodeEngine.engine.close();
       await registries.close();
       nodeEngine.native.close();
@@ -163,7 +165,7 @@ async function openNode(
     clock,
     random,
     log,
-    describe: (place) => describeNode(config, host, place, encryption, nodeEngine.ownNetworks),
+    describe: (place) => describeNode(config, host, place, encryption, nodeEngine),
     openAgent: (options) => worker.openAgent(sources.withImageLookup(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.handleRequest(...request),
@@ -174,6 +176,7 @@ async function openNode(
     onFatal,
   });
   openedSwarm = swarm;
+  nodeEngine.plugins.onChange(worker.refreshDescription);
   swarm.onManager(createSwarmEvents(engine.events).follow);
   swarm.onManager((manager) => metrics?.follow(manager));
   const autoJoin =
@@ -203,13 +206,15 @@ async function createBackend(
   const { native, images, files, commit, engine, networks } = nodeEngine;
   const { dataRoot } = config;
   const info = async () => {
+    const volumePlugins = await nodeEngine.plugins.availableNames();
     const [copies, engineWarnings] = await Promise.all([
       listSafetyCopies(dataRoot),
       nodeEngine.warnings(),
     ]);
     const warnings = [...(autoJoin?.warnings() ?? []), ...shutdown.warnings(), ...engineWarnings];
     const status = { appArmor: nodeEngine.appArmor.isActive, copies, warnings };
-    return systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
+    const node = systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
+    return { ...node, volumePlugins };
   };
   const builds = await openBuilder({
     ...builderDependencies(nodeEngine, host.architecture),
@@ -223,6 +228,15 @@ async function createBackend(
   return {
     dashboard,
     registry: sources.registry,
+    plugins: createPluginBackend({
+      managed: nodeEngine.plugins.managed,
+      store: nodeEngine.plugins.store,
+      native: nodeEngine.retryingNative,
+      client: registries,
+      architecture: host.architecture,
+      clock,
+      random,
+    }),
     builds: metrics?.countedBuilds(builds) ?? builds,
     taskContainers: createTaskContainerLocator(swarm, engine),
     ...local,

@@ -45,6 +45,7 @@ import { findApiSocket } from "./api-sockets.ts";
 import { createAttachmentClient } from "./attachment-managers.ts";
 import { type Config, version } from "./config/config.ts";
 import { scanDataRoot } from "./data-root-warnings.ts";
+import { NodePlugins } from "./node-plugins.ts";
 import { openNetworks } from "./open-networks.ts";
 
 export interface EngineOptions {
@@ -71,6 +72,7 @@ export interface NodeEngine {
   readonly networks: NodeNetworks;
   readonly records: ContainerRecords;
   readonly engine: Engine;
+  readonly plugins: NodePlugins;
   readonly appArmor: AppArmor;
   readonly files: ContainerFiles;
   readonly commit: ContainerBackend["commit"];
@@ -133,6 +135,20 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   const appArmor = new AppArmor(log);
   const appArmorProfile = (requested: string) => appArmor.resolve(requested);
   await appArmorProfile(defaultAppArmorProfile);
+  const host = {
+    ...createHostFacts({ apiSocket, dataRoot }),
+    resolvConf,
+    gateway: networks.hostGateway,
+    appArmorProfile,
+  };
+  const plugins = new NodePlugins({
+    ...options,
+    native: retryingNative,
+    host,
+    baseLayer: records.baseLayer,
+    engine: () => engine,
+  });
+  await plugins.managed.load();
   const engine: Engine = createEngine({
     initPath: binary,
     native,
@@ -140,12 +156,9 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     records,
     volumes: createVolumeStore(dataRoot),
     logs: jsonFileLogs,
-    host: {
-      ...createHostFacts({ apiSocket, dataRoot }),
-      resolvConf,
-      gateway: networks.hostGateway,
-      appArmorProfile,
-    },
+    host,
+    volumePlugins: { drivers: plugins.drivers, store: plugins.volumeStore },
+    isPlugin: (containerId) => plugins.managed.list().some(({ id }) => id === containerId),
     networks: networks.containers,
     readFile: (id, path) => readSmallFile(files, id, path),
     clock,
@@ -156,6 +169,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     defaults: config.containerDefaults,
   });
   await Promise.all([engine.open(), firewall.start()]);
+  plugins.start();
   const foreignFiles = await scanDataRoot(dataRoot, engine.volumes.foreignPaths, log);
   const files = createContainerFiles({
     native: retryingNative,
@@ -164,6 +178,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     records,
     mountDirectory: join(execRoot, "roots"),
     holdVolumes: (container) => engine.volumes.mountForCopy(container),
+    describeMounts: (container) => engine.volumes.describeMounts(container),
   });
 
   const commit = createCommit({
@@ -184,6 +199,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     networks,
     records,
     engine,
+    plugins,
     appArmor,
     files,
     commit,
@@ -191,6 +207,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     warnings: async () => [
       ...firewall.warnings(),
       ...engine.warnings(),
+      ...plugins.warnings(),
       ...appArmor.warnings(),
       ...bridge.warnings,
       ...networks.warnings(),
@@ -233,7 +250,7 @@ export async function describeNode(
   host: HostInfo,
   { dataPathAddress, peers, isAlone }: NodeNetworkContext,
   encryptionProblem: () => Promise<string | null>,
-  ownNetworks: Pick<LocalNetworkStore, "bridgeNames">,
+  { ownNetworks, plugins }: Pick<NodeEngine, "ownNetworks" | "plugins">,
 ): Promise<NodeDescription> {
   const { isExternal, mtu } = await inspectDataPath(dataPathAddress, peers);
   // ESP in transport mode does not survive address translation. A single node sends no ESP.
@@ -242,6 +259,7 @@ export async function describeNode(
       ? `its data path address ${dataPathAddress} is not assigned to any of its interfaces, and encrypted networks do not work through NAT`
       : null;
   const ownBridges = ownNetworks.bridgeNames();
+  const volumeDrivers = await plugins.statuses();
   return {
     hostname: config.nodeName ?? systemHostname(),
     os: "linux",
@@ -257,6 +275,7 @@ export async function describeNode(
     nameServers: readNameServers([]),
     encryptionProblem: natProblem ?? (await encryptionProblem()),
     featureLevel: currentLevel,
+    ...(volumeDrivers.length > 0 && { volumeDrivers }),
   };
 }
 

@@ -24,6 +24,8 @@ export interface WorkerOpener {
   openAgent(options: AgentOptions): Promise<AgentHandle>;
   /** Returns the networks of this node's tasks. */
   networks(): Promise<readonly Network[]>;
+  /** Sends the node's description to the managers if it has changed. */
+  refreshDescription(): void;
 }
 
 /** Nothing runs until the agent returned by openAgent() is started. */
@@ -39,6 +41,7 @@ export function createWorkerOpener(dependencies: {
   let agent: Agent | null = null;
   return {
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
+    refreshDescription: () => agent?.describe(),
     async openAgent(options) {
       const db = await openWorkerDb(options.databaseDirectory);
       let resolveConnected: () => void = () => {};

@@ -37,13 +37,16 @@ import { retryingCore } from "./retrying-core.ts";
 import { VolumeFreezer } from "./volumes/freeze.ts";
 import { withCurrentPaths } from "./volumes/mount-points.ts";
 import type { VolumeStore } from "./volumes/volume-store.ts";
-import { Volumes } from "./volumes/volumes.ts";
+import { Volumes, type VolumesOptions } from "./volumes/volumes.ts";
 
 export interface EngineOptions {
   readonly native: NativeCore;
   readonly images: ImageStore;
   readonly records: ContainerRecords;
   readonly volumes: VolumeStore;
+  readonly volumePlugins?: VolumesOptions["plugins"];
+  /** Returns true if a container in the core belongs to a managed plugin. */
+  readonly isPlugin?: (containerId: string) => boolean;
   readonly logs: ContainerLogs;
   readonly host: HostFacts;
   readonly readFile: ReadContainerFile;
@@ -129,6 +132,8 @@ export interface Engine {
    * is in progress.
    */
   blockStarts(): Promise<void>;
+  /** Stops a running task's container, so that the task fails with `error`. */
+  stopWithError(id: string, error: string): Promise<void>;
   /** Kills the container immediately and waits for it to exit. */
   kill(id: string): Promise<void>;
   /**
@@ -188,6 +193,7 @@ class NativeEngine implements Engine {
     this.#table = new ContainerTable(this.events);
     this.volumes = new Volumes({
       store: options.volumes,
+      plugins: options.volumePlugins,
       containers: () => this.#table.containers(),
       events: this.events,
       clock: options.clock,
@@ -339,6 +345,13 @@ class NativeEngine implements Engine {
     await this.#stopper.stop(id, graceMs, signal);
   }
 
+  async stopWithError(id: string, error: string): Promise<void> {
+    const entry = this.#table.find(id);
+    if (entry?.container.state !== "running" || entry.container.error !== "") return;
+    this.#table.change(entry, { error });
+    await this.stop(id, null);
+  }
+
   blockStarts(): Promise<void> {
     return this.#standalone.blockStarts();
   }
@@ -449,6 +462,7 @@ class NativeEngine implements Engine {
     );
     this.#unrecordedPids.clear();
     for (const coreContainer of containers) {
+      if (this.#options.isPlugin?.(coreContainer.containerId)) continue;
       const entry = this.#table.find(coreContainer.containerId);
       if (entry !== undefined) {
         if (entry.container.host === undefined)

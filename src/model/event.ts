@@ -7,6 +7,7 @@ export interface EngineEvent {
     | "image"
     | "network"
     | "node"
+    | "plugin"
     | "secret"
     | "service"
     | "task"

@@ -4,6 +4,7 @@
  */
 import type { GenericResource, Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
+import type { VolumeDriverStatus } from "./volume-driver.ts";
 
 export type NodeRole = "worker" | "manager";
 export type Availability = "active" | "pause" | "drain";
@@ -50,6 +51,8 @@ export interface NodeDescription {
   readonly encryptionProblem?: string | null;
   /** Absent in the first two releases. Read it with the functions of feature-level.ts. */
   readonly featureLevel?: number;
+  /** The volume plugins on the node. Absent if it has none. */
+  readonly volumeDrivers?: readonly VolumeDriverStatus[];
 }
 /** A node's resource utilization. Each value is between 0 and 1. */
 export interface NodeLoad {

@@ -4,13 +4,14 @@ import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Labels } from "./stored.ts";
 import type { VolumeOptions } from "./task.ts";
+import { isLocalDriver } from "./volume-driver.ts";
 
 export interface VolumeSpec {
   readonly name: string;
   readonly labels: Labels;
   /**
    * The mount(8) options `type`, `device` and `o`. Without options, the volume is a plain
-   * directory.
+   * directory. The options of a plugin's volume are passed to the plugin.
    */
   readonly options: Readonly<Record<string, string>>;
 }
@@ -23,6 +24,12 @@ export interface Volume extends VolumeSpec {
    * removed explicitly.
    */
   readonly containerId: string | null;
+  /** The plugin that provides the volume. Absent for a local volume. */
+  readonly driver?: string;
+  /** `global` if the plugin provides the same volume on every node. */
+  readonly scope?: "local" | "global";
+  /** The details that the plugin reports when the volume is inspected. */
+  readonly status?: Readonly<Record<string, unknown>>;
 }
 
 /** The label that identifies anonymous volumes for `docker volume ls` and `docker volume prune`. */
@@ -43,12 +50,18 @@ export function isVolumeName(name: string): boolean {
   return name.length <= nameLengthMax && namePattern.test(name);
 }
 
-/**
- * Throws ShoalError with Docker's message. The code is "not-found" for an unknown driver and
- * "invalid" otherwise.
- */
+/** Throws Docker's error for a missing plugin unless `driver` is the local driver. */
+export function requireLocalDriver(driver: string, name: string): void {
+  if (isLocalDriver(driver)) return;
+  throw failure(
+    "not-found",
+    `create ${name}: error looking up volume plugin ${driver}: plugin "${driver}" not found`,
+  );
+}
+
+/** Throws ShoalError("invalid") with Docker's message. A plugin validates its own names and options. */
 export function validateVolume(driver: string, spec: VolumeSpec): void {
-  if (spec.name.length < 2) {
+  if (spec.name.length < 2 && isLocalDriver(driver)) {
     throw failure(
       "invalid",
       `create ${spec.name}: volume name is too short, names should be at least two alphanumeric characters`,
@@ -62,10 +75,11 @@ export function validateVolume(driver: string, spec: VolumeSpec): void {
  * `validateVolume`.
  */
 export function validateMountedVolume(driver: string, { name, options }: VolumeSpec): void {
-  if (!["", "local", "default"].includes(driver)) {
+  if (!isLocalDriver(driver)) {
+    if (Math.max(name.length, driver.length) <= nameLengthMax) return;
     throw failure(
-      "not-found",
-      `create ${name}: error looking up volume plugin ${driver}: plugin "${driver}" not found`,
+      "invalid",
+      `the names of a volume and its driver must not be longer than ${nameLengthMax} characters`,
     );
   }
   if (!isVolumeName(name)) {

@@ -16,6 +16,7 @@ import {
 import type { Candidate } from "./candidate.ts";
 import { firstUnmet, nodeValue } from "./constraint.ts";
 import type { Platform, TaskRequirements } from "./task-requirements.ts";
+import { volumeDriverFilter } from "./volume-driver-filter.ts";
 
 export interface NodeFilter {
   readonly name: string;
@@ -164,6 +165,7 @@ export const filters: readonly NodeFilter[] = [
   constraints,
   platform,
   encryption,
+  volumeDriverFilter,
   release,
   hostPort,
   maxReplicas,

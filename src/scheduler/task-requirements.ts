@@ -4,6 +4,7 @@ import { type Constraint, parseConstraints } from "../model/constraint.ts";
 import { type AffinityRules, parseAffinityRules } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
+import { listRequiredDrivers } from "../model/volume-driver.ts";
 import { groupKey, hostPortKeys, incrementCount } from "./node-view.ts";
 import { findRequiredFeature, type RequiredFeature } from "./required-feature.ts";
 
@@ -32,6 +33,8 @@ export interface TaskRequirements {
   readonly hostPorts: readonly string[];
   /** True if the task is attached to an encrypted network. */
   readonly isEncrypted: boolean;
+  /** The volume plugins that the task's mounts name. */
+  readonly volumeDrivers: readonly string[];
   /** The feature that the node's release must support, or null. */
   readonly feature: RequiredFeature | null;
   /** The number of recent failures of the task's slot, by node ID. */
@@ -72,6 +75,7 @@ export function taskRequirements(
     hostPorts: hostPortKeys(task),
     isEncrypted: task.attachments.some(({ encrypted }) => encrypted === true),
     feature: findRequiredFeature(task),
+    volumeDrivers: listRequiredDrivers(task.spec.container.mounts),
     failuresByNode,
   };
 }
@@ -85,7 +89,14 @@ export function requirementsKey(requirements: TaskRequirements): string {
   const { genericReservations, constraints, platforms, spreadOver, hostPorts } = requirements;
   const level = requirements.feature === null ? "" : ` level ${requirements.feature.level}`;
   const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${requirements.isEncrypted ? " encrypted" : ""}`;
-  const lists = [genericReservations, constraints, platforms, spreadOver, hostPorts];
+  const lists = [
+    requirements.volumeDrivers,
+    genericReservations,
+    constraints,
+    platforms,
+    spreadOver,
+    hostPorts,
+  ];
   // This is the fast path for most services, which have no other requirements.
   if (constraintError === null && lists.every((list) => list.length === 0)) return size;
   return `${size} ${JSON.stringify([constraintError, ...lists])}`;

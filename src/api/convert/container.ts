@@ -152,7 +152,7 @@ function writeMountPoint(mount: MountPoint, mode: string): object {
   const { kind, source, target, readOnly, propagation, hostPath } = mount;
   return {
     Type: kind,
-    ...(kind === "volume" && { Name: source, Driver: "local" }),
+    ...(kind === "volume" && { Name: source, Driver: mount.driver ?? "local" }),
     Source: hostPath ?? (source === null ? "" : posix.resolve("/", source)),
     Destination: posix.resolve("/", target),
     Mode: mode,

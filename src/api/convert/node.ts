@@ -93,7 +93,12 @@ function writeDescription(description: NodeDescription | null, cluster: Cluster 
     Engine: {
       EngineVersion: description.engineVersion,
       ...omitEmpty({ Labels: description.engineLabels }),
-      Plugins: plugins,
+      Plugins: [
+        ...plugins,
+        ...(description.volumeDrivers ?? [])
+          .filter(({ problem }) => problem === undefined)
+          .map(({ name }) => ({ Type: "Volume", Name: name })),
+      ],
     },
     TLSInfo: tls,
   };

@@ -95,7 +95,7 @@ export function writeInfo(
     ],
     DockerRootDir: info.dataRoot,
     Plugins: {
-      Volume: ["local"],
+      Volume: ["local", ...(info.volumePlugins ?? [])],
       Network: ["bridge", "host", "macvlan", "null", "overlay"],
       Authorization: [],
       Log: logDrivers,

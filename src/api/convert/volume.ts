@@ -28,11 +28,12 @@ export function writeVolume(volume: Volume): object {
   const { name, labels, options, mountpoint, createdAt } = volume;
   return {
     CreatedAt: formatTime(createdAt).replace(/\.\d+/, ""),
-    Driver: "local",
+    Driver: volume.driver ?? "local",
     Labels: Object.keys(labels).length === 0 ? null : labels,
     Mountpoint: mountpoint,
     Name: name,
     Options: Object.keys(options).length === 0 ? null : options,
-    Scope: "local",
+    Scope: volume.scope ?? "local",
+    ...(Object.keys(volume.status ?? {}).length > 0 && { Status: volume.status }),
   };
 }

@@ -7,32 +7,20 @@ import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Method, RouteTable } from "../route-table.ts";
 
 /** The methods and paths as they appear in the Engine API reference. */
-const operations: readonly (readonly [Method, string])[] = [
-  ["PUT", "/volumes/{name}"],
-  ["GET", "/plugins/privileges"],
-  ["POST", "/plugins/pull"],
-  ["POST", "/plugins/create"],
-  ["POST", "/plugins/{name}/enable"],
-  ["POST", "/plugins/{name}/disable"],
-  ["POST", "/plugins/{name}/upgrade"],
-  ["POST", "/plugins/{name}/push"],
-  ["POST", "/plugins/{name}/set"],
-  ["DELETE", "/plugins/{name}"],
-];
+const operations: readonly (readonly [Method, string])[] = [["PUT", "/volumes/{name}"]];
 
 export function unsupportedRoutes(routes: RouteTable): void {
   for (const [method, path] of operations) {
-    const resource = path.startsWith("/volumes") ? "volume" : "plugin";
     const pattern = path.replaceAll(/\{(\w+)\}/g, ":$1");
-    routes.add({ method, path: pattern, action: "update", resource }, async () => {
+    routes.add({ method, path: pattern, action: "update", resource: "volume" }, async () => {
       throw unsupported(method, path);
     });
   }
 }
 
 /**
- * Creates a "not-implemented" error such as "plugins/pull is not supported by this version of
- * shoal".
+ * Creates a "not-implemented" error such as "PUT volumes/{name} is not supported by this
+ * version of shoal".
  */
 export function unsupported(method: Method, path: string): ShoalError {
   const verb = method === "POST" ? "" : `${method} `;

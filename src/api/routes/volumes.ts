@@ -28,7 +28,8 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
     const filters = parseFilters(getQuery(request).get("filters"), listFilters);
     const dangling = booleanFilter(filters, "dangling");
     const usedVolumeNames = dangling === null ? null : volumesInUse(await containers.list());
-    const all = await volumes.list();
+    const fromPlugins = await volumes.listFromPlugins();
+    const all = [...(await volumes.list()), ...fromPlugins.volumes];
     const names = all.map(({ name }) => name);
     const matchesName = await patternFilter(filters, "name", names);
     const matching = all.filter(
@@ -37,7 +38,7 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
         volumeMatches(volume, filters) &&
         (usedVolumeNames === null || usedVolumeNames.has(volume.name) !== dangling),
     );
-    return sendJson(reply, { Volumes: matching.map(writeVolume), Warnings: [] });
+    return sendJson(reply, { Volumes: matching.map(writeVolume), Warnings: fromPlugins.warnings });
   });
 
   routes.get("/volumes/:name", { action: "inspect", resource: "volume" }, async (request, reply) =>
@@ -83,8 +84,8 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
   );
 }
 
-function volumeMatches({ labels }: Volume, filters: Filters): boolean {
-  return matchesExactly(filters, "driver", "local") && matchesLabels(filters, "label", labels);
+function volumeMatches({ labels, driver = "local" }: Volume, filters: Filters): boolean {
+  return matchesExactly(filters, "driver", driver) && matchesLabels(filters, "label", labels);
 }
 
 /** Returns the names of the volumes that are mounted by any container, including stopped ones. */

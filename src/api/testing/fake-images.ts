@@ -2,7 +2,7 @@
 
 import type { Backend } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
-import { validateVolume } from "../../model/volume.ts";
+import { requireLocalDriver, validateVolume } from "../../model/volume.ts";
 import { aVolume, type FakeState, ids } from "./fake-state.ts";
 
 /** `record` is called with the name and arguments of each call. */
@@ -71,6 +71,7 @@ export function fakeImages(
     },
     volumes: {
       list: async () => state.volumes,
+      listFromPlugins: async () => ({ volumes: [], warnings: [] }),
       get: async (name) => {
         const found = state.volumes.find((volume) => volume.name === name);
         if (found === undefined) throw failure("not-found", `get ${name}: no such volume`);
@@ -78,6 +79,7 @@ export function fakeImages(
       },
       create: async (driver, spec) => {
         validateVolume(driver, spec);
+        requireLocalDriver(driver, spec.name);
         record("volumes.create", spec);
         return aVolume(spec.name, spec);
       },

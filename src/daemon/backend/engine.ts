@@ -39,15 +39,17 @@ export function createEngineBackend(options: {
     images,
     volumes: {
       list: async () => engine.volumes.list(),
-      get: async (name) => engine.volumes.get(name),
+      listFromPlugins: async () =>
+        (await engine.volumes.plugins?.catalog.list()) ?? { volumes: [], warnings: [] },
+      get: (name) => engine.volumes.inspect(name),
       create: (driver, spec) => engine.volumes.create(driver, spec),
       remove: (name, force) => engine.volumes.remove(name, force),
       prune: (names) => engine.volumes.prune(names),
       diskUsageBytes: (volume) => engine.volumes.diskUsage(volume),
     },
     containers: {
-      list: () => engine.list(),
-      get: (reference) => engine.get(reference),
+      list: async () => (await engine.list()).map((item) => engine.volumes.describeMounts(item)),
+      get: async (reference) => engine.volumes.describeMounts(await engine.get(reference)),
       logs: (reference, query) => engine.logs(reference, query),
       execs: engine.execs,
       control: engine.control,

@@ -8,7 +8,7 @@ import type { CreateRequest } from "../../backend/containers.ts";
 import { platformProblem } from "../../image/format/config.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { namedAppArmorProfile, unconfinedProfile } from "../../model/apparmor.ts";
-import type { Container } from "../../model/container.ts";
+import type { Container, MountPoint } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import type { Image } from "../../model/image.ts";
 import { withDefaultLog } from "../../model/log-options.ts";
@@ -179,7 +179,8 @@ export class ContainerCreator {
       await context.records.save(container, true);
       const layers = context.images.layerDirectories(image);
       for (const mount of container.mounts) {
-        if (mount.kind === "volume") await volumes.prepare(container.id, mount, layers);
+        if (mount.kind !== "volume") continue;
+        await volumes.prepare(container.id, withDefaultDriver(container, mount), layers);
       }
       table.publish(container.id, "create", {});
     } catch (error) {
@@ -189,6 +190,15 @@ export class ContainerCreator {
       throw notFoundToInvalid(error);
     }
   }
+}
+
+/** Applies `--volume-driver` to the volumes that the image declares. */
+function withDefaultDriver({ host, spec }: Container, mount: MountPoint): MountPoint {
+  const name = host?.volumeDriver ?? "";
+  const isRequested = spec.mounts.some(({ target }) => target === mount.target);
+  if (name === "" || !mount.isAnonymous || isRequested) return mount;
+  const driver = { name, options: {} };
+  return { ...mount, volume: { noCopy: false, subpath: "", labels: {}, driver } };
 }
 
 /**

@@ -211,6 +211,8 @@ export class TaskContainers {
       // is removed.
       log.error({ id, error: errorMessage(error) }, "recording an exit failed");
     }
+    // The container is kept for its logs, but its replacement may need the volume on another node.
+    await this.#options.volumes.plugins?.releaseAfterExit(entry.container);
     onExit(id);
     table.publish(id, "die", dieAttributes(entry.container));
     table.notify(entry);

@@ -9,6 +9,7 @@ import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import {
   anonymousLabel,
+  requireLocalDriver,
   type Volume,
   type VolumeSpec,
   validateMountedVolume,
@@ -17,6 +18,7 @@ import {
 } from "../../model/volume.ts";
 import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
+import { PluginVolumes, type PluginVolumesOptions } from "./plugin-volumes.ts";
 import type { PopulateRequest, VolumeStore } from "./volume-store.ts";
 
 /**
@@ -27,6 +29,8 @@ type Holder = string | symbol;
 
 export interface VolumesOptions {
   readonly store: VolumeStore;
+  /** If absent, only the local driver is available. */
+  readonly plugins?: Pick<PluginVolumesOptions, "drivers" | "store"> | undefined;
   /** Returns all containers. A volume cannot be removed while any of them refers to it. */
   readonly containers: () => readonly Container[];
   readonly events: EventLog;
@@ -37,6 +41,8 @@ export interface VolumesOptions {
 export class Volumes {
   /** The entries in the volumes directory that were not volumes when `open` ran. */
   foreignPaths: readonly string[] = [];
+  /** The volumes of plugins. `list`, `get`, `prune` and `diskUsage` cover only local volumes. */
+  readonly plugins: PluginVolumes | undefined;
   readonly #options: VolumesOptions;
   readonly #volumes = new Map<string, Volume>();
   /**
@@ -49,6 +55,14 @@ export class Volumes {
 
   constructor(options: VolumesOptions) {
     this.#options = options;
+    this.plugins =
+      options.plugins &&
+      new PluginVolumes({
+        ...options,
+        ...options.plugins,
+        locks: this.#volumeLocks,
+        isLocalVolume: (name) => this.#volumes.has(name),
+      });
   }
 
   /** Loads the volumes. Call it after all containers have been loaded. */
@@ -61,6 +75,7 @@ export class Volumes {
       this.#volumes.set(volume.name, { ...volume, containerId });
     }
     this.foreignPaths = foreign;
+    await this.plugins?.open();
   }
 
   list(): readonly Volume[] {
@@ -71,6 +86,17 @@ export class Volumes {
     const volume = this.#volumes.get(name);
     if (volume === undefined) throw failure("not-found", `get ${name}: no such volume`);
     return volume;
+  }
+
+  /** Like `get`, but also finds the volumes of plugins. */
+  async inspect(name: string): Promise<Volume> {
+    const volume = await this.plugins?.catalog.search(name);
+    return (volume && (await this.plugins?.catalog.inspect(volume))) ?? this.get(name);
+  }
+
+  /** Sets the driver and the current host path in the container's mounts of plugin volumes. */
+  describeMounts(container: Container): Container {
+    return this.plugins?.describeMounts(container) ?? container;
   }
 
   /**
@@ -87,10 +113,16 @@ export class Volumes {
           }
         : spec;
     validateVolume(driver, namedSpec);
+    if (this.plugins && (await this.plugins.handles(driver, namedSpec.name, spec.name === ""))) {
+      return await this.plugins.create(driver, namedSpec);
+    }
+    requireLocalDriver(driver, namedSpec.name);
     return await this.#volumeLocks.run(namedSpec.name, () => this.#getOrCreate(namedSpec, null));
   }
 
   async remove(name: string, force: boolean): Promise<void> {
+    const pluginVolume = await this.plugins?.catalog.search(name);
+    if (pluginVolume !== undefined) return await this.plugins?.remove(pluginVolume, force);
     if (force && !this.#volumes.has(name)) return;
     await this.#volumeLocks.run(name, async () => {
       const volume = this.get(name);
@@ -139,6 +171,9 @@ export class Volumes {
 
   /** Creates the volume for a new container's mount, and populates it from the image's `layers`. */
   async prepare(containerId: string, mount: MountPoint, layers: readonly string[]): Promise<void> {
+    if (this.plugins && (await this.plugins.handlesMount(mount))) {
+      return await this.plugins.prepare(containerId, mount, layers);
+    }
     await this.#volumeLocks.run(mount.source ?? "", async () => {
       const volume = await this.#getOrCreateForMount(containerId, mount);
       if (mount.volume?.noCopy) return;
@@ -166,6 +201,9 @@ export class Volumes {
     mount: MountPoint,
     layers: readonly string[],
   ): Promise<string> {
+    if (this.plugins && (await this.plugins.handlesMount(mount))) {
+      return await this.plugins.attach(container, mount, layers);
+    }
     const name = mount.source ?? "";
     const path = await this.#volumeLocks.run(name, async () => {
       const volume = await this.#getOrCreateForMount(container.id, mount);
@@ -188,8 +226,11 @@ export class Volumes {
    */
   async mountForCopy(container: Container): Promise<() => Promise<void>> {
     const holder = Symbol("copy");
-    const release = () =>
-      this.#forEachVolume(container, (volume) => this.#unmountIfUnused(volume, holder));
+    const releasePluginVolumes = await this.plugins?.mountForCopy(container);
+    const release = async () => {
+      await releasePluginVolumes?.();
+      await this.#forEachVolume(container, (volume) => this.#unmountIfUnused(volume, holder));
+    };
     for (const { kind, source } of container.mounts) {
       const volume = kind === "volume" ? this.#volumes.get(source ?? "") : undefined;
       if (volume === undefined) continue;
@@ -209,6 +250,7 @@ export class Volumes {
    * unless it is still in use.
    */
   async releaseAfterExit(container: Container): Promise<void> {
+    await this.plugins?.releaseAfterExit(container);
     await this.#forEachVolume(container, async (volume) => {
       this.#publish("unmount", volume.name, { container: container.id });
       await this.#unmountIfUnused(volume, container.id);
@@ -220,6 +262,7 @@ export class Volumes {
    * removed unless `keepsAnonymous` is set.
    */
   async detach(container: Container, keepsAnonymous: boolean): Promise<void> {
+    await this.plugins?.detach(container, keepsAnonymous);
     await this.#forEachVolume(container, async (volume) => {
       const { name } = volume;
       // A standalone container already published this event when it last exited.
@@ -239,6 +282,7 @@ export class Volumes {
 
   async #getOrCreateForMount(containerId: string, mount: MountPoint): Promise<Volume> {
     const { driver, spec } = volumeSpecForMount(mount.source ?? "", mount.volume);
+    requireLocalDriver(driver, spec.name);
     if (!this.#volumes.has(spec.name)) validateMountedVolume(driver, spec);
     const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
     return await this.#getOrCreate({ ...spec, labels }, mount.isAnonymous ? containerId : null);
@@ -292,8 +336,10 @@ export class Volumes {
     container: Container,
     operation: (volume: Volume) => Promise<void>,
   ): Promise<void> {
+    // A hung plugin may hold the locks of its volumes.
+    const pluginVolumes = this.plugins?.volumeNames(container) ?? [];
     for (const { kind, source } of container.mounts) {
-      if (kind !== "volume" || source === null) continue;
+      if (kind !== "volume" || source === null || pluginVolumes.includes(source)) continue;
       await this.#volumeLocks
         .run(source, async () => {
           const volume = this.#volumes.get(source);
@@ -313,6 +359,7 @@ export class Volumes {
   async #getOrCreate(spec: VolumeSpec, containerId: string | null): Promise<Volume> {
     const existing = this.#volumes.get(spec.name);
     if (existing !== undefined) return existing;
+    this.plugins?.requireUnusedName(spec.name);
     const { store, clock } = this.#options;
     const volume = {
       ...spec,

@@ -29,6 +29,8 @@ export interface ContainerRootsOptions {
    * them.
    */
   readonly holdVolumes: (container: Container) => Promise<() => Promise<void>>;
+  /** Returns the container with the host paths at which plugins have mounted its volumes. */
+  readonly describeMounts?: ((container: Container) => Container) | undefined;
 }
 
 export class ContainerRoots {
@@ -61,7 +63,8 @@ export class ContainerRoots {
     try {
       target = await mkdtemp(join(this.#options.directory, "root-"));
       workDirectory = await this.#createWorkDirectory(container);
-      await this.#mount(container, target, workDirectory);
+      const described = this.#options.describeMounts?.(container) ?? container;
+      await this.#mount(described, target, workDirectory);
       return { path: target, close };
     } catch (error) {
       await close();

@@ -37,6 +37,7 @@ export interface ContainerFilesOptions {
   /** The directory in which container roots are mounted temporarily. It is not on a disk. */
   readonly mountDirectory: string;
   readonly holdVolumes: ContainerRootsOptions["holdVolumes"];
+  readonly describeMounts?: ContainerRootsOptions["describeMounts"];
 }
 
 export function createContainerFiles(options: ContainerFilesOptions): ContainerFiles {
@@ -57,6 +58,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
     getLayers: (container) => getLayout(container).layers,
     getRootfs: (container) => getLayout(container).root,
     holdVolumes: options.holdVolumes,
+    describeMounts: options.describeMounts,
   });
 
   async function read(reference: string, path: string): Promise<CopiedFile> {

@@ -93,6 +93,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     ["undefined", "string"].includes(typeof (value["encryptionProblem"] ?? "")) &&
     Number.isSafeInteger(value["featureLevel"] ?? 0) &&
     (value["genericResources"] === undefined || isResources(value["genericResources"])) &&
+    isVolumeDrivers(value["volumeDrivers"] ?? []) &&
     JSON.stringify(value).length <= descriptionLengthMax
   );
 }
@@ -101,6 +102,18 @@ function isCertificateDigests(value: unknown): boolean {
   return (
     isRecord(value) &&
     ["trustRoot", "issuerKey", "key"].every((name) => typeof value[name] === "string")
+  );
+}
+
+function isVolumeDrivers(value: unknown): boolean {
+  return (
+    Array.isArray(value) &&
+    value.every(
+      (item) =>
+        isRecord(item) &&
+        typeof item["name"] === "string" &&
+        ["undefined", "string"].includes(typeof item["problem"]),
+    )
   );
 }
 
