@@ -149,8 +149,7 @@ test.each(notFound)(
 );
 
 const refused = [
-  ["POST", "/plugins/pull", "plugins/pull is not supported by this version of shoal"],
-  ["DELETE", "/plugins/x", "DELETE plugins/{name} is not supported by this version of shoal"],
+  ["PUT", "/volumes/x", "PUT volumes/{name} is not supported by this version of shoal"],
 ] as const;
 test.each(refused)("rejects %s %s with an error that names it", async (method, path, message) => {
   const answer = await served.call(method, `/v1.50${path}`);

@@ -21,7 +21,7 @@ const fromPlugin = {
   noCopy: false,
   subpath: "",
   labels: {},
-  driver: { name: "netshare", options: {} },
+  driver: { name: "n".repeat(256), options: {} },
 };
 const restart = { condition: "any", delayNs: null, maxAttempts: null, windowNs: null } as const;
 const placement = { constraints: [], spreadOver: [], maxReplicas: 0, platforms: [] };
@@ -148,7 +148,7 @@ const bad = [
   ],
   [
     container({ mounts: [{ ...bind, kind: "volume", source: null, volume: fromPlugin }] }),
-    'plugin "netshare" not found',
+    "must not be longer than 255 characters",
   ],
   [
     container({ mounts: [{ ...bind, kind: "tmpfs" }] }),

@@ -48,14 +48,14 @@ describe("readContainerMounts", () => {
     ["mount path must be absolute", { Binds: ["/a:b"] }],
     ["If you intended to pass a host directory, use absolute path", { Binds: ["./x:/b"] }],
     [
-      'plugin "odd" not found',
+      "must not be longer than 255 characters",
       {
         Mounts: [
           {
             Type: "volume",
             Source: "vol",
             Target: "/a",
-            VolumeOptions: { DriverConfig: { Name: "odd" } },
+            VolumeOptions: { DriverConfig: { Name: "d".repeat(256) } },
           },
         ],
       },

@@ -133,7 +133,7 @@ function writePlugin(plugin: Plugin): object {
     Enabled: plugin.enabled,
     Id: plugin.id,
     Name: plugin.name,
-    ...(plugin.reference !== "" && { PluginReference: plugin.reference }),
+    PluginReference: plugin.reference || plugin.name,
     Settings: computeSettings(plugin),
   };
 }

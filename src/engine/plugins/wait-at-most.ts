@@ -1,3 +1,4 @@
+/** Bounds the time that a caller waits for a plugin. */
 import { after, type Clock } from "../../lib/clock.ts";
 
 /** Returns the result of `work`, or undefined if it takes longer than `ms`. The work is not canceled. */
