@@ -3,12 +3,13 @@
  * power.
  */
 
+import { leaseExpiredError } from "../src/engine/containers/exit.ts";
 import type { InstantMs } from "../src/lib/clock.ts";
 import { failure } from "../src/lib/errors.ts";
 import { noNetworking } from "../src/overlay-net/node/networks.ts";
 import type { ExecutedTask, Executor, TaskExit } from "../src/worker/executor.ts";
 import type { SimRandom } from "./random.ts";
-import type { Process, World } from "./world.ts";
+import { epoch, type Process, type World } from "./world.ts";
 
 /** The failure rates of tasks and images during the fault phase. */
 export interface TaskChaos {
@@ -35,6 +36,7 @@ interface Container {
   exit: TaskExit | null;
   pid: number;
   waiters: (() => void)[];
+  lease?: { readonly deadlineMs: number; hasExpired: boolean; readonly cancel: () => void };
 }
 
 /** The maximum duration of a step, in ms. */
@@ -56,6 +58,12 @@ export class SimMachineExecutor {
   chaos: TaskChaos = noTaskChaos;
   /** Called when a running process is asked to stop. */
   onStop: (taskId: string) => void = () => {};
+
+  /** Called when a process is about to start. */
+  onStart: (taskId: string) => void = () => {};
+  onLeaseExpired: () => void = () => {};
+  /** The rate of the clock that measures leases, relative to simulated time. */
+  clockRate = 1;
 
   /** Called with the tasks that a power loss kills. */
   onPowerOff: (taskIds: readonly string[]) => void = () => {};
@@ -101,6 +109,11 @@ export class SimMachineExecutor {
       return found;
     };
     return {
+      leases: {
+        now: () => step("boot-time", () => (this.#world.now() - epoch) * this.clockRate),
+        renew: (taskId, deadlineMs, graceMs) =>
+          step("lease", () => this.#renewLease(find(taskId), deadlineMs, graceMs)),
+      },
       // Simulated "unavailable" errors are random, so there is no recovery event to report.
       onAvailable: () => () => {},
       fetch: async () => {},
@@ -161,6 +174,7 @@ export class SimMachineExecutor {
       this.#world.fail(`the process of task ${taskId} is started a second time on ${this.#host}`);
     }
     this.#started.add(taskId);
+    this.onStart(taskId);
     if (this.#random.chance(this.chaos.failPerMille)) {
       this.#markExited(container, 127, true);
       throw failure("invalid", "starting: exec format error");
@@ -173,6 +187,29 @@ export class SimMachineExecutor {
     this.#exitWithin(container, lifetimeMsMax, code);
   }
 
+  /** Simulates the container's monitor, which enforces the deadline without the daemon. */
+  #renewLease(container: Container, deadlineMs: number, graceMs: number): void {
+    if (container.state === "exited" || container.lease?.hasExpired === true)
+      throw failure("conflict", "the container has exited or its lease has expired");
+    if (deadlineMs < (container.lease?.deadlineMs ?? 0)) return;
+    container.lease?.cancel();
+    const schedule = (atMs: number, work: () => void) =>
+      this.#world.schedule(epoch + Math.ceil(atMs / this.clockRate), `${this.#host}:expiry`, work);
+    const exit = (code: number): void => {
+      if (container.state !== "exited") this.#markExited(container, code, true);
+    };
+    const cancel = schedule(deadlineMs - graceMs, () => {
+      if (container.state === "exited") return;
+      lease.hasExpired = true;
+      this.onLeaseExpired();
+      // Most processes ignore the stop signal, because that is the worst case.
+      if (container.state === "created" || this.#random.chance(200)) exit(0);
+      else schedule(deadlineMs, () => exit(137));
+    });
+    const lease = { deadlineMs, hasExpired: false, cancel };
+    container.lease = lease;
+  }
+
   #exitWithin(container: Container, ms: number, code: number): void {
     const at = this.#world.after(this.#random.between(1, ms));
     this.#world.schedule(at, `${this.#host}:exit`, () => {
@@ -183,7 +220,8 @@ export class SimMachineExecutor {
   #markExited(container: Container, exitCode: number, isExitCodeKnown: boolean): void {
     const finishedAt: InstantMs = this.#world.now();
     container.state = "exited";
-    container.exit = { exitCode, known: isExitCodeKnown, oomKilled: false, finishedAt, error: "" };
+    const error = container.lease?.hasExpired === true ? leaseExpiredError : "";
+    container.exit = { exitCode, known: isExitCodeKnown, oomKilled: false, finishedAt, error };
     const { waiters } = container;
     container.waiters = [];
     for (const wake of waiters) wake();

@@ -59,6 +59,8 @@ export interface FaultMix {
    * `priorities`.
    */
   readonly volumes?: boolean;
+  /** If true, exclusive services run under additional faults that outlast their leases. */
+  readonly exclusive?: boolean;
 }
 
 const defaultFaults: readonly Fault[] = [

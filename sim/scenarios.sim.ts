@@ -7,6 +7,7 @@ const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "leader-crash": ({ faults }) => faults.crashes,
   "task-exits": ({ faults }) => faults.clockJumps,
   silence: ({ resumedTasks, placementsOnDataNode }) => resumedTasks + placementsOnDataNode,
+  exclusive: ({ expiredLeases }) => expiredLeases,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,
   bridge: ({ faults }) => faults.partitions,

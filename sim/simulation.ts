@@ -2,8 +2,11 @@
  * Runs one cluster simulation. A seed and a scenario determine the cluster, its faults and its
  * clients.
  */
+import { ExclusiveChecker } from "./checkers/exclusive.ts";
 import { waitForConvergence } from "./checkers/liveness.ts";
 import { Cluster } from "./cluster.ts";
+import { LeaseFaults } from "./exclusive/faults.ts";
+import { ExclusiveWorkload } from "./exclusive/workload.ts";
 import { generateMix } from "./fault-mix.ts";
 import { type FaultCounts, Nemesis } from "./nemesis.ts";
 import { createRandom } from "./random.ts";
@@ -34,6 +37,8 @@ export interface RunResult {
   readonly resumedTasks: number;
   /** The number of tasks that were placed on the node that holds their data. */
   readonly placementsOnDataNode: number;
+  /** The number of tasks that were stopped because their lease expired. */
+  readonly expiredLeases: number;
   /** The time that the cluster took to converge, in ms. */
   readonly convergedMs: number;
 }
@@ -57,6 +62,7 @@ export async function runSeed(
   world.trace = trace;
   const nemesis = new Nemesis(cluster);
   const workload = new Workload(cluster);
+  const exclusive = new ExclusiveChecker(cluster);
   const startedAt = world.now();
   let violation: string | null = null;
   let convergedMs = 0;
@@ -69,6 +75,10 @@ export async function runSeed(
     await cluster.setUp();
     workload.start();
     nemesis.start();
+    if (cluster.mix.exclusive === true) {
+      new ExclusiveWorkload(cluster).start(world.after(cluster.mix.faultMs));
+      new LeaseFaults(cluster).start(world.after(cluster.mix.faultMs));
+    }
     await cluster.advance(cluster.mix.faultMs);
     nemesis.heal();
     await workload.settle();
@@ -102,6 +112,7 @@ export async function runSeed(
     preemptedTasks: cluster.rows.priorities.preemptionCount,
     resumedTasks: cluster.rows.stops.resumedCount,
     placementsOnDataNode: cluster.rows.data.placementsOnDataNode,
+    expiredLeases: exclusive.expiredLeases,
     convergedMs,
   };
 }

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { simulate } from "./checks.ts";
 import { applyMutant, type Copy, createCopy, createMutatedCopy, removeCopy } from "./copy.ts";
+import { exclusiveMutants, exclusiveViolation } from "./exclusive-mutants.ts";
 import { type Mutant, mutants } from "./mutants.ts";
 import { silenceMutants } from "./silence-mutants.ts";
 import { formatMarkdown, summarize } from "./table.ts";
@@ -25,6 +26,12 @@ const seedsMax = 10;
 const limitMs = 50_000;
 const silenceSeedsMax = 40;
 const silenceLimitMs = 180_000;
+/** The first exclusive mutants are caught in a few seeds. `ALL_MUTANTS=1` also runs the others. */
+const exclusiveSample = exclusiveMutants.slice(
+  0,
+  process.env["ALL_MUTANTS"] === "1" ? undefined : 2,
+);
+const exclusiveSeedsMax = 150;
 
 let base = "";
 let original: Copy;
@@ -37,7 +44,7 @@ afterAll(() => removeCopy(base));
 test("every mutant matches the source and has a unique name", () => {
   expect(mutants.length).toBeGreaterThanOrEqual(24);
   expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length);
-  for (const mutant of mutants)
+  for (const mutant of [...mutants, ...exclusiveMutants])
     expect(() => applyMutant(mutant, original.sources.get(mutant.file))).not.toThrow();
 });
 
@@ -102,6 +109,16 @@ test.each(silenceMutants)("$name is caught", { timeout: silenceLimitMs }, async 
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringContaining(mutant.violation),
+  });
+});
+
+test.each(exclusiveSample)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
+  const folder = join(base, mutant.name);
+  createMutatedCopy(original, mutant, folder);
+  const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "exclusive");
+  expect(verdict).toMatchObject({
+    kind: "caught",
+    message: expect.stringMatching(exclusiveViolation),
   });
 });
 

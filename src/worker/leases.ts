@@ -26,7 +26,7 @@ interface LeaseHolder {
 export interface TaskLeasesOptions {
   readonly clock: Clock;
   readonly log: Log;
-  readonly executor: Pick<Executor, "leases">;
+  readonly executor: Pick<Executor, "leases" | "list">;
 }
 
 export class TaskLeases {
@@ -65,6 +65,11 @@ export class TaskLeases {
    * deadline, which must be called between the creation and the start of the container.
    */
   async acquire(task: AssignedTask, signal: AbortSignal): Promise<() => Promise<void>> {
+    // After a restart, the exit of a container must be reported without waiting for a manager.
+    const containers = await this.#options.executor.list();
+    if (containers.some(({ taskId, state }) => taskId === task.id && state === "exited")) {
+      return () => Promise.reject(failure("conflict", `task ${task.id} has already run`));
+    }
     // Reject the task now if this node cannot enforce a deadline.
     if (leaseDurationMs(task.serviceLabels) !== null) await this.#enforcer().now();
     signal.throwIfAborted();
