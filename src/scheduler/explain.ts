@@ -45,7 +45,7 @@ export function summarizeRejections(
     .map((filter) => ({ filter, nodes: counts.get(filter.name) ?? 0 }))
     .filter(({ nodes }) => nodes > 0)
     .sort((a, b) => b.nodes - a.nodes)
-    .map(({ filter, nodes }) => filter.explain(nodes))
+    .map(({ filter, nodes }) => filter.explain(nodes, requirements))
     .join("; ");
 }
 

@@ -22,7 +22,7 @@ export interface NodeFilter {
   readonly name: string;
   admits(requirements: TaskRequirements, candidate: Candidate): boolean;
   /** Summarizes all rejected nodes, for example "insufficient resources on 2 nodes". */
-  explain(nodeCount: number): string;
+  explain(nodeCount: number, requirements: TaskRequirements): string;
   /** Explains why one node is rejected, for example "it reserves 2 CPUs, 0.5 are free". */
   rejectionReason(requirements: TaskRequirements, candidate: Candidate): string;
 }

@@ -9,8 +9,8 @@ export const volumeDriverFilter = {
   name: "volume plugin",
   admits: ({ volumeDrivers }: TaskRequirements, { node }: Candidate): boolean =>
     volumeDrivers.every((driver) => findProblem(driver, node) === null),
-  explain: (nodeCount: number): string =>
-    `missing plugin on ${nodeCount} ${nodeCount === 1 ? "node" : "nodes"}`,
+  explain: (nodeCount: number, { volumeDrivers }: TaskRequirements): string =>
+    `missing plugin on ${nodeCount} ${nodeCount === 1 ? "node" : "nodes"}: the task needs volume plugin ${volumeDrivers.join(", ")}`,
   rejectionReason: ({ volumeDrivers }: TaskRequirements, { node }: Candidate): string =>
     volumeDrivers.flatMap((driver) => findProblem(driver, node) ?? []).join("; "),
 };

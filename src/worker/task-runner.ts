@@ -187,10 +187,12 @@ export class TaskRunner {
         const setDeadline = isExclusive(this.#task.serviceLabels)
           ? await this.#runAbortable((signal) => this.#options.leases.acquire(this.#task, signal))
           : null;
-        this.#report("starting", "starting", {});
+        // A retry keeps the reason why the previous attempt has to wait.
+        if (this.#status.state !== "starting") this.#report("starting", "starting", {});
         const containerStatus = await semaphore.run(() =>
           this.#runAbortable((signal) => this.#startContainer(signal, setDeadline)),
         );
+        this.#report("starting", "starting", {});
         if (!(await this.#runAbortable((signal) => executor.waitUntilHealthy(id, signal)))) {
           return this.#reportExit(await this.#runAbortable((signal) => executor.wait(id, signal)));
         }

@@ -6,7 +6,7 @@
 import { randomBytes, randomInt } from "node:crypto";
 import type { CreateRequest } from "../../backend/containers.ts";
 import { platformProblem } from "../../image/format/config.ts";
-import { failure, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { namedAppArmorProfile, unconfinedProfile } from "../../model/apparmor.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
@@ -187,7 +187,8 @@ export class ContainerCreator {
       await volumes.detach(container, false);
       await context.records.remove(container.id);
       table.drop(entry);
-      throw notFoundToInvalid(error);
+      // dockerd also responds with "not found" for a missing volume plugin.
+      throw /looking up volume plugin/.test(errorMessage(error)) ? error : notFoundToInvalid(error);
     }
   }
 }

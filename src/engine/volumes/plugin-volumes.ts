@@ -156,12 +156,14 @@ export class PluginVolumes {
       );
     }
     const operations = this.#taskMounts.get(id) ?? new Map<string, Promise<string>>();
+    // A retry only polls, so that it does not occupy one of the node's slots for starting tasks.
+    const waitMs = operations.has(mount.target) ? 0 : taskMountWaitMs;
     const operation =
       operations.get(mount.target) ??
       // The task fails if the plugin is down, so that it can be replaced on another node.
       this.#attach(id, mount, layers, "empty").catch(rethrowWithCode("unavailable", "internal"));
     this.#taskMounts.set(id, operations.set(mount.target, operation));
-    const path = await waitAtMost(this.#options.clock, taskMountWaitMs, operation);
+    const path = await waitAtMost(this.#options.clock, waitMs, operation);
     if (path !== undefined) return path;
     const name = mount.source ?? "";
     const driver = this.catalog.findKnown(name)?.driver ?? mount.volume?.driver?.name;

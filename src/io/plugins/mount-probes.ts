@@ -48,7 +48,7 @@ export async function findDisconnected(paths: readonly string[]): Promise<readon
   const isDisconnected = async (batch: readonly string[]) => {
     const { stderr } = await run(
       "stat",
-      ["--cached=never", "-c", "", "--", ...batch],
+      ["--cached=never", "-c", "%s", "--", ...batch],
       resolveTimeoutMs,
     );
     return stderr.includes(": Transport endpoint is not connected");

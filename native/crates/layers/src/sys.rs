@@ -60,6 +60,7 @@ pub fn xattr_names(parent: BorrowedFd<'_>, name: &[u8]) -> io::Result<Vec<Vec<u8
             .map(<[u8]>::to_vec)
             .collect()),
         Err(Errno::NOTSUP) => Ok(Vec::new()),
+        Err(Errno::IO) if is_on_fuse(parent, name) => Ok(Vec::new()),
         Err(error) => Err(error.into()),
     }
 }
@@ -73,8 +74,19 @@ pub fn xattr(parent: BorrowedFd<'_>, name: &[u8], key: &[u8]) -> io::Result<Opti
             Ok(Some(value))
         }
         Err(Errno::NODATA | Errno::NOTSUP) => Ok(None),
+        Err(Errno::IO) if is_on_fuse(parent, name) => Ok(None),
         Err(error) => Err(error.into()),
     }
+}
+
+/// Returns true for an entry of a FUSE file system. Some of them, such as rclone, return `EIO`
+/// instead of `ENOTSUP` for extended attributes.
+fn is_on_fuse(parent: BorrowedFd<'_>, name: &[u8]) -> bool {
+    const FUSE_SUPER_MAGIC: fs::FsWord = 0x6573_5546;
+    let flags = open_flags(libc::O_PATH | libc::O_NOFOLLOW);
+    fs::openat(parent, name, flags, Mode::empty())
+        .and_then(fs::fstatfs)
+        .is_ok_and(|status| status.f_type == FUSE_SUPER_MAGIC)
 }
 
 /// Opens a directory by its host path. Fails if the last component is a symlink.
