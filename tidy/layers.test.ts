@@ -8,6 +8,7 @@ const pure = [
   ..."lib model raft store scheduler doctor specs".split(" ").map((name) => `${name}/`),
   "deploy/deploy-plan.ts",
   "image/dockerfile/",
+  "manager/access/",
   "manager/allocator/",
   "manager/dispatcher/assignments",
   "manager/orchestrator/",

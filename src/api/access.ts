@@ -1,11 +1,17 @@
 /** The access rules of the API: which caller may perform which operation. */
 import type { Backend } from "../backend/backend.ts";
-import type { Action, Caller, Resource } from "../backend/requests.ts";
+import type { Action, Caller, Principal, Resource } from "../backend/requests.ts";
+import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
+import { type Role, requireRole } from "../model/user.ts";
 import type { RouteDeclaration } from "./route-table.ts";
 
 export interface AccessRequest {
   readonly caller: Caller;
+  /** The authenticated user, if the caller acts as one. */
+  readonly principal: Principal | null;
+  /** The role that a user needs for the operation. */
+  readonly requiredRole: Role;
   /** The method and path, for error messages. */
   readonly description: string;
   /** Null if no route matches the request. */
@@ -16,6 +22,7 @@ export interface AccessRequest {
 
 /** The operations that the dashboard's page needs. They exclude the node's containers, images and volumes. */
 const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> = {
+  self: ["inspect"],
   swarm: ["watch"],
   event: ["watch"],
   stack: ["simulate"],
@@ -33,11 +40,16 @@ export async function authorize(
   request: AccessRequest,
   backend: Pick<Backend, "containers">,
 ): Promise<void> {
-  const { caller, description, operation } = request;
+  const { caller, principal, requiredRole, description, operation } = request;
+  // The user's backend checks the objects and specs of a request, once they are parsed.
+  if (principal !== null) requireRole(principal.user.spec, requiredRole, `send ${description}`);
   switch (caller.kind) {
     case "unix-socket":
     case "tcp":
       // As with dockerd, the socket's file mode or the client certificate grants full access.
+      return;
+    case "user":
+      assert(principal !== null, "a user has been authenticated");
       return;
     case "dashboard":
       if (operation && dashboardActions[operation.resource]?.includes(operation.action)) return;
@@ -47,12 +59,13 @@ export async function authorize(
   }
 }
 
-/** A manager may read the load of the nodes, and use forwarded routes on the containers of tasks. */
+/** A manager may read node load and the audit log, and use forwarded routes on the containers of tasks. */
 async function authorizeManager(
   { description, operation, reference }: AccessRequest,
   { containers }: Pick<Backend, "containers">,
 ): Promise<void> {
   if (operation?.resource === "node" && operation.action === "stats") return;
+  if (operation?.resource === "audit") return;
   if (operation?.forwarded !== true) {
     throw failure(
       "forbidden",

@@ -9,10 +9,12 @@ import { silentLog } from "../lib/log.ts";
 import { RequestEntry } from "./entry.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
-import { aFakeState, ids } from "./testing/fake-state.ts";
+import { aFakeState, ids, now } from "./testing/fake-state.ts";
 
 const manager: Caller = { kind: "manager", nodeId: ids.node };
 const dashboard: Caller = { kind: "dashboard", signInId: "s", address: "127.0.0.1" };
+
+const clock = { now: () => now };
 
 const world = aFakeState();
 world.containers = world.containers.flatMap((container) => [
@@ -31,7 +33,7 @@ afterEach(() => {
 async function connectAs(caller: Caller) {
   const server = createServer();
   const dispatch = (_request: unknown, response: { end(): void }) => response.end();
-  const entry = new RequestEntry({ routes, backend, dispatch, log: silentLog });
+  const entry = new RequestEntry({ routes, backend, dispatch, clock, log: silentLog });
   entry.attach(server, () => caller);
   await once(server.listen(0, "127.0.0.1"), "listening");
   cleanups.push(() => {
@@ -77,6 +79,7 @@ describe("a manager", () => {
       "GET /containers/:id/logs",
       "GET /containers/:id/stats",
       "GET /containers/:id/top",
+      "GET /shoal/v1/audit",
       "GET /shoal/v1/nodes/load",
       "HEAD /containers/:id/archive",
       "POST /containers/:id/attach",
@@ -119,6 +122,7 @@ describe("the dashboard", () => {
       "GET /services/:id",
       "GET /services/:id/logs",
       "GET /shoal/v1/services/:id/explain",
+      "GET /shoal/v1/whoami",
       "GET /tasks",
       "GET /tasks/:id/logs",
       "POST /configs/:id/update",

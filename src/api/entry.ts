@@ -1,25 +1,33 @@
 /**
  * The single entry point for API requests from all listeners and from the dashboard. It matches the
- * route and checks access. Then it forwards the request, upgrades its connection, or passes it to
+ * route, checks access and records the audit entry. Then it forwards the request, upgrades its connection, or passes it to
  * Fastify.
  */
 import { type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import type { RowChange } from "../backend/access.ts";
 import type { Backend } from "../backend/backend.ts";
-import type { Caller, Operation } from "../backend/requests.ts";
+import type { ExecRequest } from "../backend/containers.ts";
+import { type Caller, getCredential, type Operation, type Principal } from "../backend/requests.ts";
+import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
-import { type AccessRequest, authorize } from "./access.ts";
-import type { RouteMatch, RouteTable } from "./route-table.ts";
+import { authorize } from "./access.ts";
+import { type AuditedRequest, AuditRecord } from "./audit-record.ts";
+import { setScope } from "./request-scope.ts";
+import { getRequiredRole } from "./route-roles.ts";
+import { getReference, type RouteTable } from "./route-table.ts";
 import { TaskContainerProxy } from "./task-container-proxy.ts";
 import { returnBodyToSocket } from "./upgrades.ts";
+import { UserContainers } from "./user-containers.ts";
 import { withoutVersion } from "./version.ts";
 
 export interface EntryOptions {
   readonly routes: Pick<RouteTable, "match">;
-  readonly backend: Pick<Backend, "containers" | "taskContainers">;
+  readonly backend: Backend;
+  readonly clock: Pick<Clock, "now">;
   /** Runs the route's handler on this node. */
   readonly dispatch: (request: IncomingMessage, response: ServerResponse) => void;
   readonly log: Log;
@@ -28,11 +36,13 @@ export interface EntryOptions {
 export class RequestEntry {
   readonly #options: EntryOptions;
   readonly #proxy: TaskContainerProxy;
+  readonly #users: UserContainers;
   readonly #upgradedSockets = new Set<Duplex>();
 
   constructor(options: EntryOptions) {
     this.#options = options;
     this.#proxy = new TaskContainerProxy(options.backend.taskContainers);
+    this.#users = new UserContainers(options.backend, this.#proxy);
   }
 
   /** Handles all requests of `server`. `identify` returns the caller of a connection. */
@@ -47,24 +57,37 @@ export class RequestEntry {
       // The code that reads or writes the socket notices a disconnect.
       socket.on("error", () => {});
       if (head.byteLength > 0) socket.unshift(head);
-      returnBodyToSocket(request, socket, () => {
-        this.#handleUpgrade(request, socket, caller).catch((error: unknown) =>
-          this.#sendError(createResponse(request, socket), error),
-        );
-      });
+      returnBodyToSocket(request, socket, () => void this.#handleUpgrade(request, socket, caller));
     });
   }
 
   handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void {
-    this.#handlePlain(request, response, caller).catch((error: unknown) =>
-      this.#sendError(response, error),
-    );
+    const { audited, audit } = this.#begin(request, caller);
+    audit.finishWith(response);
+    this.#handlePlain(audited, audit, response).catch((error: unknown) => {
+      audit.noteError(error);
+      this.#sendError(response, error);
+    });
   }
 
-  /** Checks an operation that has no API route, such as the dashboard's live view. */
-  async authorizeOperation(caller: Caller, operation: Operation): Promise<void> {
+  /**
+   * Checks an operation that has no API route, such as the dashboard's live view. `response` is
+   * destroyed when the caller's rights change. Returns the backend as the caller sees it.
+   */
+  async authorizeOperation(
+    caller: Caller,
+    operation: Operation,
+    response: ServerResponse,
+  ): Promise<{ readonly backend: Backend; readonly principal: Principal | null }> {
+    const principal = await this.#authenticate(caller);
     const description = `${operation.action} ${operation.resource}`;
-    await this.#authorize({ caller, description, operation, reference: "" });
+    const requiredRole = operation.action === "watch" ? "viewer" : "deployer";
+    const { backend } = this.#options;
+    const access = { caller, principal, requiredRole, description, operation } as const;
+    await authorize({ ...access, reference: "" }, backend);
+    if (principal === null) return { backend, principal };
+    this.#closeOnRevocation(principal, response);
+    return { backend: { ...backend, ...backend.access.scope(principal, null) }, principal };
   }
 
   /** Destroys the upgraded connections, which the HTTP servers no longer track. */
@@ -72,60 +95,115 @@ export class RequestEntry {
     for (const socket of this.#upgradedSockets) socket.destroy();
   }
 
+  #begin(request: IncomingMessage, caller: Caller) {
+    const { routes, backend, clock } = this.#options;
+    const match = routes.match(request.method, request.url);
+    const path = withoutVersion(request.url ?? "/").split("?")[0] ?? "";
+    const audited: AuditedRequest = { request, path, match, caller };
+    return { audited, audit: new AuditRecord(audited, backend, clock) };
+  }
+
   async #handlePlain(
-    request: IncomingMessage,
+    audited: AuditedRequest,
+    audit: AuditRecord,
     response: ServerResponse,
-    caller: Caller,
   ): Promise<void> {
-    const { match, node } = await this.#route(request, caller);
+    const { request } = audited;
+    const { match, node } = await this.#route(audited, audit, response);
     if (match === null || node === null) return this.#options.dispatch(request, response);
     await this.#proxy.forward(request, response, node, match.route);
   }
 
   async #handleUpgrade(request: IncomingMessage, socket: Duplex, caller: Caller): Promise<void> {
-    const { match, node } = await this.#route(request, caller);
-    if (node !== null) return await this.#proxy.tunnel(request, socket, node);
-    if (match?.route.upgrade?.(request, socket, match.params)) return;
-    this.#options.dispatch(request, createResponse(request, socket));
+    const { audited, audit } = this.#begin(request, caller);
+    const respond = () => {
+      const response = createResponse(request, socket);
+      audit.finishWith(response);
+      return response;
+    };
+    try {
+      const { match, node } = await this.#route(audited, audit, socket);
+      if (node !== null) await this.#proxy.tunnel(request, socket, node);
+      else if (!match?.route.upgrade?.(request, socket, match.params)) {
+        return this.#options.dispatch(request, respond());
+      }
+      audit.finish("stream");
+    } catch (error) {
+      audit.noteError(error);
+      this.#sendError(respond(), error);
+    }
   }
 
-  /** Authorizes the request, and returns its route and the node to forward it to, if any. */
-  async #route(request: IncomingMessage, caller: Caller) {
-    const { routes } = this.#options;
-    const match = routes.match(request.method, request.url);
-    const path = withoutVersion(request.url ?? "/").split("?")[0];
-    await this.#authorize({
+  /**
+   * Authorizes the request, and returns its route and the node to forward it to, if any. Every
+   * request passes through this method before it has any effect.
+   */
+  async #route(audited: AuditedRequest, audit: AuditRecord, exchange: ServerResponse | Duplex) {
+    const { request, path, match, caller } = audited;
+    const { routes, backend } = this.#options;
+    const principal = await this.#authenticate(caller);
+    audit.principal = principal;
+    const access = {
       caller,
+      principal,
+      requiredRole: match === null ? "admin" : getRequiredRole(match.route),
       description: `${request.method} ${path}`,
       operation: match?.route ?? null,
       reference: match === null ? "" : getReference(match),
-    });
+    };
+    await authorize(access, backend);
+    // An admin who revokes their own certificate still receives the response.
+    if (principal !== null && match?.route.resource !== "user") {
+      this.#closeOnRevocation(principal, exchange);
+    }
+    const onCommit = audit.isRequired ? (change: RowChange) => audit.noteChange(change) : null;
+    const scope = { caller, principal, audit };
+    const isScoped = principal !== null || onCommit !== null;
+    const scoped = isScoped
+      ? { ...backend, ...backend.access.scope(principal, onCommit) }
+      : backend;
+    setScope(request, { ...scope, backend: scoped });
     // A request is forwarded at most once, so a request from a manager stays on this node.
     if (match?.route.forwarded !== true || caller.kind === "manager") return { match, node: null };
-    const target = await this.#proxy.locate(match.route, getReference(match));
-    if (target === null) return { match, node: null };
+    let { reference } = access;
+    if (principal !== null && principal.user.spec.role !== "admin") {
+      const { user } = principal;
+      const id = this.#users.admit(request, match, user, !(exchange instanceof ServerResponse));
+      if (match.route.path === "/containers/:id/exec") {
+        const createExec = (exec: ExecRequest) => this.#users.createExec(user, id, exec);
+        setScope(request, { ...scope, backend: scoped, createExec });
+        return { match, node: null };
+      }
+      reference = id;
+    }
+    const target = await this.#proxy.locate(match.route, reference);
     // Only managers know the names of tasks, so the request continues with the container's ID.
-    request.url = replaceReference(request.url ?? "/", target.id);
-    return { match: routes.match(request.method, request.url), node: target.node };
+    if (target !== null) request.url = replaceReference(request.url ?? "/", target.id);
+    return { match: routes.match(request.method, request.url), node: target?.node ?? null };
   }
 
-  /** Every request passes through this method before it has any effect. */
-  async #authorize(request: AccessRequest): Promise<void> {
-    await authorize(request, this.#options.backend);
+  async #authenticate(caller: Caller): Promise<Principal | null> {
+    const credential = getCredential(caller);
+    return credential && (await this.#options.backend.access.authenticate(credential));
+  }
+
+  #closeOnRevocation(principal: Principal, exchange: ServerResponse | Duplex): void {
+    if (exchange.destroyed) return;
+    const unwatch = this.#options.backend.access.watch(principal, () => exchange.destroy());
+    exchange.once("close", unwatch);
   }
 
   #sendError(response: ServerResponse, error: unknown): void {
     const isExpected = error instanceof ShoalError;
     if (!isExpected) this.#options.log.error({ error }, "an API request failed unexpectedly");
     if (response.headersSent) return void response.destroy();
-    response.statusCode = isExpected ? httpStatusForCode(error.code) : 500;
-    response.setHeader("content-type", "application/json");
-    response.end(`${JSON.stringify({ message: clientMessage(error) })}\n`);
+    const body = `${JSON.stringify({ message: clientMessage(error) })}\n`;
+    response.writeHead(isExpected ? httpStatusForCode(error.code) : 500, {
+      "content-type": "application/json",
+      "content-length": Buffer.byteLength(body),
+    });
+    response.end(body);
   }
-}
-
-function getReference({ params }: RouteMatch): string {
-  return params["id"] ?? params["name"] ?? params["*"] ?? "";
 }
 
 function replaceReference(url: string, reference: string): string {

@@ -22,6 +22,14 @@ export interface TcpSocket {
   readonly tls: { readonly ca: string; readonly cert: string; readonly key: string } | null;
 }
 
+/** The address of the listener for users, and its server certificate and key in PEM format. */
+export interface UserSocket {
+  readonly host: string;
+  readonly port: number;
+  readonly cert: string;
+  readonly key: string;
+}
+
 /**
  * A listening socket inherited from systemd. It stays open while the daemon restarts, so containers
  * that mount it keep working.
@@ -60,6 +68,15 @@ const options = {
   requestTimeout: 0,
 };
 
+const mutualTls = {
+  requestCert: true,
+  rejectUnauthorized: true,
+  minVersion: "TLSv1.2",
+  // Match node:http. `docker run` without -i half-closes the connection immediately and then
+  // waits for output.
+  allowHalfOpen: true,
+} as const;
+
 /**
  * Creates a server, lets `prepare` attach its handlers, and starts listening. Throws
  * ShoalError("unavailable") if the address cannot be bound.
@@ -78,14 +95,6 @@ export async function openListener(
     );
     return server;
   }
-  const mutualTls = {
-    requestCert: true,
-    rejectUnauthorized: true,
-    minVersion: "TLSv1.2",
-    // Match node:http. `docker run` without -i half-closes the connection immediately and then
-    // waits for output.
-    allowHalfOpen: true,
-  } as const;
   const server =
     endpoint.tls === null
       ? createServer(options)
@@ -94,6 +103,21 @@ export async function openListener(
   await startListening(server, `${endpoint.host}:${endpoint.port}`, log, () =>
     server.listen({ host: endpoint.host, port: endpoint.port }),
   );
+  return server;
+}
+
+/** Opens the listener for users. The entry verifies their certificates, so that it can explain a refusal. */
+export async function openUserListener(
+  { host, port, cert, key }: UserSocket,
+  prepare: (server: Server) => void,
+  log: Log,
+): Promise<TlsServer> {
+  const tls = { ...mutualTls, rejectUnauthorized: false, cert, key };
+  const server = withPlainHttpError(createTlsServer({ ...options, ...tls }));
+  // A renegotiation could replace the certificate of a connection that is already identified.
+  server.on("secureConnection", (socket) => socket.disableRenegotiation());
+  prepare(server);
+  await startListening(server, `${host}:${port}`, log, () => server.listen({ host, port }));
   return server;
 }
 

@@ -46,7 +46,7 @@ export function pathParameter(request: FastifyRequest, name: string): string {
  */
 export function versionParameter(
   query: Query,
-  noun: "swarm" | "node" | "service" | "secret" | "config",
+  noun: "swarm" | "node" | "service" | "secret" | "config" | "user",
 ): number {
   const raw = query.get("version");
   const version = Number(raw);

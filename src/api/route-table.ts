@@ -32,6 +32,11 @@ export interface RouteMatch {
   readonly params: Readonly<Record<string, string | undefined>>;
 }
 
+/** Returns the name or ID in the path, or an empty string if the route has no single target. */
+export function getReference({ params }: RouteMatch): string {
+  return params["id"] ?? params["name"] ?? params["*"] ?? "";
+}
+
 /** The table and Fastify use the same router with these options, so both choose the same route. */
 export const routerOptions: { maxParamLength: number; ignoreTrailingSlash: boolean } = {
   maxParamLength: pathParameterLengthMax,

@@ -2,20 +2,29 @@
 
 import { setMaxListeners } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import type { Server as TlsServer } from "node:https";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
 import type { Backend } from "../backend/backend.ts";
-import type { Caller, Operation } from "../backend/requests.ts";
+import type { Caller } from "../backend/requests.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { ApiContext } from "./context.ts";
 import { RequestEntry } from "./entry.ts";
 import { closeGraceMs } from "./limits.ts";
-import { type InheritedSocket, openListener, type TcpSocket, type UnixSocket } from "./listen.ts";
+import {
+  type InheritedSocket,
+  openListener,
+  openUserListener,
+  type TcpSocket,
+  type UnixSocket,
+  type UserSocket,
+} from "./listen.ts";
 import { sendFailure } from "./reply.ts";
+import { noteError } from "./request-scope.ts";
 import { RouteTable, routerOptions } from "./route-table.ts";
 import { buildRoutes } from "./routes/build.ts";
 import { commitRoutes } from "./routes/commit.ts";
@@ -39,6 +48,7 @@ import { swarmRecoveryRoutes } from "./routes/swarm-recovery.ts";
 import { systemRoutes } from "./routes/system.ts";
 import { taskRoutes } from "./routes/tasks.ts";
 import { unsupportedRoutes } from "./routes/unsupported.ts";
+import { auditRoutes, quotaRoutes, userRoutes } from "./routes/users.ts";
 import { volumeRoutes } from "./routes/volumes.ts";
 import type { AcceptWebSocket } from "./upgrades.ts";
 import { apiVersion, parseApiVersion, productVersion, withoutVersion } from "./version.ts";
@@ -49,6 +59,9 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   swarmRoutes,
   swarmRecoveryRoutes,
   joinTokenRoutes,
+  userRoutes,
+  quotaRoutes,
+  auditRoutes,
   nodeRoutes,
   serviceRoutes,
   placementRoutes,
@@ -78,12 +91,18 @@ export interface ApiServer {
     endpoint: UnixSocket | TcpSocket | InheritedSocket,
     limitConnections?: (server: Server) => void,
   ): Promise<void>;
+  /** Opens the listener for users, which its caller closes. `identify` returns a connection's caller. */
+  listenForUsers(
+    endpoint: UserSocket,
+    identify: (socket: TLSSocket) => Caller,
+    limitConnections: (server: Server) => void,
+  ): Promise<TlsServer>;
   /** Serves a connection that another manager opened to forward requests. */
   serveManagerConnection(connection: Duplex, nodeId: string): void;
   /** Handles a request whose caller another server has authenticated. */
   handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
   /** Rejects unless `caller` may perform an operation that has no API route. */
-  admit(caller: Caller, operation: Operation): Promise<void>;
+  readonly admit: RequestEntry["authorizeOperation"];
   readonly routes: Pick<RouteTable, "list" | "match">;
   /** Ends open streams, gives in-flight requests a short grace period, and closes all sockets. */
   close(): Promise<void>;
@@ -131,11 +150,11 @@ export function createApiServer(options: {
   const servers: Server[] = [];
   const dispatch = (request: IncomingMessage, response: ServerResponse) =>
     app.routing(request, response);
-  const entry = new RequestEntry({ routes, backend, dispatch, log });
+  const entry = new RequestEntry({ routes, backend, dispatch, clock, log });
   return {
     handle: (request, response, caller) =>
       void app.ready().then(() => entry.handle(request, response, caller)),
-    admit: (caller, operation) => entry.authorizeOperation(caller, operation),
+    admit: (...request) => entry.authorizeOperation(...request),
     routes,
     async listen(endpoint, limitConnections = () => {}) {
       await app.ready();
@@ -144,6 +163,14 @@ export function createApiServer(options: {
         limitConnections(server);
       };
       servers.push(await openListener(endpoint, prepare, log));
+    },
+    async listenForUsers(endpoint, identify, limitConnections) {
+      await app.ready();
+      const prepare = (server: Server): void => {
+        entry.attach(server, (socket) => identify(socket as TLSSocket));
+        limitConnections(server);
+      };
+      return await openUserListener(endpoint, prepare, log);
     },
     serveManagerConnection(connection, nodeId) {
       // This server only parses one connection. Archives can take any amount of time to upload.
@@ -222,7 +249,10 @@ function createApplication(log: Log): FastifyInstance {
     });
     if (!request.is404) parseApiVersion(request.originalUrl);
   });
-  app.setErrorHandler((error, _request, reply) => sendFailure(reply, error, log));
+  app.setErrorHandler((error, request, reply) => {
+    noteError(request, error);
+    return sendFailure(reply, error, log);
+  });
   app.setNotFoundHandler((_request, reply) =>
     sendFailure(reply, failure("not-found", "page not found"), log),
   );

@@ -6,6 +6,7 @@ import { createServer, request, type Server } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
+import type { InstantMs } from "../lib/clock.ts";
 import { silentLog } from "../lib/log.ts";
 import { RequestEntry } from "./entry.ts";
 import { createApiServer } from "./server.ts";
@@ -41,6 +42,7 @@ async function startForwardingNode(remote: Server): Promise<number> {
       ? { containerId: "abc", node: { name: "far", connect: connectFar } }
       : null;
   const entry = new RequestEntry({
+    clock: { now: () => 0 as InstantMs },
     routes: createApiServer({ backend, log: silentLog, acceptWebSocket }).routes,
     backend: { ...backend, taskContainers: { find } },
     dispatch: (_request, response) => response.end("here"),

@@ -1,5 +1,6 @@
 /** Forwards requests for a task's container to the node that runs it. When either connection closes, the other is closed too. */
 
+import { once } from "node:events";
 import {
   type IncomingHttpHeaders,
   type IncomingMessage,
@@ -7,15 +8,23 @@ import {
   type ServerResponse,
 } from "node:http";
 import type { Duplex } from "node:stream";
+import { json } from "node:stream/consumers";
 import type { Operation } from "../backend/requests.ts";
 import type { ContainerLocation, TaskContainerLocator } from "../backend/services.ts";
-import { failure } from "../lib/errors.ts";
+import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 
 /** The number of execs whose node is remembered. The oldest entry is evicted first. */
 const execsMax = 10_000;
 /** Hop-by-hop headers (RFC 9110, 7.6.1), and `Expect`, which this server has already handled. */
 const unforwardedHeaders = ["connection", "keep-alive", "transfer-encoding", "upgrade", "expect"];
+
+const errorCodes: Readonly<Record<number, ErrorCode>> = {
+  400: "invalid",
+  404: "not-found",
+  409: "conflict",
+  503: "unavailable",
+};
 
 type Node = NonNullable<ContainerLocation["node"]>;
 
@@ -90,6 +99,29 @@ export class TaskContainerProxy {
     // Abort the connection, so that a truncated response does not look complete.
     incoming.once("error", () => response.destroy());
     incoming.pipe(response);
+  }
+
+  /** Creates an exec on another node from `options`, and returns its ID. */
+  async createExec(node: Node, containerId: string, options: object): Promise<string> {
+    const tunnel = await node.connect();
+    try {
+      const outgoing = openRequest({
+        method: "POST",
+        path: `/containers/${encodeURIComponent(containerId)}/exec`,
+        headers: { "content-type": "application/json", connection: "close" },
+        createConnection: () => tunnel,
+      });
+      const [incoming] = await once(outgoing.end(JSON.stringify(options)), "response");
+      const { Id, message = "" } = (await json(incoming)) as { Id?: string; message?: string };
+      if (Id === undefined) throw failure(errorCodes[incoming.statusCode] ?? "internal", message);
+      this.#recordExecNode(Id, node);
+      return Id;
+    } catch (error) {
+      if (error instanceof ShoalError) throw error;
+      throw failure("unavailable", `node ${node.name}: ${clientMessage(error)}`, error);
+    } finally {
+      tunnel.destroy();
+    }
   }
 
   #recordExecNode(execId: string, node: Node): void {

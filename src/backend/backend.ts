@@ -3,6 +3,7 @@
  * implements it on top of the engine, worker and manager.
  */
 
+import type { AccessBackend, AuditBackend, QuotaBackend, UserBackend } from "./access.ts";
 import type { BuildBackend } from "./builds.ts";
 import type { ContainerBackend } from "./containers.ts";
 import type { ImageBackend } from "./images.ts";
@@ -43,4 +44,8 @@ export interface Backend {
   readonly plugins: PluginBackend;
   readonly taskContainers: TaskContainerLocator;
   readonly dashboard: DashboardBackend;
+  readonly users: UserBackend;
+  readonly quotas: QuotaBackend;
+  readonly audit: AuditBackend;
+  readonly access: AccessBackend<Backend>;
 }

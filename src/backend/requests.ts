@@ -1,5 +1,31 @@
 /** The attributes of an API request that access rules evaluate: its caller and its operation. */
 
+import type { InstantMs } from "../lib/clock.ts";
+import type { User, UserCertificate } from "../model/user.ts";
+
+/** A caller's proof of being a user. It carries no rights, which are read from the user's row. */
+export type UserCredential =
+  /** A client certificate that the users' certificate authority has signed. */
+  | {
+      readonly kind: "certificate";
+      readonly fingerprint: string;
+      readonly userName: string;
+      readonly serial: string;
+      readonly expiresAt: InstantMs;
+    }
+  /** A dashboard session, which is valid for as long as the certificate that requested its link. */
+  | { readonly kind: "sign-in"; readonly fingerprint: string }
+  /** A client without such a certificate. */
+  | { readonly kind: "untrusted"; readonly reason: string };
+
+/** An authenticated user. */
+export interface Principal {
+  readonly user: User;
+  readonly credential: UserCredential;
+  /** Null for a credential that does not depend on a certificate. */
+  readonly certificate: UserCertificate | null;
+}
+
 /** The origin of a request, as established by the listener that accepted it. */
 export type Caller =
   /** A process with permission to open the daemon's Unix socket. */
@@ -8,8 +34,20 @@ export type Caller =
   | { readonly kind: "tcp"; readonly address: string; readonly commonName: string | null }
   /** A manager of this swarm, which forwards requests for task containers. */
   | { readonly kind: "manager"; readonly nodeId: string }
-  /** A browser that is signed in to the dashboard. */
-  | { readonly kind: "dashboard"; readonly signInId: string; readonly address: string };
+  /** A client of the listener for users. */
+  | { readonly kind: "user"; readonly address: string; readonly credential: UserCredential }
+  /** A browser that is signed in to the dashboard. Without `credential`, an admin signed it in. */
+  | {
+      readonly kind: "dashboard";
+      readonly signInId: string;
+      readonly address: string;
+      readonly credential?: UserCredential;
+    };
+
+/** Returns the credential of a caller that acts as a user, or null for any other caller. */
+export function getCredential(caller: Caller): UserCredential | null {
+  return "credential" in caller ? (caller.credential ?? null) : null;
+}
 
 export type Resource =
   | "system"
@@ -17,6 +55,11 @@ export type Resource =
   | "swarm"
   | "join-token"
   | "dashboard"
+  | "user"
+  /** The caller's own identity. */
+  | "self"
+  | "quota"
+  | "audit"
   | "node"
   | "service"
   | "task"

@@ -1,13 +1,18 @@
 /** The backend contract for information about the node, and for its dashboard. */
+
 import type { CgroupSupport } from "../model/cgroup-support.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
+import type { Principal } from "./requests.ts";
 
 export interface DashboardBackend {
-  /** Returns a single-use sign-in URL. Throws if the dashboard is not enabled. */
-  createSignInLink(): Promise<string>;
+  /**
+   * Returns a single-use sign-in URL for a user, or for an admin if `principal` is null. Throws if
+   * the dashboard is not enabled.
+   */
+  createSignInLink(principal: Principal | null): Promise<string>;
   /** Revokes all sign-ins and unused links on all managers. */
   signOutAll(): Promise<void>;
 }

@@ -13,6 +13,7 @@ import {
   quietCommand,
   toCommandError,
 } from "./command.ts";
+import { audit } from "./commands/audit.ts";
 import { completionCommand } from "./commands/completion.ts";
 import { containerCommands } from "./commands/container.ts";
 import { dashboard } from "./commands/dashboard.ts";
@@ -20,10 +21,12 @@ import { doctor } from "./commands/doctor.ts";
 import { imageCommands, imageGroup } from "./commands/image.ts";
 import { networkGroup } from "./commands/network.ts";
 import { nodeGroup } from "./commands/node.ts";
+import { quotaCommands } from "./commands/quota.ts";
 import { serviceGroup } from "./commands/service.ts";
 import { simulate } from "./commands/simulate.ts";
 import { swarmGroup } from "./commands/swarm.ts";
 import { systemCommands } from "./commands/system.ts";
+import { userCommands, whoami } from "./commands/user.ts";
 import { type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
 import { type HostOptions, resolveEndpoint } from "./host.ts";
@@ -76,18 +79,22 @@ const groups: readonly (GroupSpec | LazyGroup)[] = [
   machineGroup,
   networkGroup,
   nodeGroup,
+  { name: "quota", summary: "Manage the quotas of stacks", commands: quotaCommands },
   raftGroup,
   serviceGroup,
   stackGroup,
   swarmGroup,
+  { name: "user", summary: "Manage users", commands: userCommands },
 ];
 const commands: readonly CommandSpec[] = [
   ...containerCommands,
   ...imageCommands,
   ...systemCommands,
+  audit,
   dashboard,
   doctor,
   simulate,
+  whoami,
   // The completion module is rarely needed, so it is loaded on demand.
   completionCommand(async (shell) => {
     const { completionScript } = await import("./completion.ts");

@@ -2,8 +2,10 @@
  * The composition root. It creates all components of a node, injects their dependencies, and shuts
  * them down in order.
  */
+
 import { createHash } from "node:crypto";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
+import { hostname } from "node:os";
 import { join } from "node:path";
 import { createApiServer } from "../api/server.ts";
 import type { Backend } from "../backend/backend.ts";
@@ -27,6 +29,9 @@ import { AutoJoin } from "../membership/auto-join.ts";
 import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
+import { AccessControl } from "./access/access-backend.ts";
+import { AuditLog } from "./access/audit-log.ts";
+import { UserListener } from "./access/user-listener.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
 import { createEngineBackend, taskLogLines } from "./backend/engine.ts";
@@ -92,6 +97,7 @@ export async function startDaemon(
   nodeEngine.networks.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const removeSocketLink = await openApiSockets(api, config, log);
+  await node.userListener.start(api);
   await dashboard.open(config, backend, api);
   await metrics?.open(backend);
   const closeRegistry = await openRegistry({
@@ -114,7 +120,9 @@ export async function startDaemon(
       await closeRegistry();
       await dashboard.close();
       await metrics?.close();
+      await node.userListener.close();
       await api.close();
+      node.audit.close();
       await swarm.stop();
       nodeEngine.networks.stop();
       nodeEngine.plugins.close();
@@ -183,7 +191,11 @@ async function openNode(
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
   const shutdown = new NodeShutdown({ engine, swarm, clock, log });
   const dashboard = new NodeDashboard(swarm, clock, log);
+  const userListener = new UserListener(swarm, config.userAddress, log);
+  const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
+    userListener,
+    audit,
     nodeEngine,
     registries,
     metrics,
@@ -203,6 +215,7 @@ async function createBackend(
 ): Promise<Backend> {
   const { nodeEngine, registries, metrics, sources, worker, swarm, autoJoin, shutdown, dashboard } =
     node;
+  const { userListener, audit } = node;
   const { native, images, files, commit, engine, networks } = nodeEngine;
   const { dataRoot } = config;
   const info = async () => {
@@ -211,7 +224,11 @@ async function createBackend(
       listSafetyCopies(dataRoot),
       nodeEngine.warnings(),
     ]);
-    const warnings = [...(autoJoin?.warnings() ?? []), ...shutdown.warnings(), ...engineWarnings];
+    const warnings = [
+      ...(autoJoin?.warnings() ?? []),
+      ...[shutdown, userListener, audit].flatMap((component) => component.warnings()),
+      ...engineWarnings,
+    ];
     const status = { appArmor: nodeEngine.appArmor.isActive, copies, warnings };
     const node = systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
     return { ...node, volumePlugins };
@@ -225,7 +242,15 @@ async function createBackend(
     log,
   });
   const local = createEngineBackend({ engine, images, files, commit, swarm, info });
-  return {
+  const clusterOptions = {
+    swarm,
+    userListener,
+    clock,
+    random,
+    logs: createSwarmLogs(swarm, clock),
+    localNetworks: openLocalNetworks(nodeEngine, worker, engineId, startedAtMs),
+  };
+  const backend: Backend = {
     dashboard,
     registry: sources.registry,
     plugins: createPluginBackend({
@@ -241,14 +266,18 @@ async function createBackend(
     taskContainers: createTaskContainerLocator(swarm, engine),
     ...local,
     containers: metrics?.timedContainers(local.containers) ?? local.containers,
-    ...createClusterBackend({
+    ...createClusterBackend(clusterOptions),
+    audit,
+    access: new AccessControl({
       swarm,
       clock,
-      random,
-      logs: createSwarmLogs(swarm, clock),
-      localNetworks: openLocalNetworks(nodeEngine, worker, engineId, startedAtMs),
+      createBackend: (hooks) => ({
+        ...backend,
+        ...createClusterBackend({ ...clusterOptions, hooks }),
+      }),
     }),
   };
+  return backend;
 }
 
 /** Opens the socket for `shoald --host-shutdown`. Returns a function that closes it. */

@@ -2,6 +2,7 @@
 
 import { readFile } from "node:fs/promises";
 import type { Backend } from "../backend/backend.ts";
+import type { Principal } from "../backend/requests.ts";
 import type { DashboardBackend } from "../backend/system.ts";
 import { type Dashboard, type DashboardOptions, openDashboard } from "../dashboard/server.ts";
 import type { SignInStore } from "../dashboard/sign-in.ts";
@@ -60,14 +61,18 @@ export class NodeDashboard implements DashboardBackend {
     this.#log.info(address, "dashboard listening; run `shoal dashboard` to sign in");
   }
 
-  async createSignInLink(): Promise<string> {
+  async createSignInLink(principal: Principal | null): Promise<string> {
     if (this.#dashboard === null) {
       throw failure(
         "unavailable",
         "this node has no dashboard: start shoald with --dashboard ADDRESS:PORT",
       );
     }
-    return await this.#dashboard.link();
+    if (principal === null) return await this.#dashboard.link();
+    if (principal.certificate === null) {
+      throw failure("forbidden", "signing in to the dashboard requires a user's certificate");
+    }
+    return await this.#dashboard.link(principal.certificate.fingerprint);
   }
 
   async signOutAll(): Promise<void> {

@@ -15,7 +15,7 @@ import { createServer as createTlsServer } from "node:https";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import type { Backend } from "../backend/backend.ts";
-import type { Caller, Operation } from "../backend/requests.ts";
+import type { Caller, Operation, Principal } from "../backend/requests.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -34,12 +34,18 @@ import { tokenHeader } from "./page/session.ts";
 import { requireAllowedHost, requireSameOrigin } from "./request-origin.ts";
 import {
   type Credentials,
+  createSessionId,
+  getSessionFingerprint,
   type Session,
   type SignInStore,
   SignIns,
   sessionLifetimeMs,
 } from "./sign-in.ts";
 
+interface Admission {
+  readonly backend: Backend;
+  readonly principal: Principal | null;
+}
 export interface DashboardOptions {
   readonly host: string;
   readonly port: number;
@@ -52,7 +58,8 @@ export interface DashboardOptions {
   /** The Engine API's entry point, which applies the access rules to every signed-in request. */
   readonly engineApi: {
     handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
-    admit(caller: Caller, operation: Operation): Promise<void>;
+    /** Returns the backend as the caller sees it, and closes `response` when its rights change. */
+    admit(caller: Caller, operation: Operation, response: ServerResponse): Promise<Admission>;
   };
   /** Runs `parseStackRequest` (stack-plan.ts) off the event loop. Aborting `signal` cancels it. */
   readonly planStack: (body: string, signal: AbortSignal) => Promise<string>;
@@ -62,8 +69,11 @@ export interface DashboardOptions {
   readonly log: Log;
 }
 export interface Dashboard {
-  /** Returns a single-use sign-in link. Throws if this node is not a manager. */
-  link(): Promise<string>;
+  /**
+   * Returns a single-use sign-in link for the user with this certificate, or else for an admin.
+   * Throws if this node is not a manager.
+   */
+  link(fingerprint?: string): Promise<string>;
   close(): Promise<void>;
 }
 
@@ -103,7 +113,7 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
     server.listen({ host, port });
   });
   return {
-    link: () => handler.link(),
+    link: (fingerprint) => handler.link(fingerprint),
     async close() {
       handler.close();
       server.closeAllConnections();
@@ -127,6 +137,8 @@ class DashboardHandler {
   readonly #signIns: SignIns;
   readonly #openResponses: OpenResponses;
   readonly #feed: Feed;
+  /** Each user sees other rows, so the browsers of one user share a feed of their own. */
+  readonly #userFeeds = new WeakMap<Principal["user"], Feed>();
   readonly #viewers = new Set<ServerResponse>();
 
   constructor(options: DashboardOptions) {
@@ -141,10 +153,10 @@ class DashboardHandler {
     for (const viewer of this.#viewers) viewer.end();
   }
 
-  async link(): Promise<string> {
+  async link(fingerprint?: string): Promise<string> {
     const { host, backend, signIns } = this.#options;
     const { nodeId, nodeAddress } = backend.system.swarm();
-    const text = this.#signIns.link(await signIns.read(), nodeId);
+    const text = this.#signIns.link(await signIns.read(), nodeId, createSessionId(fingerprint));
     const linkHost = host === "0.0.0.0" || host === "::" ? nodeAddress || "127.0.0.1" : host;
     return `${this.#origin(linkHost)}/#${text}`;
   }
@@ -166,11 +178,17 @@ class DashboardHandler {
     if (!this.#openResponses.add(response, session)) return;
     const { engineApi } = this.#options;
     const address = request.socket.remoteAddress ?? "";
-    const caller: Caller = { kind: "dashboard", signInId: session.id, address };
+    const fingerprint = getSessionFingerprint(session);
+    const caller: Caller = {
+      kind: "dashboard",
+      signInId: session.id,
+      address,
+      ...(fingerprint !== undefined && { credential: { kind: "sign-in", fingerprint } }),
+    };
     if (method === "POST" && path === "/stack") {
       const closed = new AbortController();
       response.once("close", () => closed.abort());
-      await engineApi.admit(caller, { action: "simulate", resource: "stack" });
+      await engineApi.admit(caller, { action: "simulate", resource: "stack" }, response);
       const body = await readLimitedBody(request, stackBytesMax);
       const plan = await this.#options.planStack(body, closed.signal);
       if (response.writableEnded || response.destroyed) return;
@@ -178,9 +196,10 @@ class DashboardHandler {
       return void response.end(plan);
     }
     if (method === "GET" && path === "/stream") {
-      await engineApi.admit(caller, { action: "watch", resource: "swarm" });
+      const operation = { action: "watch", resource: "swarm" } as const;
+      const admission = await engineApi.admit(caller, operation, response);
       if (response.writableEnded || response.destroyed) return;
-      return this.#stream(request, response, session);
+      return this.#stream(request, response, session, this.#getFeed(admission));
     }
     if (path.startsWith("/api/")) {
       request.url = (request.url ?? "").slice("/api".length);
@@ -285,7 +304,14 @@ class DashboardHandler {
       .map((manager) => ({ ...manager, address: manager.address.replace(/:\d+$/, "") }));
   }
 
-  #stream(request: IncomingMessage, response: ServerResponse, session: Session): void {
+  #getFeed({ backend, principal }: Admission): Feed {
+    if (principal === null) return this.#feed;
+    const feed = this.#userFeeds.get(principal.user) ?? new Feed(backend, this.#options.clock);
+    this.#userFeeds.set(principal.user, feed);
+    return feed;
+  }
+
+  #stream(request: IncomingMessage, response: ServerResponse, session: Session, feed: Feed): void {
     if (this.#viewers.size >= viewersMax) {
       throw failure(
         "unavailable",
@@ -319,7 +345,7 @@ class DashboardHandler {
       send(new Message(`data: ${JSON.stringify(message)}\n\n`));
     };
     const cleanups = [
-      this.#feed.watch(send),
+      feed.watch(send),
       repeatEvery(keepAliveIntervalMs, () => send(new Message(": \n\n"))),
       repeatEvery(linkRefreshIntervalMs, sendLinks),
     ];

@@ -57,6 +57,19 @@ export interface Session extends Credentials {
   readonly until: number;
 }
 
+/**
+ * Creates the ID of a new session. A user's session ID contains the fingerprint of the user's
+ * certificate, and is covered by the signatures of the link and the cookie.
+ */
+export function createSessionId(fingerprint?: string): string {
+  return fingerprint === undefined ? randomId() : `${randomId()}~${fingerprint}`;
+}
+
+/** Returns the fingerprint in a user's session ID, or undefined for an admin's session. */
+export function getSessionFingerprint({ id }: Session): string | undefined {
+  return id.split("~")[1];
+}
+
 export class SignIns {
   readonly #store: SignInStore;
   readonly #clock: Pick<Clock, "now">;

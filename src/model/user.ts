@@ -88,6 +88,15 @@ export function deny({ name }: UserSpec, missing: string, attempt: string): Acce
   );
 }
 
+/**
+ * Creates the error for an object that the user cannot see. The client receives the same response
+ * whether or not it exists, but only the request for an existing object is audited as a refusal.
+ */
+export function notFoundError(user: UserSpec, message: string, exists: boolean): ShoalError {
+  const text = `${message} in the stacks of user ${user.name} (${formatStacks(user)})`;
+  return exists ? new AccessDenied("not-found", "stack", text) : failure("not-found", text);
+}
+
 export function hasRole({ role }: Pick<UserSpec, "role">, required: Role): boolean {
   return roles.indexOf(role) >= roles.indexOf(required);
 }

@@ -23,6 +23,7 @@ import { readContainerTail, readLogsQuery, writeLogs } from "../logs.ts";
 import { streamContentType } from "../process-stream.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { getQuery, pathParameter } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion, parseApiVersion } from "../version.ts";
 
@@ -36,6 +37,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
     "/containers/json",
     { action: "list", resource: "container" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const query = getQuery(request);
       const filters = listFilters(query.get("filters"));
       const limit = readLimit(query.get("limit"));

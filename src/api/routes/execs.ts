@@ -9,6 +9,7 @@ import { frame } from "../logs.ts";
 import { connectStreams, streamContentType } from "../process-stream.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { getQuery, pathParameter, readJson } from "../request.ts";
+import { getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { streamRoute } from "../stream-routes.ts";
 import { readConsoleSize, readTerminalSize } from "../terminal-size.ts";
@@ -23,7 +24,9 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
     async (request, reply) => {
       const exec = readExec(await readJson(request));
       parseDetachKeys(exec.detachKeys);
-      return sendJson(reply, { Id: await execs.create(pathParameter(request, "id"), exec) }, 201);
+      const { createExec } = getScope(request);
+      const id = await (createExec?.(exec) ?? execs.create(pathParameter(request, "id"), exec));
+      return sendJson(reply, { Id: id }, 201);
     },
   );
 

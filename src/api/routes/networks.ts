@@ -32,6 +32,7 @@ import {
 } from "../filters.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { getQuery, pathParameter, readJson } from "../request.ts";
+import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
@@ -43,6 +44,7 @@ const nodeNetworks = ["host", "bridge"];
 
 export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiContext): void {
   routes.get("/networks", { action: "list", resource: "network" }, async (request, reply) => {
+    const backend = getBackend(request);
     const filters = parseFilters(getQuery(request).get("filters"), networkFilters);
     requireValues(filters, "type", ["builtin", "custom"]);
     const [swarm, local] = await Promise.all([
@@ -75,6 +77,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     "/networks/:id",
     { action: "inspect", resource: "network" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const query = getQuery(request);
       const reference = pathParameter(request, "id");
       const network = await backend.networks.get(reference);
@@ -128,7 +131,9 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     "/networks/create",
     { action: "create", resource: "network" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const spec = readNetworkSpec(await readJson(request), backend.networks.defaultBridgeOptions);
+      getScope(request).audit.noteTarget(spec);
       const { id, warning } = await backend.networks.create(spec);
       // Also log the warning, because the Docker CLI does not print it for this route.
       if (warning !== "") log.warn({ network: spec.name }, warning);
@@ -196,6 +201,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
     "/networks/:id",
     { action: "delete", resource: "network" },
     async (request, reply) => {
+      const backend = getBackend(request);
       await backend.networks.remove(pathParameter(request, "id"));
       return sendEmpty(reply, 204);
     },

@@ -18,6 +18,7 @@ import {
 import { sendJsonList } from "../json-list.ts";
 import { clientSignal, sendEmpty, sendJson } from "../reply.ts";
 import { getQuery, pathParameter, readJson, versionParameter } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
 const nodeFilters = ["id", "name", "label", "node.label", "role", "membership"];
@@ -86,6 +87,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     "/nodes/:id/update",
     { action: "update", resource: "node" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const spec = readNodeSpec(await readJson(request));
       const version = versionParameter(getQuery(request), "node");
       await backend.nodes.update(pathParameter(request, "id"), version, spec);
@@ -101,6 +103,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
   );
 
   routes.delete("/nodes/:id", { action: "delete", resource: "node" }, async (request, reply) => {
+    const backend = getBackend(request);
     await backend.nodes.remove(pathParameter(request, "id"), getQuery(request).flag("force"));
     return sendEmpty(reply, 200);
   });

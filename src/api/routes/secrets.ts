@@ -3,6 +3,7 @@
  * never returned.
  */
 
+import type { FastifyRequest } from "fastify";
 import type { Secret } from "../../model/secret.ts";
 import { type ApiContext, requireManager } from "../context.ts";
 import { readFileSpec, writeSecretOrConfig } from "../convert/secret.ts";
@@ -16,11 +17,12 @@ import {
 import { sendJsonList } from "../json-list.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { getQuery, pathParameter, readJson, versionParameter } from "../request.ts";
+import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void {
   for (const noun of ["secret", "config"] as const) {
-    const files = backend[`${noun}s`];
+    const getFiles = (request: FastifyRequest) => getBackend(request)[`${noun}s`];
 
     routes.get(`/${noun}s`, { action: "list", resource: noun }, async (request, reply) => {
       const filters = parseFilters(getQuery(request).get("filters"), [
@@ -30,7 +32,7 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
         "names",
       ]);
       requireManager(backend);
-      const matching = (await files.list()).filter((row) => fileMatches(row, filters));
+      const matching = (await getFiles(request).list()).filter((row) => fileMatches(row, filters));
       return sendJsonList(reply, matching, (row) => writeSecretOrConfig(row, noun));
     });
 
@@ -38,7 +40,7 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
       requireManager(backend);
       return sendJson(
         reply,
-        writeSecretOrConfig(await files.get(pathParameter(request, "id")), noun),
+        writeSecretOrConfig(await getFiles(request).get(pathParameter(request, "id")), noun),
       );
     });
 
@@ -47,7 +49,9 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
       { action: "create", resource: noun },
       async (request, reply) => {
         requireManager(backend);
-        const id = await files.create(readFileSpec(await readJson(request), noun));
+        const spec = readFileSpec(await readJson(request), noun);
+        getScope(request).audit.noteTarget(spec);
+        const id = await getFiles(request).create(spec);
         return sendJson(reply, { ID: id }, 201);
       },
     );
@@ -59,14 +63,14 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
         requireManager(backend);
         const version = versionParameter(getQuery(request), noun);
         const spec = readFileSpec(await readJson(request), noun);
-        await files.update(pathParameter(request, "id"), version, spec);
+        await getFiles(request).update(pathParameter(request, "id"), version, spec);
         return sendEmpty(reply, 200);
       },
     );
 
     routes.delete(`/${noun}s/:id`, { action: "delete", resource: noun }, async (request, reply) => {
       requireManager(backend);
-      await files.remove(pathParameter(request, "id"));
+      await getFiles(request).remove(pathParameter(request, "id"));
       return sendEmpty(reply, 204);
     });
   }

@@ -30,13 +30,15 @@ import {
   readJson,
   versionParameter,
 } from "../request.ts";
+import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { parseApiVersion } from "../version.ts";
 
 const serviceFilters = ["id", "name", "label", "mode", "runtime"];
 
-export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
+export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void {
   routes.get("/services", { action: "list", resource: "service" }, async (request, reply) => {
+    const backend = getBackend(request);
     const query = getQuery(request);
     const filters = parseFilters(query.get("filters"), serviceFilters);
     const all = await backend.services.list();
@@ -60,7 +62,9 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/services/create",
     { action: "create", resource: "service" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const spec = readServiceSpec(await readJson(request), "service create");
+      getScope(request).audit.noteTarget(spec);
       await checkLogPatterns(spec.task.logDriver);
       const { id, warnings } = await backend.services.create(withRegistryAuth(spec, request));
       return sendJson(reply, { ID: id, Warnings: warnings }, 201);
@@ -71,6 +75,7 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/services/:id",
     { action: "inspect", resource: "service" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const service = await backend.services.get(pathParameter(request, "id"));
       const defaults = getQuery(request).flag("insertDefaults");
       return sendJson(reply, writeService(service, { defaults }));
@@ -81,6 +86,7 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/services/:id/update",
     { action: "update", resource: "service" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const query = getQuery(request);
       const body = await readJson(request);
       const version = versionParameter(query, "service");
@@ -104,6 +110,7 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/services/:id",
     { action: "delete", resource: "service" },
     async (request, reply) => {
+      const backend = getBackend(request);
       await backend.services.remove(pathParameter(request, "id"));
       return sendEmpty(reply, 200);
     },
@@ -113,6 +120,7 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/services/:id/logs",
     { action: "logs", resource: "service" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const signal = clientSignal(request, reply, closing);
       const { logs, format } = readLogsQuery(getQuery(request), signal, readServiceTail);
       const service = await backend.services.get(pathParameter(request, "id"));
@@ -129,6 +137,7 @@ export function serviceRoutes(routes: RouteTable, { backend, closing }: ApiConte
     "/shoal/v1/services/:id/explain",
     { action: "inspect", resource: "service" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const tasks = await backend.services.explain(pathParameter(request, "id"));
       return sendJsonList(reply, tasks, writeExplanation, ['{"Tasks":[', "]}"]);
     },

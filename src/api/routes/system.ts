@@ -18,6 +18,7 @@ import {
 } from "../filters.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { getQuery } from "../request.ts";
+import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
@@ -68,7 +69,10 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
   routes.post(
     "/shoal/v1/dashboard/link",
     { action: "login", resource: "dashboard" },
-    async (_request, reply) => sendJson(reply, { URL: await backend.dashboard.createSignInLink() }),
+    async (request, reply) => {
+      const { principal } = getScope(request);
+      return sendJson(reply, { URL: await backend.dashboard.createSignInLink(principal) });
+    },
   );
 
   routes.delete(
@@ -85,6 +89,7 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
   );
 
   routes.get("/info", { action: "inspect", resource: "system" }, async (request, reply) => {
+    const backend = getBackend(request);
     const [info, containers, images] = await Promise.all([
       backend.system.info(),
       backend.containers.list(),
@@ -103,6 +108,7 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
   });
 
   routes.get("/events", { action: "watch", resource: "event" }, async (request, reply) => {
+    const backend = getBackend(request);
     const query = getQuery(request);
     const filters = parseFilters(query.get("filters"), eventFilters);
     const signal = clientSignal(request, reply, context.closing);

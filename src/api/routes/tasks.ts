@@ -26,6 +26,7 @@ import { readLogsQuery, readServiceTail, swarmDetails, writeLogs } from "../logs
 import { streamContentType } from "../process-stream.ts";
 import { clientSignal, openStream, sendJsonText } from "../reply.ts";
 import { getQuery, pathParameter } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { parseApiVersion } from "../version.ts";
 
@@ -40,8 +41,9 @@ const taskFilters = [
   "_up-to-date",
 ];
 
-export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
+export function taskRoutes(routes: RouteTable, { closing }: ApiContext): void {
   routes.get("/tasks", { action: "list", resource: "task" }, async (request, reply) => {
+    const backend = getBackend(request);
     const rawFilters = parseFilters(getQuery(request).get("filters"), taskFilters);
     const filters = lowercaseFilter(rawFilters, "desired-state");
     requireValues(filters, "desired-state", taskStates);
@@ -65,11 +67,13 @@ export function taskRoutes(routes: RouteTable, { backend, closing }: ApiContext)
   });
 
   routes.get("/tasks/:id", { action: "inspect", resource: "task" }, async (request, reply) => {
+    const backend = getBackend(request);
     const task = await backend.tasks.get(pathParameter(request, "id"));
     return sendJsonText(reply, serializeTask(task, await loadNetworks(backend, [task])));
   });
 
   routes.get("/tasks/:id/logs", { action: "logs", resource: "task" }, async (request, reply) => {
+    const backend = getBackend(request);
     const signal = clientSignal(request, reply, closing);
     const { logs, format } = readLogsQuery(getQuery(request), signal, readServiceTail);
     const task = await backend.tasks.get(pathParameter(request, "id"));

@@ -15,6 +15,7 @@ import {
 } from "../filters.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { getQuery, pathParameter, readJson } from "../request.ts";
+import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
@@ -22,9 +23,10 @@ const listFilters = ["dangling", "driver", "label", "name"];
 const pruneFilters = ["all", "label", "label!"];
 
 export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): void {
-  const { volumes, containers } = backend;
+  const { volumes } = backend;
 
   routes.get("/volumes", { action: "list", resource: "volume" }, async (request, reply) => {
+    const { volumes, containers } = getBackend(request);
     const filters = parseFilters(getQuery(request).get("filters"), listFilters);
     const dangling = booleanFilter(filters, "dangling");
     const usedVolumeNames = dangling === null ? null : volumesInUse(await containers.list());
@@ -42,14 +44,19 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
   });
 
   routes.get("/volumes/:name", { action: "inspect", resource: "volume" }, async (request, reply) =>
-    sendJson(reply, writeVolume(await volumes.get(pathParameter(request, "name")))),
+    sendJson(
+      reply,
+      writeVolume(await getBackend(request).volumes.get(pathParameter(request, "name"))),
+    ),
   );
 
   routes.post(
     "/volumes/create",
     { action: "create", resource: "volume" },
     async (request, reply) => {
+      const { volumes } = getBackend(request);
       const { driver, spec } = readVolumeSpec(await readJson(request));
+      getScope(request).audit.noteTarget(spec);
       // The response has no field for warnings.
       for (const warning of labelWarnings("volume", spec.labels))
         log.warn({ volume: spec.name }, warning);
@@ -78,6 +85,7 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
     "/volumes/:name",
     { action: "delete", resource: "volume" },
     async (request, reply) => {
+      const { volumes } = getBackend(request);
       await volumes.remove(pathParameter(request, "name"), getQuery(request).flag("force"));
       return sendEmpty(reply, 204);
     },

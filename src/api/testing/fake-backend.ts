@@ -7,6 +7,7 @@ import type { Backend } from "../../backend/backend.ts";
 import type { LogsQuery } from "../../backend/logs.ts";
 import { failure } from "../../lib/errors.ts";
 import { fullCgroupSupport } from "../../model/cgroup-support.ts";
+import { fakeAccessControl } from "./fake-access.ts";
 import { fakeBuilds } from "./fake-builds.ts";
 import { fakeCluster } from "./fake-cluster.ts";
 import { fakeControl, fakeExecs, fakeFiles } from "./fake-containers.ts";
@@ -35,6 +36,7 @@ export function fakeBackend(state: FakeState): Backend {
 
   return {
     plugins: fakePlugins(record),
+    ...fakeAccessControl(),
     dashboard: {
       createSignInLink: async () => "http://192.0.2.1:8080/#link",
       signOutAll: async () => {},

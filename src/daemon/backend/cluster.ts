@@ -7,21 +7,19 @@ import type { SwarmBackend } from "../../backend/swarm.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
-import { filterInSteps, type Steps } from "../../lib/steps.ts";
-import { runInSlices } from "../../lib/time-slices.ts";
+import { filterInSteps } from "../../lib/steps.ts";
 import { planRootChange } from "../../manager/ca/root-rotation.ts";
-import { commit } from "../../manager/control/commit.ts";
 import { fenceNode } from "../../manager/control/fence.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { removeNode, updateNode } from "../../manager/control/nodes.ts";
-import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import { requireCluster, updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { isDirty } from "../../manager/orchestrator/dirty.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
-import { readPinned } from "../../store/pinned-reads.ts";
-import type { ActionGroup, View } from "../../store/types.ts";
+import type { View } from "../../store/types.ts";
+import type { UserListener } from "../access/user-listener.ts";
+import { createQuotaBackend, createUserBackend } from "../access/users.ts";
 import { simulateLoss } from "./forecast.ts";
 import { createJoinTokenBackend } from "./join-tokens.ts";
 import type { LocalNetworks } from "./local-networks.ts";
@@ -32,6 +30,7 @@ import { createPlacementBackend } from "./placement.ts";
 import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
 import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
+import { createStoreAccess, type RequestHooks } from "./store-access.ts";
 
 /**
  * How long `node rm` waits for a demotion in progress before it reports that the node is still a
@@ -45,6 +44,9 @@ export interface ClusterBackendOptions {
   readonly random: Random;
   readonly logs: SwarmLogs;
   readonly localNetworks: LocalNetworks;
+  readonly userListener: Pick<UserListener, "requireAddress">;
+  /** Set for the backend of a single request. */
+  readonly hooks?: RequestHooks;
 }
 
 /** Creates the backend operations that are served by managers. */
@@ -52,43 +54,20 @@ export function createClusterBackend(
   options: ClusterBackendOptions,
 ): Pick<
   Backend,
-  "swarm" | "nodes" | "services" | "placement" | "tasks" | "networks" | "secrets" | "configs"
+  | "swarm"
+  | "nodes"
+  | "services"
+  | "placement"
+  | "tasks"
+  | "networks"
+  | "secrets"
+  | "configs"
+  | "users"
+  | "quotas"
 > {
   const { swarm, clock, random, logs, localNetworks } = options;
 
-  /** Returns the manager and a view that includes everything that was committed before the call. */
-  async function linearizedState(): Promise<{ readonly manager: Manager; readonly view: View }> {
-    const manager = swarm.manager();
-    await manager.raft.linearize();
-    return { manager, view: manager.store.view() };
-  }
-
-  /**
-   * Runs a long read in time slices, on a single view that includes everything that was committed
-   * before the call.
-   */
-  async function read<T>(steps: (view: View) => Steps<T>): Promise<T> {
-    return await runInSlices(readPinned((await linearizedState()).manager.store, steps));
-  }
-
-  /**
-   * Computes a change from the current view and commits it. Retries if it conflicts with a
-   * concurrent write.
-   */
-  async function change<T extends { readonly group: ActionGroup }>(
-    name: string,
-    buildActions: (view: View, manager: Manager) => T,
-  ): Promise<T> {
-    return await retryOnConflict(
-      async () => {
-        const { manager, view } = await linearizedState();
-        return buildActions(view, manager);
-      },
-      async ({ group }) => {
-        await commit(swarm.manager().raft, group, name);
-      },
-    );
-  }
+  const { linearizedState, view, read, change } = createStoreAccess(swarm, options.hooks ?? {});
 
   const swarmBackend: SwarmBackend = {
     init: (request) => swarm.init(request),
@@ -121,7 +100,7 @@ export function createClusterBackend(
       clock,
       random,
       change,
-      view: async () => (await linearizedState()).view,
+      view,
     }),
     unlockKey: async () => requireCluster((await linearizedState()).view).unlockKey ?? "",
     unlock: (key) => swarm.unlock(key),
@@ -177,14 +156,13 @@ export function createClusterBackend(
           return service !== undefined && !isDirty(task, service, view);
         }),
       ),
-    get: async (reference) => lookUp((await linearizedState()).view, "tasks", reference),
+    get: async (reference) => lookUp(await view(), "tasks", reference),
     async *logs(reference, query) {
-      const task = lookUp((await linearizedState()).view, "tasks", reference);
+      const task = lookUp(await view(), "tasks", reference);
       yield* logs.taskLogs(swarm.manager(), task.id, query);
     },
   };
 
-  const view = async () => (await linearizedState()).view;
   const services = createServiceBackend({
     swarm,
     localNetworks,
@@ -206,6 +184,8 @@ export function createClusterBackend(
     tasks,
     networks,
     ...secretAndConfigBackends,
+    users: createUserBackend({ clock, random, change, view }, options.userListener),
+    quotas: createQuotaBackend({ clock, random, change, view }),
   };
 }
 

@@ -99,6 +99,8 @@ export interface Config {
   readonly warnings: readonly string[];
   /** The listen address of the dashboard, or null if it is disabled. */
   readonly dashboard: ListenAddress | null;
+  /** The address of the listener for users, or null for the default. */
+  readonly userAddress: ListenAddress | null;
   /** The listen address for Prometheus metrics, or null if they are disabled. */
   readonly metrics: ListenAddress | null;
   /** The settings of the built-in registry, or null if it is disabled. */
@@ -238,6 +240,7 @@ function buildConfig(settings: Settings): Config {
     notices: [...collectNotices(settings), ...collectNetworkNotices(settings)],
     warnings: collectWarnings(settings),
     dashboard: parseListenAddress("dashboard", settings.text("dashboard")),
+    userAddress: parseListenAddress("user-addr", settings.text("user-addr")),
     metrics: parseListenAddress("metrics-addr", settings.text("metrics-addr")),
     registry: readRegistryConfig(settings),
     autoJoin: readAutoJoin(settings),

@@ -29,6 +29,10 @@ const settings: readonly Setting[] = [
     "core",
     "Path to the native core (default: the checkout's native/target/release/shoal-core)",
   ),
+  text(
+    "user-addr",
+    "Accept users at ADDRESS:PORT (default: the swarm's listen address, port 2378)",
+  ),
   text("dashboard", "Serve the dashboard at ADDRESS:PORT (default: off)"),
   text("data-root", 'Root directory of persistent state (default "/var/lib/shoal")'),
   { ...text("debug", "Enable debug logging"), short: "D", kind: "switch" },

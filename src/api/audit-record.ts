@@ -1,0 +1,195 @@
+/** Collects the audit entry of one request, and writes it at most once. */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { RowChange } from "../backend/access.ts";
+import type { Backend } from "../backend/backend.ts";
+import { type Caller, getCredential, type Principal } from "../backend/requests.ts";
+import type { Clock } from "../lib/clock.ts";
+import { httpStatusForCode } from "../lib/errors.ts";
+import type { AuditEntry } from "../model/audit.ts";
+import { findChangedPaths } from "../model/changed-paths.ts";
+import type { Service } from "../model/service.ts";
+import type { Labels } from "../model/stored.ts";
+import { AccessDenied, getStack } from "../model/user.ts";
+import { writeServiceSpec } from "./convert/service-spec.ts";
+import { parseQuery } from "./request.ts";
+import { getReference, type RouteMatch } from "./route-table.ts";
+
+/** The maximum length of a text that a client chooses. */
+const textLengthMax = 256;
+/** The time that a handler has to finish after its client has disconnected. */
+const abandonedRequestMs = 60_000;
+/** The query parameters that name the target of `/commit`, `/images/get` and the create routes. */
+const targetParameters = ["container", "names", "fromImage", "name", "t"];
+
+interface Target {
+  readonly name: string;
+  readonly stack: string;
+}
+
+export interface AuditedRequest {
+  readonly request: IncomingMessage;
+  readonly path: string;
+  readonly match: RouteMatch | null;
+  readonly caller: Caller;
+}
+
+export class AuditRecord {
+  /** True if the request is audited even if it is allowed. Refusals are always audited. */
+  readonly isRequired: boolean;
+  principal: Principal | null = null;
+  readonly #audited: AuditedRequest;
+  readonly #backend: Pick<Backend, "audit" | "access">;
+  readonly #clock: Pick<Clock, "now">;
+  #target: Target | null = null;
+  #change: RowChange | null = null;
+  #missing: string | null = null;
+  #isFinished = false;
+
+  constructor(
+    audited: AuditedRequest,
+    backend: Pick<Backend, "audit" | "access">,
+    clock: Pick<Clock, "now">,
+  ) {
+    this.#audited = audited;
+    this.#backend = backend;
+    this.#clock = clock;
+    this.isRequired = isAlwaysAudited(audited);
+  }
+
+  /** Names the object of a request whose path does not. */
+  noteTarget({ name, labels = {} }: { readonly name: string; readonly labels?: Labels }): void {
+    this.#target = { name, stack: getStack(labels) ?? "" };
+  }
+
+  noteChange(change: RowChange): void {
+    this.#change ??= change;
+  }
+
+  noteError(error: unknown): void {
+    if (!(error instanceof AccessDenied)) return;
+    this.#missing = error.missing;
+    if (!this.isRequired) this.finish(httpStatusForCode(error.code));
+  }
+
+  /** Writes the entry when the response starts, because a stream may stay open for days. */
+  finishWith(response: ServerResponse): void {
+    if (!this.isRequired) return;
+    const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
+    response.writeHead = (status: number, ...rest: unknown[]) => {
+      this.finish(status);
+      return writeHead(status, ...rest);
+    };
+    response.once("close", () => {
+      if (!this.#isFinished) setTimeout(() => this.finish("unknown"), abandonedRequestMs).unref();
+    });
+  }
+
+  /** Writes the entry, unless the request is an allowed read. */
+  finish(status: number | "stream" | "unknown"): void {
+    if (this.#isFinished || (!this.isRequired && this.#missing === null)) return;
+    this.#isFinished = true;
+    const { request, path, match, caller } = this.#audited;
+    const { name, stack } = this.#findTarget();
+    const { before = null, after = null, table = "" } = this.#change ?? {};
+    this.#backend.audit.write({
+      Time: new Date(this.#clock.now()).toISOString(),
+      ...describeCaller(caller, this.principal),
+      Request: `${request.method} ${path.slice(0, textLengthMax)}`,
+      Verb: match === null ? "unknown" : getVerb(match, request.url ?? ""),
+      Kind: match?.route.resource ?? "",
+      Object: name.slice(0, textLengthMax),
+      Stack: stack.slice(0, textLengthMax),
+      Result: this.#getResult(status),
+      ...(typeof status === "number" && { Status: status }),
+      ...(this.#missing !== null && { Missing: this.#missing }),
+      ...(after !== null && { Version: after.meta.version }),
+      ...(before !== null && after !== null && { Changed: listChanges(table, before, after) }),
+    });
+  }
+
+  #getResult(status: number | "stream" | "unknown"): AuditEntry["Result"] {
+    if (this.#missing !== null) return "denied";
+    if (status === "unknown") return this.#change === null ? "unknown" : "allowed";
+    return status === "stream" || status < 400 ? "allowed" : "failed";
+  }
+
+  #findTarget(): Target {
+    const row: { spec?: { name: string; labels?: Labels }; stack?: string; id: string } | null =
+      this.#change?.before ?? this.#change?.after ?? null;
+    if (row?.stack !== undefined) return { name: row.stack, stack: row.stack };
+    if (row?.spec?.name)
+      return { name: row.spec.name, stack: getStack(row.spec.labels ?? {}) ?? "" };
+    if (this.#target !== null) return this.#target;
+    const { request, match, caller } = this.#audited;
+    if (match === null) return { name: "", stack: "" };
+    const query = parseQuery(request.url ?? "");
+    const reference =
+      getReference(match) || targetParameters.flatMap((name) => query.all(name))[0] || "";
+    // A lookup can scan all tasks, which an unauthenticated client must not be able to cause.
+    const isAuthenticated = this.principal !== null || getCredential(caller) === null;
+    const described = isAuthenticated
+      ? this.#backend.access.describe(match.route.resource, reference)
+      : null;
+    return described ?? { name: reference, stack: "" };
+  }
+}
+
+/** Returns whether the request changes something, or reads logs, files or keys. */
+function isAlwaysAudited({ match, caller, path }: AuditedRequest): boolean {
+  // The manager that forwarded a request has audited it.
+  if (match === null || caller.kind === "manager") return false;
+  const { method, action, resource } = match.route;
+  // An exec is audited when it is created. Resizing a terminal changes nothing.
+  if (resource === "exec" || match.route.path.endsWith("/resize")) return false;
+  if (method === "HEAD" || method === "OPTIONS") return false;
+  if (method !== "GET") return action !== "simulate" && action !== "watch";
+  // `GET /images/*` serves inspect, history and save.
+  if (resource === "image") return path.endsWith("/get");
+  return ["logs", "export", "attach", "administer"].includes(action);
+}
+
+/** Returns the route's action, or a more specific verb if the route serves several. */
+function getVerb({ route, params }: RouteMatch, url: string): string {
+  if (route.path === "/images/*" && route.method === "POST") {
+    return params["*"]?.endsWith("/push") ? "push" : "tag";
+  }
+  if (route.path === "/commit") return "commit";
+  if (route.resource === "service" && parseQuery(url).get("rollback") === "previous") {
+    return "rollback";
+  }
+  const isNamedByPath = route.action === "control" || route.action === "administer";
+  const lastSegment = route.path.slice(route.path.lastIndexOf("/") + 1);
+  return isNamedByPath && /^[\w-]+$/.test(lastSegment) ? lastSegment : route.action;
+}
+
+function describeCaller(
+  caller: Caller,
+  principal: Principal | null,
+): Pick<AuditEntry, "User" | "Serial" | "Source" | "Via"> {
+  const credential = getCredential(caller);
+  const certificate = credential?.kind === "certificate" ? credential : null;
+  const serial = principal?.certificate?.serial ?? certificate?.serial;
+  const adminName = caller.kind === "tcp" && caller.commonName ? `CN=${caller.commonName}` : "root";
+  return {
+    User:
+      principal?.user.spec.name ??
+      certificate?.userName ??
+      (credential === null ? adminName : "anonymous"),
+    ...(serial !== undefined && { Serial: serial }),
+    Source: "address" in caller ? caller.address : "unix",
+    Via: caller.kind,
+  };
+}
+
+/** Returns the paths of the changed fields. A service's paths are those of the Engine API. */
+function listChanges(table: string, before: object, after: object): readonly string[] {
+  if (table === "services") {
+    const [old, current] = [before, after].map((row) =>
+      writeServiceSpec((row as Service).spec, false),
+    );
+    return findChangedPaths(old, current, "Spec");
+  }
+  return findChangedPaths({ ...before, meta: null }, { ...after, meta: null }).map((path) =>
+    path.replace(/(^|\.)[a-z]/g, (start) => start.toUpperCase()),
+  );
+}

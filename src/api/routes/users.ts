@@ -1,0 +1,217 @@
+/** Routes for users, quotas and the audit log. These are Shoal extensions to the Docker API. */
+import { auditPath } from "../../backend/access.ts";
+import { nsPerMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import type { QuotaLimits } from "../../model/quota.ts";
+import {
+  certificateLifetimeMsDefault,
+  formatPortRange,
+  parsePortRange,
+  parseRole,
+  stackLabel,
+  type User,
+  type UserSpec,
+} from "../../model/user.ts";
+import type { ApiContext } from "../context.ts";
+import { GoJsonReader } from "../convert/go-json-reader.ts";
+import { writeMeta } from "../convert/stored.ts";
+import { formatTime, parseTimestamp } from "../convert/time.ts";
+import { sendJsonList } from "../json-list.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, pathParameter, readJson, versionParameter } from "../request.ts";
+import { getBackend, getScope } from "../request-scope.ts";
+import type { RouteTable } from "../route-table.ts";
+
+const usersPath = "/shoal/v1/users";
+const quotasPath = "/shoal/v1/quotas";
+const quotaFields = { nanoCpus: "NanoCPUs", memoryBytes: "MemoryBytes", tasks: "Tasks" } as const;
+
+export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
+  const resource = "user";
+  const writeUser = (user: User) => ({
+    ...writeMeta(user),
+    Spec: writeUserSpec(user.spec),
+    Certificates: user.certificates
+      .filter(({ expiresAt }) => expiresAt > clock.now())
+      .map(({ serial, expiresAt }) => ({ Serial: serial, ExpiresAt: formatTime(expiresAt) })),
+  });
+
+  routes.get(
+    "/shoal/v1/whoami",
+    { action: "inspect", resource: "self" },
+    async (request, reply) => {
+      const { principal, caller } = getScope(request);
+      const name = caller.kind === "tcp" && caller.commonName ? `CN=${caller.commonName}` : "root";
+      const admin: UserSpec = {
+        name,
+        role: "admin",
+        stacks: [],
+        shares: [],
+        ports: [],
+        grants: [],
+      };
+      const certificate = principal?.certificate;
+      return sendJson(reply, {
+        ...writeUserSpec(principal?.user.spec ?? admin),
+        ...(certificate && {
+          Serial: certificate.serial,
+          ExpiresAt: formatTime(certificate.expiresAt),
+        }),
+      });
+    },
+  );
+
+  routes.get(usersPath, { action: "list", resource }, async (request, reply) =>
+    sendJsonList(reply, await getBackend(request).users.list(), writeUser),
+  );
+
+  routes.get(`${usersPath}/:name`, { action: "inspect", resource }, async (request, reply) =>
+    sendJson(reply, writeUser(await getBackend(request).users.get(pathParameter(request, "name")))),
+  );
+
+  routes.post(`${usersPath}/create`, { action: "create", resource }, async (request, reply) => {
+    const spec = readUserSpec(await readJson(request), "user create");
+    getScope(request).audit.noteTarget(spec);
+    return sendJson(reply, { ID: await getBackend(request).users.create(spec) }, 201);
+  });
+
+  routes.post(
+    `${usersPath}/:name/update`,
+    { action: "update", resource },
+    async (request, reply) => {
+      const spec = readUserSpec(await readJson(request), "user update");
+      const version = versionParameter(getQuery(request), "user");
+      await getBackend(request).users.update(pathParameter(request, "name"), version, spec);
+      return sendEmpty(reply, 200);
+    },
+  );
+
+  routes.post(
+    `${usersPath}/:name/certificate`,
+    { action: "administer", resource },
+    async (request, reply) => {
+      const fields = GoJsonReader.root(await readJson(request), "user context", "Certificate");
+      const options = {
+        lifetimeMs: fields.number("ExpiresIn") / nsPerMs || certificateLifetimeMsDefault,
+        csrPem: fields.text("CSR") || null,
+        host: fields.text("Host") || null,
+      };
+      fields.rejectUnknownFields();
+      const { users } = getBackend(request);
+      const issued = await users.issueCertificate(pathParameter(request, "name"), options);
+      const body = {
+        Address: issued.address,
+        Context: Buffer.from(issued.contextArchive).toString("base64"),
+        Serial: issued.serial,
+        ExpiresAt: formatTime(issued.expiresAt),
+      };
+      return sendJson(reply, body, 201);
+    },
+  );
+
+  routes.post(
+    `${usersPath}/:name/revoke`,
+    { action: "administer", resource },
+    async (request, reply) => {
+      const query = getQuery(request);
+      const serial = query.has("serial") ? query.get("serial") : null;
+      const serials = await getBackend(request).users.revoke(
+        pathParameter(request, "name"),
+        serial,
+      );
+      return sendJson(reply, { Serials: serials });
+    },
+  );
+
+  routes.delete(`${usersPath}/:name`, { action: "delete", resource }, async (request, reply) => {
+    await getBackend(request).users.remove(pathParameter(request, "name"));
+    return sendEmpty(reply, 200);
+  });
+}
+
+export function quotaRoutes(routes: RouteTable): void {
+  const resource = "quota";
+  const writeAmounts = ({ nanoCpus, memoryBytes, tasks }: QuotaLimits) => ({
+    NanoCPUs: nanoCpus,
+    MemoryBytes: memoryBytes,
+    Tasks: tasks,
+  });
+
+  routes.get(quotasPath, { action: "list", resource }, async (request, reply) =>
+    sendJsonList(reply, await getBackend(request).quotas.list(), ({ quota, usage }) => ({
+      Stack: quota.stack,
+      Limits: writeAmounts(quota.limits),
+      Usage: writeAmounts(usage),
+    })),
+  );
+
+  routes.post(`${quotasPath}/:name`, { action: "update", resource }, async (request, reply) => {
+    const stack = pathParameter(request, "name");
+    getScope(request).audit.noteTarget({ name: stack, labels: { [stackLabel]: stack } });
+    await getBackend(request).quotas.set(stack, readLimits(await readJson(request)));
+    return sendEmpty(reply, 200);
+  });
+
+  routes.delete(`${quotasPath}/:name`, { action: "delete", resource }, async (request, reply) => {
+    await getBackend(request).quotas.remove(pathParameter(request, "name"));
+    return sendEmpty(reply, 200);
+  });
+}
+
+export function auditRoutes(routes: RouteTable, { backend, clock }: ApiContext): void {
+  routes.get(auditPath, { action: "list", resource: "audit" }, async (request, reply) => {
+    const query = getQuery(request);
+    const since = new Date(
+      Number((parseTimestamp("since", query.get("since"), clock.now()) ?? 0n) / 1_000_000n),
+    );
+    if (!(since.getUTCFullYear() <= 9_999)) {
+      throw failure(
+        "invalid",
+        `invalid value for "since": "${query.get("since")}" is out of range`,
+      );
+    }
+    const { Entries, ...rest } = await backend.audit.read(
+      { since: since.toISOString(), user: query.get("user"), stack: query.get("stack") },
+      getScope(request).caller.kind === "manager",
+    );
+    const start = `${JSON.stringify(rest).slice(0, -1)},"Entries":[`;
+    return sendJsonList(reply, Entries, (entry) => entry, [start, "]}"]);
+  });
+}
+
+function readUserSpec(body: unknown, operation: string): UserSpec {
+  const fields = GoJsonReader.root(body, operation, "UserSpec");
+  const readList = (name: string) => [...new Set(fields.strings(name))];
+  const spec = {
+    name: fields.text("Name"),
+    role: parseRole(fields.text("Role")),
+    stacks: readList("Stacks"),
+    shares: readList("Shares"),
+    ports: readList("Ports").map(parsePortRange),
+    grants: readList("Grants"),
+  };
+  fields.rejectUnknownFields();
+  return spec;
+}
+
+function writeUserSpec({ name, role, stacks, shares, ports, grants }: UserSpec): object {
+  return {
+    Name: name,
+    Role: role,
+    Stacks: stacks,
+    Shares: shares,
+    Ports: ports.map(formatPortRange),
+    Grants: grants,
+  };
+}
+
+/** Reads the limits to change. An absent field keeps its limit, and -1 removes it. */
+function readLimits(body: unknown): Partial<QuotaLimits> {
+  const fields = GoJsonReader.root(body, "quota set", "QuotaLimits");
+  const entries = Object.entries(quotaFields).flatMap(([resource, field]) => {
+    const amount = fields.numberOrNull(field);
+    return amount === null ? [] : [[resource, amount === -1 ? null : amount]];
+  });
+  fields.rejectUnknownFields();
+  return Object.fromEntries(entries);
+}

@@ -1,0 +1,32 @@
+/** Fakes access control for API tests without users. It discards audit entries. */
+import type { Backend } from "../../backend/backend.ts";
+import { failure } from "../../lib/errors.ts";
+
+export function fakeAccessControl(): Pick<Backend, "users" | "quotas" | "audit" | "access"> {
+  const refuse = (): never => {
+    throw failure("not-found", "the fake backend has no users or quotas");
+  };
+  return {
+    users: {
+      list: async () => [],
+      get: refuse,
+      create: refuse,
+      update: refuse,
+      remove: refuse,
+      issueCertificate: refuse,
+      revoke: refuse,
+    },
+    quotas: { list: async () => [], set: refuse, remove: refuse },
+    audit: {
+      write: () => {},
+      read: async () => ({ Entries: [], Truncated: false, Unreachable: [] }),
+    },
+    access: {
+      authenticate: refuse,
+      watch: () => () => {},
+      scope: () => ({}),
+      findTaskContainer: refuse,
+      describe: () => null,
+    },
+  };
+}

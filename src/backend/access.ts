@@ -1,0 +1,91 @@
+/** The backend contracts for users, quotas, the audit log and the access check. */
+import type { InstantMs } from "../lib/clock.ts";
+import type { AuditEntry, AuditPage, AuditQuery } from "../model/audit.ts";
+import type { Quota, QuotaLimits, QuotaUsage } from "../model/quota.ts";
+import type { Stored } from "../model/stored.ts";
+import type { User, UserSpec } from "../model/user.ts";
+import type { Principal, UserCredential } from "./requests.ts";
+
+export interface CertificateRequest {
+  readonly lifetimeMs: number;
+  /** A certificate signing request in PEM format. If null, the manager generates the key. */
+  readonly csrPem: string | null;
+  /** The DNS name or IP address under which the user reaches the manager, if not its own address. */
+  readonly host: string | null;
+}
+export interface IssuedCertificate {
+  /** The address of this manager's listener for users, as `host:port`. */
+  readonly address: string;
+  /** The file for `docker context import`. It contains the only copy of a generated key. */
+  readonly contextArchive: Uint8Array;
+  readonly serial: string;
+  readonly expiresAt: InstantMs;
+}
+export interface UserBackend {
+  list(): Promise<readonly User[]>;
+  get(name: string): Promise<User>;
+  /** Creates a user and returns its ID. */
+  create(spec: UserSpec): Promise<string>;
+  update(name: string, version: number, spec: UserSpec): Promise<void>;
+  remove(name: string): Promise<void>;
+  issueCertificate(name: string, request: CertificateRequest): Promise<IssuedCertificate>;
+  /** Revokes one certificate, or all if `serial` is null. Returns the revoked serial numbers. */
+  revoke(name: string, serial: string | null): Promise<readonly string[]>;
+}
+
+export interface QuotaBackend {
+  list(): Promise<readonly { readonly quota: Quota; readonly usage: QuotaUsage }[]>;
+  /** Sets the given limits and keeps the others. */
+  set(stack: string, limits: Partial<QuotaLimits>): Promise<void>;
+  remove(stack: string): Promise<void>;
+}
+
+export interface AuditBackend {
+  /** Appends an entry to this node's log. It never throws, so that a full disk stops no request. */
+  write(entry: Omit<AuditEntry, "Node">): void;
+  /** Reads this node's log, and the logs of the other managers unless `isLocal` is true. */
+  read(query: AuditQuery, isLocal: boolean): Promise<AuditPage>;
+}
+
+/** A row that a request has written. Either side is null if the row did not exist. */
+export interface RowChange {
+  readonly table: string;
+  readonly before: Stored | null;
+  readonly after: Stored | null;
+}
+
+/** The container of a task that a user may access. */
+export interface TaskContainer {
+  readonly containerId: string;
+  readonly taskName: string;
+  readonly stack: string;
+}
+
+/** `B` is the backend's type. It is a parameter because the backend contains this interface. */
+export interface AccessBackend<B> {
+  /**
+   * Returns the user that the credential identifies, or throws AccessDenied. It first waits for all
+   * committed changes, so that a revocation applies on every manager as soon as it is confirmed.
+   */
+  authenticate(credential: UserCredential): Promise<Principal>;
+  /**
+   * Calls `onChange` once if the principal's certificate becomes invalid or its rights change.
+   * Returns a function that stops watching.
+   */
+  watch(principal: Principal, onChange: () => void): () => void;
+  /**
+   * Returns the parts of the backend that filter reads and check writes for `principal`. Null stands
+   * for a caller with full access. Without `onCommit`, a principal's backend is read-only.
+   */
+  scope(principal: Principal | null, onCommit: ((change: RowChange) => void) | null): Partial<B>;
+  /**
+   * Finds a container among the tasks that the user can see. If `isInteractive` is true, the user
+   * must also be allowed to deploy the task's spec.
+   */
+  findTaskContainer(user: UserSpec, reference: string, isInteractive: boolean): TaskContainer;
+  /** Returns the name and the stack of a service, task or task container, for the audit log. */
+  describe(kind: string, reference: string): { name: string; stack: string } | null;
+}
+
+/** The API path of the audit log. Managers also request it from each other. */
+export const auditPath = "/shoal/v1/audit";

@@ -1,0 +1,80 @@
+/** `shoal audit` prints the merged audit logs of all managers. */
+import { type AuditEntry, type AuditPage, auditEntriesMax } from "../../model/audit.ts";
+import { parseTimestamp } from "../../specs/values.ts";
+import { printLine, warn } from "../cli.ts";
+import type { CommandSpec } from "../command.ts";
+import { type ListLayout, renderList } from "../output/list.ts";
+import { listFormatFlag } from "./common-flags.ts";
+
+export const audit: CommandSpec = {
+  name: "audit",
+  usage: "[OPTIONS]",
+  summary: "Show the changes and refused requests that the managers have recorded",
+  arguments: [0, 0],
+  flags: [
+    listFormatFlag,
+    {
+      name: "since",
+      kind: "string",
+      help: "Only show entries since a timestamp or a duration ago",
+    },
+    { name: "stack", kind: "string", help: "Only show entries about this stack" },
+    { name: "user", kind: "string", help: "Only show the requests of this user" },
+  ],
+  run: async ({ cli, flags }) => {
+    const since = flags.text("since");
+    const page = await cli.engine().json<AuditPage>("GET", "/shoal/v1/audit", {
+      query: {
+        since: since === null ? null : parseTimestamp(since, cli.now()),
+        stack: flags.text("stack"),
+        user: flags.text("user"),
+      },
+    });
+    const format = flags.text("format");
+    if (format === "json") for (const entry of page.Entries) printLine(cli, JSON.stringify(entry));
+    else cli.out.write(renderList(layout, page.Entries, { format, quiet: false }));
+    if (page.Truncated) {
+      warn(cli, `WARNING: only the newest ${auditEntriesMax} matching entries are shown`);
+    }
+    for (const { Node, Error: reason } of page.Unreachable) {
+      warn(cli, `WARNING: the entries of manager ${Node} are missing: ${reason}`);
+    }
+    return 0;
+  },
+};
+
+const fields: readonly (keyof AuditEntry)[] = [
+  "Time",
+  "Node",
+  "User",
+  "Serial",
+  "Source",
+  "Via",
+  "Request",
+  "Verb",
+  "Kind",
+  "Object",
+  "Stack",
+  "Result",
+  "Status",
+  "Missing",
+  "Version",
+  "Changed",
+];
+
+const layout: ListLayout<AuditEntry> = {
+  columns: {
+    ...Object.fromEntries(
+      fields.map((field) => [
+        field,
+        { header: field.toUpperCase(), value: (entry: AuditEntry) => String(entry[field] ?? "") },
+      ]),
+    ),
+    Details: {
+      header: "DETAILS",
+      value: ({ Missing, Changed = [] }) => (Missing ? `missing: ${Missing}` : Changed.join(",")),
+    },
+  },
+  table: ["Time", "User", "Source", "Verb", "Kind", "Object", "Stack", "Result", "Details"],
+  quiet: "Time",
+};

@@ -1,0 +1,201 @@
+/**
+ * The backend for a user who is limited to some stacks. The backend that it wraps already reads only
+ * visible rows and checks every write. This layer adds the node's own objects, reduces the rows for
+ * viewers, and checks a spec before its validation could reveal anything about other stacks.
+ */
+import type { Backend } from "../../backend/backend.ts";
+import type { NetworkBackend } from "../../backend/networks.ts";
+import type { SecretBackend } from "../../backend/secrets.ts";
+import type { ServiceBackend, TaskBackend } from "../../backend/services.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
+import { mapInSteps } from "../../lib/steps.ts";
+import { runInSlices } from "../../lib/time-slices.ts";
+import {
+  checkFile,
+  checkNetwork,
+  checkService,
+  prepareServiceSpec,
+  requireOwnObject,
+} from "../../manager/access/check.ts";
+import { redactTask, redactText } from "../../manager/access/redact.ts";
+import { restrictView } from "../../manager/access/visibility.ts";
+import { lookUp } from "../../manager/control/lookup.ts";
+import { isClusterNetwork } from "../../model/endpoint.ts";
+import {
+  hasNodeError,
+  hiddenErrorText,
+  toLimitedFile,
+  toLimitedService,
+  toLimitedTask,
+} from "../../model/limited-views.ts";
+import type { NetworkSpec } from "../../model/network.ts";
+import type { Task } from "../../model/task.ts";
+import { AccessDenied, hasRole, notFoundError, type UserSpec } from "../../model/user.ts";
+import type { TableName, Tables, View } from "../../store/types.ts";
+import { restrictNodeObjects } from "./restricted-node.ts";
+
+/** A user, and the unfiltered rows that the user's requests are checked against. */
+interface Scope {
+  readonly user: UserSpec;
+  readonly view: () => View;
+  readonly isViewer: boolean;
+}
+
+export function restrictBackend(backend: Backend, user: UserSpec, view: () => View): Backend {
+  const scope = { user, view, isViewer: !hasRole(user, "operator") };
+  return {
+    ...backend,
+    services: restrictServices(backend.services, scope),
+    tasks: restrictTasks(backend.tasks, scope),
+    networks: restrictNetworks(backend.networks, scope),
+    secrets: restrictFiles(backend.secrets, "secret", scope),
+    configs: restrictFiles(backend.configs, "config", scope),
+    ...restrictNodeObjects(backend, user, view),
+  };
+}
+
+function restrictServices(services: ServiceBackend, scope: Scope): ServiceBackend {
+  const { user, view, isViewer } = scope;
+  const find = (reference: string) => findVisible(scope, "services", reference);
+  return {
+    ...services,
+    list: async () => (isViewer ? (await services.list()).map(toLimitedService) : services.list()),
+    get: async (reference) => (isViewer ? toLimitedService(find(reference)) : find(reference)),
+    async create(requested) {
+      const spec = prepareServiceSpec(user, view(), null, requested);
+      checkService(user, view(), null, spec);
+      return await redactErrors(scope, services.create(spec));
+    },
+    async update(reference, version, requested, options) {
+      const before = find(reference);
+      const spec = requested && prepareServiceSpec(user, view(), before, requested);
+      const resulting = options.rollback ? before.previousSpec : spec;
+      if (resulting !== null) checkService(user, view(), before, resulting);
+      const update = services.update(before.id, version, spec, {
+        ...options,
+        registryAuthFrom: "spec",
+      });
+      return await redactErrors(scope, update);
+    },
+    remove: async (reference) => redactErrors(scope, services.remove(find(reference).id)),
+    async explain(reference) {
+      const explanations = await services.explain(find(reference).id);
+      return (function* () {
+        for (const explanation of explanations) {
+          const task = view().table("tasks").get(explanation.taskId);
+          const isHidden = isViewer && (task === undefined || hasNodeError(task));
+          const reason = isHidden ? hiddenErrorText : redactText(explanation.reason, user, view());
+          yield { ...explanation, reason };
+        }
+      })();
+    },
+  };
+}
+
+function restrictTasks(tasks: TaskBackend, scope: Scope): TaskBackend {
+  const { user, view, isViewer } = scope;
+  const present = (task: Task) => {
+    const isNamingOthers = task.status.error !== null || task.madeRoomFor !== undefined;
+    const redacted = isNamingOthers ? redactTask(task, user, view()) : task;
+    return isViewer ? toLimitedTask(redacted) : redacted;
+  };
+  return {
+    ...tasks,
+    list: async (serviceId) => runInSlices(mapInSteps(await tasks.list(serviceId), present)),
+    get: async (reference) => present(findVisible(scope, "tasks", reference)),
+    async upToDate(candidates) {
+      const rows = view().table("tasks");
+      const current = await tasks.upToDate(candidates.flatMap(({ id }) => rows.get(id) ?? []));
+      return await runInSlices(mapInSteps(current, present));
+    },
+  };
+}
+
+function restrictNetworks(networks: NetworkBackend, scope: Scope): NetworkBackend {
+  const { user, view } = scope;
+  // The Docker CLI looks up `host` and `bridge` before it sends a spec that uses them.
+  const listLocal = async () =>
+    (await networks.listLocal()).filter(({ name }) => !isClusterNetwork({ target: name }));
+  const get = async (reference: string) =>
+    (await listLocal()).find(({ id, name }) => id === reference || name === reference) ??
+    findVisible(scope, "networks", reference);
+  return {
+    ...networks,
+    listLocal,
+    get,
+    async create(spec) {
+      // The check refuses every driver except overlay.
+      checkNetwork(user, view(), null, spec as NetworkSpec);
+      return await redactErrors(scope, networks.create(spec));
+    },
+    async remove(reference) {
+      const network = await get(reference);
+      const spec = "spec" in network ? network.spec : { name: network.name, labels: {} };
+      requireOwnObject(user, "remove", "network", spec);
+      await redactErrors(scope, networks.remove(network.id));
+    },
+  };
+}
+
+function restrictFiles(
+  files: SecretBackend,
+  noun: "secret" | "config",
+  scope: Scope,
+): SecretBackend {
+  const { user, view, isViewer } = scope;
+  const find = (reference: string) => findVisible(scope, `${noun}s`, reference);
+  return {
+    list: async () => (isViewer ? (await files.list()).map(toLimitedFile) : files.list()),
+    get: async (reference) => (isViewer ? toLimitedFile(find(reference)) : find(reference)),
+    async create(spec) {
+      checkFile(user, view(), noun, null, spec);
+      return await files.create(spec);
+    },
+    async update(reference, version, spec) {
+      const before = find(reference);
+      checkFile(user, view(), noun, before.spec, spec);
+      await redactErrors(scope, files.update(before.id, version, spec));
+    },
+    async remove(reference) {
+      const { id, spec } = find(reference);
+      requireOwnObject(user, "remove", noun, spec);
+      await redactErrors(scope, files.remove(id));
+    },
+  };
+}
+
+/** Resolves a reference among the rows that the user can see. */
+function findVisible<T extends TableName>(
+  { user, view }: Scope,
+  table: T,
+  reference: string,
+): Tables[T] {
+  try {
+    return lookUp(restrictView(view(), user), table, reference);
+  } catch (error) {
+    if (!isNotFound(error)) throw error;
+    throw notFoundError(user, error.message, exists(view(), table, reference));
+  }
+}
+
+function exists(view: View, table: TableName, reference: string): boolean {
+  try {
+    lookUp(view, table, reference);
+    return true;
+  } catch (error) {
+    return !isNotFound(error);
+  }
+}
+
+function isNotFound(error: unknown): error is ShoalError {
+  return error instanceof ShoalError && error.code === "not-found";
+}
+
+async function redactErrors<T>({ user, view }: Scope, operation: Promise<T>): Promise<T> {
+  try {
+    return await operation;
+  } catch (error) {
+    if (!(error instanceof ShoalError) || error instanceof AccessDenied) throw error;
+    throw failure(error.code, redactText(error.message, user, view()));
+  }
+}

@@ -1,0 +1,102 @@
+/** The backend operations for users and quotas. */
+
+import { isIP } from "node:net";
+import type { QuotaBackend, UserBackend } from "../../backend/access.ts";
+import { createContextArchive } from "../../io/access/docker-context.ts";
+import { createUserAuthority, issueClientCertificate } from "../../io/access/user-certificates.ts";
+import { present } from "../../lib/assert.ts";
+import { failure } from "../../lib/errors.ts";
+import { computeStackUsage, removeQuota, setQuota } from "../../manager/control/quotas.ts";
+import { requireCluster } from "../../manager/control/swarm.ts";
+import {
+  addCertificate,
+  createUser,
+  findUser,
+  removeUser,
+  revokeCertificates,
+  updateUser,
+} from "../../manager/control/users.ts";
+import { certificateLifetimeMsMax } from "../../model/user.ts";
+import type { SwarmAccess } from "../backend/secrets.ts";
+import type { UserListener } from "./user-listener.ts";
+
+const hostNamePattern = /^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,251}[a-zA-Z0-9])?$/;
+
+export function createUserBackend(
+  { clock, random, view, change }: SwarmAccess,
+  listener: Pick<UserListener, "requireAddress">,
+): UserBackend {
+  return {
+    list: async () => [...(await view()).table("users").all()],
+    get: async (name) => findUser(await view(), name),
+    async create(spec) {
+      const authority = await createUserAuthority(clock.now());
+      return (await change(spec.name, (rows) => createUser(rows, spec, authority, random))).id;
+    },
+    async update(name, version, spec) {
+      await change(name, (rows) => ({ group: updateUser(rows, name, version, spec) }));
+    },
+    async remove(name) {
+      await change(name, (rows) => ({ group: removeUser(rows, name) }));
+    },
+    async issueCertificate(name, { lifetimeMs, csrPem, host }) {
+      if (!(lifetimeMs > 0 && lifetimeMs <= certificateLifetimeMsMax)) {
+        throw failure("invalid", "a certificate's lifetime must be positive and at most 90 days");
+      }
+      if (
+        host !== null &&
+        !hostNamePattern.test(host) &&
+        (isIP(host) === 0 || host.includes("%"))
+      ) {
+        throw failure(
+          "invalid",
+          `invalid host ${JSON.stringify(host)}: expected a DNS name or an IP address`,
+        );
+      }
+      const current = await view();
+      const user = findUser(current, name);
+      const authority = present(requireCluster(current).userAuthority, "an authority for users");
+      const own = await listener.requireAddress();
+      const now = clock.now();
+      const issued = await issueClientCertificate(
+        authority,
+        user.spec.name,
+        csrPem,
+        now,
+        lifetimeMs,
+      );
+      const { serial, fingerprint, expiresAt, certificatePem, keyPem } = issued;
+      await change(name, (rows) => ({
+        group: addCertificate(rows, user.id, { serial, fingerprint, expiresAt }, host, now),
+      }));
+      // Wait until the server certificate contains the new host.
+      if (host !== null) await listener.requireAddress();
+      const target = host ?? own.host;
+      const address = `${target.includes(":") ? `[${target}]` : target}:${own.port}`;
+      const contextArchive = await createContextArchive(user.spec.name, address, {
+        "ca.pem": authority.certificatePem,
+        "cert.pem": certificatePem,
+        ...(keyPem !== null && { "key.pem": keyPem }),
+      });
+      return { address, contextArchive, serial, expiresAt };
+    },
+    revoke: async (name, serial) =>
+      (await change(name, (rows) => revokeCertificates(rows, name, serial))).serials,
+  };
+}
+
+export function createQuotaBackend({ random, view, change }: SwarmAccess): QuotaBackend {
+  return {
+    async list() {
+      const rows = await view();
+      const quotas = [...rows.table("quotas").all()];
+      return quotas.map((quota) => ({ quota, usage: computeStackUsage(rows, quota.stack) }));
+    },
+    async set(stack, limits) {
+      await change(stack, (rows) => ({ group: setQuota(rows, stack, limits, random) }));
+    },
+    async remove(stack) {
+      await change(stack, (rows) => ({ group: removeQuota(rows, stack) }));
+    },
+  };
+}

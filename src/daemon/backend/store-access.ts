@@ -1,0 +1,84 @@
+/** The backend's reads and writes of this manager's store. Every change to a row passes through here. */
+import type { RowChange } from "../../backend/access.ts";
+import type { Steps } from "../../lib/steps.ts";
+import { runInSlices } from "../../lib/time-slices.ts";
+import { commit } from "../../manager/control/commit.ts";
+import { enforceQuotas } from "../../manager/control/quotas.ts";
+import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
+import type { Manager } from "../../manager/manager.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
+import { readPinned } from "../../store/pinned-reads.ts";
+import type { ActionGroup, Committed, View } from "../../store/types.ts";
+
+/** The hooks through which access control takes part in one request. */
+export interface RequestHooks {
+  /** True if the store has caught up with the leader since the request arrived. */
+  readonly isSynchronized?: boolean;
+  /** Returns the view that the request reads. Changes are still computed from all rows. */
+  readonly restrict?: (view: View) => View;
+  /** Throws to refuse the group. The returned actions are committed before the group's own. */
+  readonly review?: (view: View, group: ActionGroup) => ActionGroup;
+  readonly onCommit?: (change: RowChange) => void;
+}
+
+export interface StoreAccess {
+  /** Returns the manager and all rows, including everything that was committed before the call. */
+  linearizedState(): Promise<{ readonly manager: Manager; readonly view: View }>;
+  /** Returns the rows that the caller may read. */
+  view(): Promise<View>;
+  /** Runs a long read of those rows in time slices, on a single view. */
+  read<T>(steps: (view: View) => Steps<T>): Promise<T>;
+  /**
+   * Computes a change from the current view and commits it. Retries if it conflicts with a
+   * concurrent write.
+   */
+  change<T extends { readonly group: ActionGroup }>(
+    name: string,
+    buildActions: (view: View, manager: Manager) => T,
+  ): Promise<T>;
+}
+
+export function createStoreAccess(
+  swarm: Pick<SwarmNode, "manager">,
+  { isSynchronized = false, restrict = (view) => view, review, onCommit }: RequestHooks,
+): StoreAccess {
+  const linearize = async (): Promise<Manager> => {
+    const manager = swarm.manager();
+    if (!isSynchronized) await manager.raft.linearize();
+    return manager;
+  };
+  return {
+    async linearizedState() {
+      const manager = await linearize();
+      return { manager, view: manager.store.view() };
+    },
+    view: async () => restrict((await linearize()).store.view()),
+    read: async (steps) =>
+      runInSlices(readPinned((await linearize()).store, (view) => steps(restrict(view)))),
+    async change(name, buildActions) {
+      const { decision } = await retryOnConflict(
+        async () => {
+          const manager = await linearize();
+          const view = manager.store.view();
+          const decision = buildActions(view, manager);
+          const { group } = decision;
+          const checks = review?.(view, group) ?? [];
+          return { decision, actions: [...checks, ...group, ...enforceQuotas(view, group)] };
+        },
+        async ({ decision, actions }) => {
+          const committed = await commit(swarm.manager().raft, actions, name);
+          const change = onCommit && findPrimaryChange(decision.group, committed);
+          if (change !== undefined) onCommit?.(change);
+        },
+      );
+      return decision;
+    },
+  };
+}
+
+/** Returns the change to the row that a request is about, which is the first row of its group. */
+function findPrimaryChange(group: ActionGroup, { changes }: Committed): RowChange | undefined {
+  const action = group.find(({ kind }) => kind !== "check");
+  const id = action?.kind === "put" ? action.row.id : action?.id;
+  return changes.find(({ before, after }) => (after ?? before)?.id === id);
+}

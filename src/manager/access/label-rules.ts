@@ -1,0 +1,83 @@
+/** Classifies the `shoal.` labels for users who are limited to some stacks. */
+import { findLabel, shoalLabels } from "../../model/labels.ts";
+import type { Labels } from "../../model/stored.ts";
+import { deny, formatStacks, getStack, ownsStack, stackLabel } from "../../model/user.ts";
+import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
+import { ownsLabels } from "./visibility.ts";
+
+/**
+ * One rule for each label. When you add a label, the compiler requires a rule for it. Use `free`
+ * only if no value can reach the node or affect another stack, and `admin` if in doubt.
+ */
+const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
+  affinity: "free",
+  antiAffinity: checkAntiAffinity,
+  build: "admin",
+  dataWait: "free",
+  dependsOn: "free",
+  devices: (_text, context) => requireGrant(context, "devices", "use the label shoal.devices"),
+  drain: "free",
+  exclusive: "free",
+  nodeGrace: "free",
+  placement: "free",
+  priority: (text, context) => {
+    if ((shoalLabels.priority.parser.parse(text) ?? 0) <= 0) return;
+    requireGrant(context, "priority", "set shoal.priority above 0");
+  },
+  publish: "free",
+  rebalance: "free",
+  renew: "free",
+  restartDelayMax: "free",
+  schedule: "free",
+  scheduleMissed: "free",
+  scheduleOverlap: "free",
+  scheduleTimeZone: "free",
+  sticky: "free",
+};
+
+const rulesByKey: ReadonlyMap<string, Rule<string>> = new Map(
+  Object.entries(shoalLabels).map(([name, { key }]) => [
+    key,
+    labelRules[name as keyof typeof shoalLabels],
+  ]),
+);
+
+/** Throws AccessDenied for the first label that the user may not set. */
+export function checkLabels(labels: Labels, context: RuleContext): void {
+  const stack = getStack(labels);
+  if (stack !== undefined && stack !== context.stack) {
+    throw deny(
+      context.user,
+      "stack",
+      `set the label ${stackLabel} in ${context.name} to a stack other than ${context.stack}`,
+    );
+  }
+  for (const [key, text] of Object.entries(labels)) {
+    if (key.startsWith("com.docker.swarm.")) requireAdmin(context, `set the label ${key}`);
+    if (!key.startsWith("shoal.")) continue;
+    // A later release may give an unknown label a meaning that this user must not have.
+    const rule = rulesByKey.get(findLabel(key)?.key ?? "");
+    if (rule === undefined) requireAdmin(context, `set the unknown label ${key}`);
+    if (rule === "admin") requireAdmin(context, `set the label ${key}`);
+    if (rule !== "free") rule(text, context);
+  }
+}
+
+/** Anti-affinity works in both directions, so it would keep the named service off nodes. */
+function checkAntiAffinity(text: string, { user, view, name }: RuleContext): void {
+  // The parser converts the names to lower case.
+  const stacks = user.stacks.map((stack) => stack.toLowerCase());
+  for (const other of shoalLabels.antiAffinity.parser.parse(text) ?? []) {
+    const [service] = view.table("services").by("name", other);
+    const isOwn =
+      service === undefined
+        ? other.includes("_") && ownsStack({ stacks }, other.split("_")[0])
+        : ownsLabels(user, service.spec.labels);
+    if (isOwn) continue;
+    throw deny(
+      user,
+      "stack",
+      `name ${other} in the label shoal.anti-affinity of ${name}: it is not a service of the user's stacks (${formatStacks(user)})`,
+    );
+  }
+}

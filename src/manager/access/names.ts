@@ -1,0 +1,104 @@
+/** Checks that the names which a user chooses belong to the user's stacks. */
+import type { Labels } from "../../model/stored.ts";
+import {
+  deny,
+  formatStacks,
+  getStack,
+  isShared,
+  ownsStack,
+  stackLabel,
+  type UserSpec,
+} from "../../model/user.ts";
+import type { View } from "../../store/types.ts";
+import type { RuleContext } from "./rule.ts";
+import { ownsLabels } from "./visibility.ts";
+
+/** Returns the stack of a new object. Throws unless both its label and its name are the user's. */
+export function requireOwnName(
+  user: UserSpec,
+  view: View,
+  noun: string,
+  { name, labels }: { readonly name: string; readonly labels: Labels },
+): string {
+  const stack = getStack(labels);
+  if (stack === undefined || !ownsStack(user, stack)) {
+    throw deny(
+      user,
+      "stack",
+      `create ${noun} ${name} ${stack === undefined ? "outside a stack" : `in stack ${stack}`}: the label ${stackLabel} must name one of the user's stacks (${formatStacks(user)})`,
+    );
+  }
+  if (!name.startsWith(`${stack}_`)) {
+    throw deny(user, "stack", `create ${noun} ${name}: its name must begin with ${stack}_`);
+  }
+  if (isReservedName(view, name, false)) {
+    throw deny(user, "stack", `create ${noun} ${name}: the name belongs to another stack`);
+  }
+  return stack;
+}
+
+/**
+ * Checks the name of a volume in a mount. The name may be a template, so the text before the first
+ * variable part must already determine the stack.
+ */
+export function checkVolumeName(source: string, { user, view, stack, name }: RuleContext): void {
+  if (isShared(user, "volume", source)) return;
+  const expanded = source
+    .replace(/^\{\{\s*\.Service\.Name\s*\}\}/, () => name)
+    .replace(/^\{\{\s*index \.Service\.Labels "com\.docker\.stack\.namespace"\s*\}\}/, () => stack);
+  const [prefix = ""] = expanded.split("{{");
+  const isOwn =
+    prefix.includes("_") &&
+    ownsStack(user, prefix.split("_")[0]) &&
+    !isReservedName(view, prefix, prefix !== expanded);
+  if (isOwn) return;
+  throw deny(
+    user,
+    "share volume",
+    `mount volume ${source} in ${name}: the name must begin with ${stack}_ and must not belong to another stack, or an admin must share the volume with \`shoal user update ${user.name} --share-add volume:NAME\``,
+  );
+}
+
+/**
+ * Returns whether a name belongs to an admin's stack with an underscore: `shop_eu_data` belongs to
+ * `shop_eu`, not to `shop`. If `isPrefix` is true, any continuation of the name counts.
+ */
+function isReservedName(view: View, name: string, isPrefix: boolean): boolean {
+  for (const { spec } of view.table("services").all()) {
+    const stack = getStack(spec.labels);
+    if (stack === undefined || !stack.includes("_")) continue;
+    if (name.startsWith(`${stack}_`) || (isPrefix && `${stack}_`.startsWith(name))) return true;
+  }
+  return false;
+}
+
+/** Rejects DNS names on a shared network that would divert the traffic of another stack. */
+export function checkSharedAliases(
+  network: { readonly id: string; readonly spec: { readonly name: string } },
+  aliases: readonly string[],
+  { user, view, name }: RuleContext,
+): void {
+  const takenNames = new Set<string>();
+  for (const { spec } of view.table("services").by("network", network.id)) {
+    if (ownsLabels(user, spec.labels)) continue;
+    const attachment = spec.task.networks.find(({ target }) => target === network.id);
+    for (const taken of [spec.name, ...(attachment?.aliases ?? [])]) {
+      takenNames.add(taken.toLowerCase());
+    }
+  }
+  for (const alias of aliases) {
+    const attempt = `use the alias ${alias} for ${name} on the shared network ${network.spec.name}`;
+    if (alias.includes(".")) {
+      throw deny(user, "alias", `${attempt}: a name with a dot could hide another DNS name`);
+    }
+    const [named] = view.table("services").by("name", alias.toLowerCase());
+    const isForeignName = named !== undefined && !ownsLabels(user, named.spec.labels);
+    if (isForeignName || takenNames.has(alias.toLowerCase())) {
+      throw deny(
+        user,
+        "alias",
+        `${attempt}: the name belongs to a service of another stack; choose another alias, or another service name in the stack file`,
+      );
+    }
+  }
+}

@@ -1,0 +1,76 @@
+/** Decides which rows a user who is limited to some stacks can see. */
+import type { Secret } from "../../model/secret.ts";
+import type { Labels } from "../../model/stored.ts";
+import type { Task } from "../../model/task.ts";
+import { getStack, isShared, ownsStack, type UserSpec } from "../../model/user.ts";
+import type { TableName, Tables, TableView, View } from "../../store/types.ts";
+
+type VisibilityRule<T extends TableName> = (user: UserSpec, row: Tables[T], view: View) => boolean;
+
+/** The rows of a table that is not listed here are visible only to admins. */
+const rules: { readonly [T in TableName]?: VisibilityRule<T> } = {
+  nodes: () => true,
+  services: (user, { spec }) => ownsLabels(user, spec.labels),
+  tasks: (user, task, view) => ownsLabels(user, getTaskLabels(view, task)),
+  networks: (user, { spec }) =>
+    spec.ingress || ownsLabels(user, spec.labels) || isShared(user, "network", spec.name),
+  secrets: (user, row) => isFileVisible(user, "secret", row),
+  configs: (user, row) => isFileVisible(user, "config", row),
+  quotas: (user, { stack }) => ownsStack(user, stack),
+};
+
+export function ownsLabels(user: UserSpec, labels: Labels): boolean {
+  return ownsStack(user, getStack(labels));
+}
+
+/** Returns the labels of the task's service, which an admin may have moved to another stack. */
+export function getTaskLabels(view: View, task: Task): Labels {
+  return view.table("services").get(task.serviceId)?.spec.labels ?? task.serviceLabels;
+}
+
+export function isVisible<T extends TableName>(
+  user: UserSpec,
+  view: View,
+  table: T,
+  row: Tables[T],
+): boolean {
+  return (rules[table] as VisibilityRule<T> | undefined)?.(user, row, view) ?? false;
+}
+
+/** Returns a view without the rows that the user cannot see, so that no lookup can find them. */
+export function restrictView(view: View, user: UserSpec): View {
+  return {
+    index: view.index,
+    table: (name) => filterTable(view.table(name), (row) => isVisible(user, view, name, row)),
+  };
+}
+
+function isFileVisible(user: UserSpec, kind: "secret" | "config", row: Secret): boolean {
+  return ownsLabels(user, row.spec.labels) || isShared(user, kind, row.contentOf ?? row.spec.name);
+}
+
+function filterTable<T extends TableName>(
+  table: TableView<T>,
+  keep: (row: Tables[T]) => boolean,
+): TableView<T> {
+  return {
+    get size() {
+      return [...filterRows(table.all(), keep)].length;
+    },
+    get(id) {
+      const row = table.get(id);
+      return row !== undefined && keep(row) ? row : undefined;
+    },
+    all: () => filterRows(table.all(), keep),
+    withIdPrefix: (prefix) => filterRows(table.withIdPrefix(prefix), keep),
+    by: (index, value) => filterRows(table.by(index, value), keep),
+    // A value that is derived from filtered rows must not be cached under the shared token.
+    stamp: () => ({}),
+  };
+}
+
+function* filterRows<R>(rows: Iterable<R>, keep: (row: R) => boolean): IterableIterator<R> {
+  for (const row of rows) {
+    if (keep(row)) yield row;
+  }
+}

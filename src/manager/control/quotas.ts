@@ -1,0 +1,131 @@
+/** Sets and removes the quotas of stacks, and enforces them when a service is written. */
+import { failure } from "../../lib/errors.ts";
+import type { Random } from "../../lib/random.ts";
+import {
+  computeUsage,
+  countTasks,
+  type Quota,
+  type QuotaLimits,
+  type QuotaResource,
+  type QuotaUsage,
+  quotaResources,
+} from "../../model/quota.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import { AccessDenied, getStack } from "../../model/user.ts";
+import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
+
+const noLimits: QuotaLimits = { nanoCpus: null, memoryBytes: null, tasks: null };
+const formats: Readonly<Record<QuotaResource, (amount: number) => string>> = {
+  nanoCpus: (amount) => `${amount / 1e9} CPUs`,
+  memoryBytes: (amount) => `${Number((amount / 1024 ** 2).toFixed(1))} MiB of memory`,
+  tasks: (amount) => `${amount} tasks`,
+};
+
+/** Returns the actions that set the given limits and keep the others. */
+export function setQuota(
+  view: View,
+  stack: string,
+  changed: Partial<QuotaLimits>,
+  random: Random,
+): ActionGroup {
+  if (!/^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/.test(stack)) {
+    throw failure(
+      "invalid",
+      `invalid stack name ${JSON.stringify(stack)}: a quota applies to one stack, whose name consists of letters, digits and _.-`,
+    );
+  }
+  const amounts = Object.values(changed);
+  if (amounts.length === 0 || amounts.some((amount) => amount !== null && !(amount >= 0))) {
+    throw failure(
+      "invalid",
+      `quota of stack ${stack}: specify CPUs, memory or tasks, with values that are not negative`,
+    );
+  }
+  const [quota] = view.table("quotas").by("stack", stack);
+  const limits = { ...(quota?.limits ?? noLimits), ...changed };
+  return quota === undefined
+    ? [insertRow("quotas", { id: random.id(), stack, limits })]
+    : [updateRow("quotas", quota, { limits })];
+}
+
+export function removeQuota(view: View, stack: string): ActionGroup {
+  for (const quota of view.table("quotas").by("stack", stack)) return [removeRow("quotas", quota)];
+  throw failure("not-found", `stack ${stack} has no quota`);
+}
+
+export function computeStackUsage(view: View, stack: string): QuotaUsage {
+  return computeUsage(listSpecs(view, stack).values(), view.table("nodes").size);
+}
+
+/**
+ * Throws if the group makes a stack exceed its quota. Returns actions that rewrite the affected
+ * quotas, so that two concurrent changes cannot both use the same remainder.
+ */
+export function enforceQuotas(view: View, group: ActionGroup): ActionGroup {
+  if (view.table("quotas").size === 0) return [];
+  const written = group.flatMap((action) =>
+    action.table === "services" && action.kind === "put" ? [action.row] : [],
+  );
+  const stacks = new Set(written.flatMap(({ spec }) => getStack(spec.labels) ?? []));
+  return [...stacks].flatMap((stack) => {
+    const [quota] = view.table("quotas").by("stack", stack);
+    if (quota === undefined) return [];
+    const before = listSpecs(view, stack);
+    const after = new Map(before);
+    const nodeCount = view.table("nodes").size;
+    for (const { id, spec } of written) {
+      if (getStack(spec.labels) !== stack) continue;
+      requireLimits(quota, before.get(id), spec, nodeCount);
+      after.set(id, spec);
+    }
+    const oldUsage = computeUsage(before.values(), nodeCount);
+    const newUsage = computeUsage(after.values(), nodeCount);
+    const grown = quotaResources.filter((resource) => newUsage[resource] > oldUsage[resource]);
+    for (const resource of grown) {
+      const limit = quota.limits[resource];
+      if (limit === null || newUsage[resource] <= limit) continue;
+      const format = formats[resource];
+      throw new AccessDenied(
+        "forbidden",
+        "quota",
+        `stack ${stack} would exceed its quota: it would use ${format(newUsage[resource])}, and the quota is ${format(limit)}; use less, or ask an admin to raise it with \`shoal quota set\``,
+      );
+    }
+    return grown.length === 0 ? [] : [updateRow("quotas", quota, {})];
+  });
+}
+
+/** Rejects a service without a limit, unless it predates the quota and does not grow. */
+function requireLimits(
+  { stack, limits }: Quota,
+  before: ServiceSpec | undefined,
+  spec: ServiceSpec,
+  nodeCount: number,
+): void {
+  for (const [resource, name, flag] of [
+    ["nanoCpus", "CPU", "--limit-cpu"],
+    ["memoryBytes", "memory", "--limit-memory"],
+  ] as const) {
+    const hasLimit = ({ task }: ServiceSpec) => (task.limits?.[resource] ?? 0) > 0;
+    if (limits[resource] === null || hasLimit(spec)) continue;
+    const isExempt =
+      before !== undefined &&
+      !hasLimit(before) &&
+      countTasks(spec, nodeCount) <= countTasks(before, nodeCount);
+    if (isExempt) continue;
+    throw new AccessDenied(
+      "forbidden",
+      "quota",
+      `stack ${stack} has a ${name} quota, so service ${spec.name} needs a ${name} limit; set ${flag}, or deploy.resources.limits in the stack file`,
+    );
+  }
+}
+
+function listSpecs(view: View, stack: string): Map<string, ServiceSpec> {
+  const specs = new Map<string, ServiceSpec>();
+  for (const { id, spec } of view.table("services").all()) {
+    if (getStack(spec.labels) === stack) specs.set(id, spec);
+  }
+  return specs;
+}
