@@ -2,6 +2,7 @@
  * Tests an agent with real containers, with the test acting as its manager. Tasks must start
  * quickly and survive restarts. Requires root and the built core.
  */
+
 import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
@@ -15,6 +16,7 @@ import { aLocalNetwork } from "../src/overlay-net/plan/testing/local-networks.ts
 import type { AssignedTask } from "../src/wire/session.ts";
 import { type Agent, createAgent } from "../src/worker/agent.ts";
 import { anAssignedTask, FakeManager, noManagers } from "../src/worker/testing/fakes.ts";
+import { noVolumes } from "../src/worker/testing/no-volumes.ts";
 import type { WorkerDb } from "../src/worker/worker-db.ts";
 import { busyboxArchive, stream } from "./busybox-image.ts";
 import { destroy, type EngineNode, executorOf, leave, missing, open } from "./engine-node.ts";
@@ -43,6 +45,7 @@ async function openWorker(root: string): Promise<Worker> {
     upstreams: () => Promise.resolve([]),
   });
   const agent = createAgent({
+    volumeHost: noVolumes,
     nodeId: "n1",
     clusterAddress: () => "127.0.0.1:2377",
     managers: ["m1"],

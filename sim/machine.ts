@@ -12,6 +12,7 @@ import type { NodeDescription } from "../src/model/node.ts";
 import type { PeerId } from "../src/raft/types.ts";
 import { clusterPaths, type ToAgent, type ToManager } from "../src/wire/session.ts";
 import { type Agent, type AgentMembership, createAgent } from "../src/worker/agent.ts";
+import { noVolumes } from "../src/worker/testing/no-volumes.ts";
 import type { BackendChecker } from "./checkers/backends.ts";
 import type { SafetyChecker } from "./checkers/safety.ts";
 import { createDisk, type SimDisk } from "./disk.ts";
@@ -240,6 +241,7 @@ export class Machine {
   async #startAgent(process: Process): Promise<void> {
     const { world, network, random, host, nodeId, backends } = this.#options;
     const agent = createAgent({
+      volumeHost: noVolumes,
       nodeId,
       clusterAddress: () => this.clusterAddress,
       managers: this.#savedMembership?.managers ?? [],

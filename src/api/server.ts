@@ -36,6 +36,7 @@ import { diskUsageRoutes } from "./routes/disk-usage.ts";
 import { execRoutes } from "./routes/execs.ts";
 import { imageRoutes } from "./routes/images.ts";
 import { joinTokenRoutes } from "./routes/join-tokens.ts";
+import { managedVolumeRoutes } from "./routes/managed-volumes.ts";
 import { networkRoutes } from "./routes/networks.ts";
 import { nodeRoutes } from "./routes/nodes.ts";
 import { placementRoutes } from "./routes/placement.ts";
@@ -65,6 +66,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   nodeRoutes,
   serviceRoutes,
   placementRoutes,
+  managedVolumeRoutes,
   taskRoutes,
   networkRoutes,
   imageRoutes,

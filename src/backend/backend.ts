@@ -7,6 +7,7 @@ import type { AccessBackend, AuditBackend, QuotaBackend, UserBackend } from "./a
 import type { BuildBackend } from "./builds.ts";
 import type { ContainerBackend } from "./containers.ts";
 import type { ImageBackend } from "./images.ts";
+import type { ManagedVolumeBackend } from "./managed-volumes.ts";
 import type { NetworkBackend } from "./networks.ts";
 import type { NodeBackend } from "./nodes.ts";
 import type { PluginBackend } from "./plugins.ts";
@@ -41,6 +42,7 @@ export interface Backend {
   readonly builds: BuildBackend;
   readonly containers: ContainerBackend;
   readonly volumes: VolumeBackend;
+  readonly managedVolumes: ManagedVolumeBackend;
   readonly plugins: PluginBackend;
   readonly taskContainers: TaskContainerLocator;
   readonly dashboard: DashboardBackend;

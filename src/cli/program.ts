@@ -74,6 +74,11 @@ const stackGroup: LazyGroup = {
   summary: "Manage Swarm stacks",
   load: async () => (await import("./commands/stack.ts")).stackCommands,
 };
+const volumeGroup: LazyGroup = {
+  name: "volume",
+  summary: "Manage the volumes that follow their tasks or are pinned to a node",
+  load: async () => (await import("./commands/volume.ts")).volumeCommands,
+};
 const groups: readonly (GroupSpec | LazyGroup)[] = [
   imageGroup,
   machineGroup,
@@ -85,6 +90,7 @@ const groups: readonly (GroupSpec | LazyGroup)[] = [
   stackGroup,
   swarmGroup,
   { name: "user", summary: "Manage users", commands: userCommands },
+  volumeGroup,
 ];
 const commands: readonly CommandSpec[] = [
   ...containerCommands,

@@ -159,6 +159,8 @@ async function openNode(
   const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
   const worker = createWorkerOpener({
     images: sources.forTasks,
+    roots: config,
+    identity: () => swarm.identity(),
     networks,
     engine: metrics?.timedEngine() ?? engine,
     clock,
@@ -179,6 +181,7 @@ async function openNode(
     blobs: (...request) => sources.blobs.handleRequest(...request),
     findImage: sources.findImage,
     engine: serveManager,
+    volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     beforeLeave: () => networks.leaveCluster(),
     onFatal,

@@ -2,10 +2,14 @@
  * Creates this node's worker agent on top of the engine and the node's networks. A new agent is
  * opened for each swarm that the node joins.
  */
+import type { Duplex } from "node:stream";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
+import { openEngineConnection } from "../io/cluster/client.ts";
+import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { waitForNoClients } from "../io/containers/clients.ts";
 import { createLoadMeter } from "../io/host/load.ts";
+import { DiskVolumeHost } from "../io/volumes/volume-host.ts";
 import { openWorkerDb } from "../io/worker-db/worker-db.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
@@ -13,6 +17,7 @@ import type { Random } from "../lib/random.ts";
 import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts";
 import type { Network } from "../model/network.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
+import { clusterPaths } from "../wire/session.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor } from "../worker/engine-executor.ts";
 
@@ -26,6 +31,8 @@ export interface WorkerOpener {
   networks(): Promise<readonly Network[]>;
   /** Sends the node's description to the managers if it has changed. */
   refreshDescription(): void;
+  /** Serves a connection from a node that copies a managed volume. */
+  serveVolumeCopy(connection: Duplex, peerNodeId: string): void;
 }
 
 /** Nothing runs until the agent returned by openAgent() is started. */
@@ -33,13 +40,27 @@ export function createWorkerOpener(dependencies: {
   readonly networks: NodeNetworks;
   readonly engine: Engine;
   readonly images: TaskImages;
+  readonly roots: { readonly dataRoot: string; readonly execRoot: string };
+  readonly identity: () => TlsIdentity;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
 }): WorkerOpener {
   const { engine, clock, random, log } = dependencies;
   let agent: Agent | null = null;
+  const volumeHost = new DiskVolumeHost({
+    engine,
+    images: dependencies.images,
+    dataRoot: dependencies.roots.dataRoot,
+    execRoot: dependencies.roots.execRoot,
+    connect: ({ address, nodeId }) =>
+      openEngineConnection(address, dependencies.identity(), nodeId, clusterPaths.volumeCopy),
+    clock,
+    log: log.child({ part: "volumes" }),
+  });
   return {
+    serveVolumeCopy: (connection, peerNodeId) =>
+      volumeHost.serve(connection, peerNodeId, (name) => agent?.volumes.holder(name)),
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
     refreshDescription: () => agent?.describe(),
     async openAgent(options) {
@@ -61,6 +82,7 @@ export function createWorkerOpener(dependencies: {
           waitForDrain: (pid, timeoutMs) => waitForNoClients(clock, pid, timeoutMs),
         }),
         networks: dependencies.networks.createTaskNetworks(),
+        volumeHost,
         db,
         clock,
         random,

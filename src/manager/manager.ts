@@ -43,6 +43,8 @@ import { ManagerSessions } from "./relay/manager-sessions.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
 import { createRolesController } from "./roles.ts";
 import { createSilenceController } from "./silence-controller.ts";
+import { volumeController } from "./volumes/controller.ts";
+import { volumeDeclarationController } from "./volumes/declare.ts";
 
 export interface Manager {
   readonly store: Store;
@@ -101,6 +103,8 @@ class ClusterManager implements Manager {
       allocatorController,
       nodeAddressController,
       networkRemovalController,
+      volumeDeclarationController,
+      volumeController,
       placementController,
       rebalanceController,
       createRolesController(() => raftMembers(this.raft)),

@@ -23,6 +23,7 @@ export function createClusterHandlers(options: {
   readonly blobs: ClusterHandlers["blobs"];
   readonly imageNames: ImageNameServer;
   readonly engine: ClusterHandlers["engine"];
+  readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
 }): Omit<ClusterHandlers, "access"> {
   function requireManager(): Manager {
@@ -74,6 +75,7 @@ export function createClusterHandlers(options: {
       return node?.description?.certificate?.key === key;
     },
     engine: options.engine,
+    volumeCopy: options.volumeCopy,
     networkCheck: options.networkCheck,
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {
       const { raft, store } = requireManager();

@@ -53,6 +53,7 @@ export interface SwarmNodeOptions
   readonly findImage: FindImage;
   /** Accepts a manager's connection to this node's API. */
   readonly engine: ClusterHandlers["engine"];
+  readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   /**
    * Releases the swarm resources of standalone containers while the managers are still reachable.
@@ -135,6 +136,7 @@ class DefaultSwarmNode implements SwarmNode {
         blobs: options.blobs,
         imageNames: new ImageNameServer(options.findImage, options.log),
         engine: options.engine,
+        volumeCopy: options.volumeCopy,
         networkCheck: options.networkCheck,
       }),
       changes: this.#changes,

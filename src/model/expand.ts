@@ -86,6 +86,16 @@ function expandHostnameOrThrow(text: string, task: TemplateTask, node: TemplateN
   return compileTemplate(text, dialect)(templateValues(task, node));
 }
 
+/** Expands the name of a volume on a manager, which does not know the task's node yet. */
+export function expandVolumeName(source: string, task: TemplateTask): string {
+  const dialect = createDialect("mounts", {}, templateBudget(hostnameBudgetShare));
+  if (source.length > hostnameTemplateLengthMax) {
+    throw dialect.createError(`the template has more than ${hostnameTemplateLengthMax} characters`);
+  }
+  const node = { hostname: "", os: "", architecture: "" };
+  return compileTemplate(source, dialect)(templateValues(task, node));
+}
+
 /**
  * Functions that are available only in secret and config templates. `secret` and `config` take the
  * name of a target file.

@@ -62,6 +62,14 @@ export const waitOrLeaseMs: LabelParser<"wait" | number> = {
   },
 };
 
+export const standbyIntervalMs: LabelParser<number> = {
+  expected: "a duration of at least 5s, such as 5m",
+  parse(value) {
+    const ms = durationMs.parse(value);
+    return ms !== undefined && ms >= 5_000 ? ms : undefined;
+  },
+};
+
 /** Names are converted to lower case, because services are looked up that way. */
 export const serviceNames: LabelParser<readonly string[]> = {
   expected: "a comma-separated list of service names",

@@ -61,6 +61,8 @@ interface LabelValues {
   scheduleOverlap: "skip" | "replace";
   scheduleTimeZone: string;
   sticky: boolean;
+  volume: "pinned" | "follow";
+  volumeStandby: number | null;
 }
 
 export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<LabelValues[N]> } = {
@@ -205,6 +207,20 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.boolean,
     fallback: false,
     level: secrets,
+  }),
+  volume: label({
+    key: "shoal.volume",
+    targets: ["volume"],
+    parser: parse.oneOf("pinned", "follow"),
+    fallback: "pinned",
+    level: featureLevels.storage,
+  }),
+  volumeStandby: label({
+    key: "shoal.volume.standby",
+    targets: ["volume"],
+    parser: parse.standbyIntervalMs,
+    fallback: null,
+    level: featureLevels.storage,
   }),
 };
 

@@ -3,6 +3,7 @@
  * design/task_model.md).
  */
 import type { InstantMs } from "../lib/clock.ts";
+import type { VolumeBinding } from "./managed-volume.ts";
 import type { PublishedPort } from "./port.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
@@ -302,6 +303,8 @@ export interface Task extends Stored {
    * placed yet. Absent if the slot had no data.
    */
   readonly data?: DataLocation;
+  /** The copies of managed volumes that the task was placed on. Absent if it has none. */
+  readonly volumes?: readonly VolumeBinding[];
   /**
    * Set if an exclusive task must leave a node that no longer meets its constraints. Other tasks are
    * marked as rejected instead, before their containers have stopped.
@@ -310,10 +313,15 @@ export interface Task extends Stored {
   /** Use `isSuspended` to read this field, because it can remain set on a task that has ended. */
   readonly suspension?: Suspension | null;
   /**
-   * Set if the task stopped because its node went silent or was shut down. Such a stop does not
-   * count as a restart attempt.
+   * Set if the task stopped because its node went silent or was shut down, or to release a managed
+   * volume. Such a stop does not count as a restart attempt.
    */
-  readonly stopReason?: "node-silent" | "node-shutdown" | "original-returned" | null;
+  readonly stopReason?:
+    | "node-silent"
+    | "node-shutdown"
+    | "original-returned"
+    | "volume-switch"
+    | null;
   readonly status: TaskStatus;
   /**
    * When a manager first stored the running state, according to the manager's clock. An update's

@@ -33,6 +33,7 @@ import type {
 } from "./task.ts";
 import { parseTaskDevices } from "./task-devices.ts";
 import { validateMountedVolume, volumeSpecForMount } from "./volume.ts";
+import { validateVolumeDeclarations } from "./volume-declarations.ts";
 
 /** Maximum length of a service or network name, which is used as a DNS label. */
 export const nameLengthMax = 63;
@@ -56,6 +57,7 @@ export function validateServiceSpec(spec: ServiceSpec): void {
   checkServiceLimits(spec);
   validateTaskSpec({ ...spec.task, container: expandForValidation(spec) });
   validateMode(spec);
+  validateVolumeDeclarations(spec);
   validateLabels(spec);
   if (isJob(spec)) {
     // Jobs have no long-running tasks that a rolling update could replace.

@@ -24,6 +24,10 @@ export interface Volume extends VolumeSpec {
    * removed explicitly.
    */
   readonly containerId: string | null;
+  /** Set if the volume is a copy of a managed volume. It is null once the managers have released it. */
+  readonly copyId?: string | null;
+  /** If true, no container may mount the volume, because another copy is replacing it. */
+  readonly isSealed?: boolean;
   /** The plugin that provides the volume. Absent for a local volume. */
   readonly driver?: string;
   /** `global` if the plugin provides the same volume on every node. */

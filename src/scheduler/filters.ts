@@ -29,8 +29,8 @@ export interface NodeFilter {
 
 const ready: NodeFilter = {
   name: "ready",
-  admits: (_requirements, { node }) =>
-    node.state === "ready" && node.spec.availability === "active",
+  admits: ({ isTiedToNode }, { node }) =>
+    node.state === "ready" && (node.spec.availability === "active" || isTiedToNode),
   explain: (nodeCount) => `${formatNodeCount(nodeCount)} not available for new tasks`,
   rejectionReason: (_requirements, { node }) => {
     if (node.state === "ready") return `its availability is ${node.spec.availability}`;

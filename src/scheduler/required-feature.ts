@@ -10,10 +10,12 @@ export interface RequiredFeature {
 }
 
 const exclusive: RequiredFeature = { level: featureLevels.storage, name: "shoal.exclusive" };
+const managedVolumes: RequiredFeature = { level: featureLevels.storage, name: "managed volumes" };
 
 /** Returns the task's feature with the highest level, or null if every release can run the task. */
 export function findRequiredFeature(
-  task: Pick<Task, "serviceLabels" | "spec">,
+  task: Pick<Task, "serviceLabels" | "spec" | "volumes">,
 ): RequiredFeature | null {
+  if (task.volumes !== undefined) return managedVolumes;
   return isExclusive(task.serviceLabels) ? exclusive : null;
 }

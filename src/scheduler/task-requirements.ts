@@ -33,6 +33,8 @@ export interface TaskRequirements {
   readonly hostPorts: readonly string[];
   /** True if the task is attached to an encrypted network. */
   readonly isEncrypted: boolean;
+  /** True if a managed volume ties the task to its node, where it runs even during a drain. */
+  readonly isTiedToNode: boolean;
   /** The volume plugins that the task's mounts name. */
   readonly volumeDrivers: readonly string[];
   /** The feature that the node's release must support, or null. */
@@ -56,7 +58,8 @@ export function taskRequirements(
     | "hostPorts"
     | "pastFailures"
     | "attachments"
-  >,
+    | "volumes"
+  > & { readonly nodeId?: string | null },
 ): TaskRequirements {
   const placement = task.spec.placement;
   const failuresByNode = new Map<string, number>();
@@ -74,6 +77,7 @@ export function taskRequirements(
     spreadOver: (placement?.spreadOver ?? []).filter(isLabel),
     hostPorts: hostPortKeys(task),
     isEncrypted: task.attachments.some(({ encrypted }) => encrypted === true),
+    isTiedToNode: task.volumes !== undefined && task.nodeId != null,
     feature: findRequiredFeature(task),
     volumeDrivers: listRequiredDrivers(task.spec.container.mounts),
     failuresByNode,

@@ -87,6 +87,13 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.hostedManifests,
     name: (row) => row.id,
   },
+  volumes: {
+    noun: "volume",
+    level: featureLevels.storage,
+    feature: "managed volumes",
+    indexes: tableIndexes.volumes,
+    name: (row) => row.name,
+  },
   users: {
     noun: "user",
     level: featureLevels.accessControl,

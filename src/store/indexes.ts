@@ -4,6 +4,7 @@ import { parseDependencies } from "../model/depends-on.ts";
 import { needsEndpointAllocation } from "../model/endpoint.ts";
 import { isExclusive, leaseDurationMs } from "../model/exclusive.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
+import { involvedNodeIds, type ManagedVolume } from "../model/managed-volume.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import { rebalanceMode } from "../model/placement-labels.ts";
@@ -12,6 +13,7 @@ import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import { slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
+import { localVolumes } from "../model/task-volumes.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
 export interface IndexDefinition<R> {
@@ -78,6 +80,12 @@ export const tableIndexes: TableIndexes = {
       unique: null,
       indexValues: (row: Service) => (needsEndpointAllocation(row) ? ["yes"] : []),
     },
+    // The only value is "yes", for services with a named local volume.
+    "mounts-volumes": {
+      unique: null,
+      indexValues: (row: Service) =>
+        localVolumes(row.spec.task.container).length > 0 ? ["yes"] : [],
+    },
     // The only value is "yes", for services that a user or a label has asked to rebalance.
     rebalances: {
       unique: null,
@@ -131,6 +139,13 @@ export const tableIndexes: TableIndexes = {
   },
   quotas: {
     stack: { unique: "stale", indexValues: ({ stack }) => [stack] },
+  },
+  volumes: {
+    // Volume names are case-sensitive, because they name directories.
+    name: { unique: "name-taken", indexValues: (row: ManagedVolume) => [row.name] },
+    // This includes the nodes that have an incoming, standby or old copy.
+    node: { unique: null, indexValues: involvedNodeIds },
+    state: { unique: null, indexValues: (row: ManagedVolume) => [row.state] },
   },
   hostedManifests: {
     repository: { unique: null, indexValues: (row: HostedManifest) => [row.repository] },

@@ -4,6 +4,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import type { Steps } from "../lib/steps.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
+import type { ManagedVolume } from "../model/managed-volume.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import type { Quota } from "../model/quota.ts";
@@ -22,6 +23,7 @@ export interface Tables {
   secrets: Secret;
   configs: Config;
   hostedManifests: HostedManifest;
+  volumes: ManagedVolume;
   users: User;
   quotas: Quota;
 }
@@ -79,12 +81,14 @@ export interface Indexes {
     | "published"
     | "dependency"
     | "lacks-endpoint"
+    | "mounts-volumes"
     | "rebalances";
   tasks: "service" | "node" | "network" | "slot" | "waits-for" | "state" | "exclusive" | "leased";
   networks: "name" | "vni" | "subnet" | "ingress";
   secrets: "name";
   configs: "name";
   hostedManifests: "repository" | "tag";
+  volumes: "name" | "node" | "state";
   users: "name" | "certificate";
   quotas: "stack";
 }

@@ -7,6 +7,7 @@ import type { GenericResource } from "../model/resources.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { AttachedContainer, Attachment, Task, TaskStatus } from "../model/task.ts";
 import type { RightsSummary } from "./node-rights.ts";
+import type { VolumeAssignment, VolumeReport } from "./volumes.ts";
 
 export const sessionVersion = 1;
 
@@ -53,6 +54,8 @@ export type ToManager =
   | ({ readonly kind: "lease-request" } & LeaseMessage)
   | { readonly kind: "describe"; readonly description: NodeDescription }
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
+  /** Earlier releases ignore it. */
+  | { readonly kind: "volume-report"; readonly report: VolumeReport }
   /**
    * The daemon is stopping while its containers keep running, or the node is leaving the swarm.
    * Earlier releases ignore it.
@@ -151,6 +154,8 @@ export type ToAgent =
    * this session. Earlier releases ignore it.
    */
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
+  /** All volume assignments of the node. Earlier releases ignore it. */
+  | { readonly kind: "volumes"; readonly volumes: readonly VolumeAssignment[] }
   | { readonly kind: "heartbeat-reply"; readonly sequence: number }
   /** The tasks of a `lease-request` that may run. */
   | ({ readonly kind: "lease-grant" } & LeaseMessage)
@@ -237,6 +242,7 @@ export interface AssignedTask {
   readonly hostPorts: readonly PublishedPort[];
   readonly genericResources: readonly GenericResource[];
   readonly attached?: AttachedContainer;
+  readonly volumes?: Task["volumes"];
 }
 /**
  * An endpoint on a network. It is a task's address or, if `taskId` is empty, a node's address on
@@ -314,6 +320,11 @@ export const clusterPaths = {
    * API for task containers.
    */
   engine: "/shoal/v1/engine",
+  /**
+   * GET on any node, with any node's certificate and `Upgrade: shoal-engine`. The client then sends
+   * a CopyRequest. The node serves only the client that its volume assignment names.
+   */
+  volumeCopy: "/shoal/v1/volume-copy",
   /**
    * Served by any node, for any node's certificate.
    * - GET …/sha256:HEX?offset=N returns the blob, or 429 with {holders} if the node is busy.

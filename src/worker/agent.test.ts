@@ -15,6 +15,7 @@ import {
   FakeNetworks,
   MemoryWorkerDb,
 } from "./testing/fakes.ts";
+import { noVolumes } from "./testing/no-volumes.ts";
 
 function world(
   over: { executor?: FakeExecutor; db?: MemoryWorkerDb; managers?: readonly string[] } = {},
@@ -29,6 +30,7 @@ function world(
   const told = { registered: 0 };
   const here = { address: "192.0.2.9:2377" };
   const agent = createAgent({
+    volumeHost: noVolumes,
     nodeId: "n1",
     clusterAddress: () => here.address,
     managers: over.managers ?? ["m1", "m2", "m3"],

@@ -39,6 +39,8 @@ import { StatusReports } from "./status-reports.ts";
 import { resolveTaskContent } from "./task-content.ts";
 import { TaskRunner } from "./task-runner.ts";
 import { findVolumeUsedByPredecessor } from "./volume-handover.ts";
+import { VolumeReconciler } from "./volumes/reconciler.ts";
+import type { VolumeHost } from "./volumes/volume-host.ts";
 import type { WorkerDb } from "./worker-db.ts";
 
 /**
@@ -72,6 +74,7 @@ export interface AgentOptions {
   readonly connect: SessionOptions["connect"];
   readonly executor: Executor;
   readonly networks: Networks;
+  readonly volumeHost: VolumeHost;
   readonly db: WorkerDb;
   readonly clock: Clock;
   readonly random: Random;
@@ -123,6 +126,7 @@ export interface Agent {
   readonly problem: string | null;
   /** The assignments of this node. */
   readonly assignments: AssignmentState;
+  readonly volumes: Pick<VolumeReconciler, "holder">;
   statusOf(taskId: string): TaskStatus | null;
 }
 
@@ -136,6 +140,7 @@ export function createAgent(options: AgentOptions): Agent {
 
 class WorkerAgent implements Agent {
   readonly hostShutdown: HostShutdown;
+  readonly volumes: VolumeReconciler;
   readonly #options: AgentOptions;
   readonly #session: Session;
   readonly #reports: StatusReports;
@@ -199,6 +204,15 @@ class WorkerAgent implements Agent {
       this.#session.send({ kind: "status", updates }),
     );
     this.#leases = new TaskLeases(options, this.#runners, (message) => this.#session.send(message));
+    this.volumes = new VolumeReconciler({
+      host: options.volumeHost,
+      clock: options.clock,
+      log: options.log,
+      send: (report) => this.#session.send({ kind: "volume-report", report }),
+      onReady: () => {
+        for (const runner of this.#runners.values()) if (runner.task.volumes) runner.retryNow();
+      },
+    });
     this.#session = new Session({
       timeouts: options.timeouts,
       ownAddress: () => this.#clusterAddress,
@@ -232,6 +246,7 @@ class WorkerAgent implements Agent {
         if (connected && this.#stopNotice !== null) this.#session.send(this.#stopNotice);
         if (connected) this.hostShutdown.repeatNotice();
         if (connected) this.#leases.request();
+        if (connected) this.volumes.sessionStarted();
       },
       onGoodbye: (reason) => options.onGoodbye?.(reason),
       load: options.load ?? (() => null),
@@ -324,6 +339,7 @@ class WorkerAgent implements Agent {
     this.#reports.stop();
     for (const runner of this.#runners.values()) runner.stop();
     this.#options.networks.stop();
+    await this.volumes.stop();
     await this.#updates;
     await this.#writes;
   }
@@ -341,6 +357,7 @@ class WorkerAgent implements Agent {
       await allRemoved;
     }
     this.#reports.stop();
+    await this.volumes.leave();
     await this.#leaveNetworks();
     await this.#writes;
   }
@@ -375,6 +392,9 @@ class WorkerAgent implements Agent {
         return;
       case "lease-grant":
         this.#leases.onGranted(message);
+        return;
+      case "volumes":
+        this.volumes.assign(message.volumes);
         return;
       case "status-stored":
         this.#reports.stored(message.taskIds);
@@ -474,6 +494,7 @@ class WorkerAgent implements Agent {
         log,
         semaphore: this.#semaphore,
         leases: this.#leases,
+        volumes: this.volumes,
         resolveContent: (assignedTask) =>
           resolveTaskContent(assignedTask, () => this.#assignments, this.#requireDescription()),
         getWaitReason: (assignedTask) => {

@@ -25,6 +25,7 @@ function createFixture(options: { turns?: number; executor?: FakeExecutor } = {}
         clock,
         log: silentLog,
         semaphore,
+        volumes: { checkTask: async () => {} },
         leases: { acquire: async () => async () => {} },
         resolveContent: (task) => ({ task, files: () => [] }),
         report: (_taskId, next) => reports.push(next),

@@ -21,6 +21,7 @@ import type { TaskLeases } from "./leases.ts";
 import { retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import type { TaskContent } from "./task-content.ts";
+import type { VolumeReconciler } from "./volumes/reconciler.ts";
 
 export interface RunnerOptions {
   readonly executor: Executor;
@@ -30,6 +31,7 @@ export interface RunnerOptions {
   /** Limits how many tasks are prepared or started concurrently. All tasks on the node share it. */
   readonly semaphore: Semaphore;
   readonly leases: Pick<TaskLeases, "acquire">;
+  readonly volumes: Pick<VolumeReconciler, "checkTask">;
   readonly resolveContent: (task: AssignedTask) => TaskContent;
   /** Returns the reason why the task has to wait before it is prepared, or null. */
   readonly getWaitReason?: (task: AssignedTask) => string | null;
@@ -177,6 +179,7 @@ export class TaskRunner {
             const { task, files } = this.#options.resolveContent(this.#task);
             // Report a missing secret now, before the task that this one replaces is stopped.
             files();
+            if (task.volumes !== undefined) await this.#options.volumes.checkTask(task.volumes);
             await executor.prepare(task, signal);
             signal.throwIfAborted();
             await networks.prepare(this.#task);
@@ -234,6 +237,7 @@ export class TaskRunner {
   ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
     const { executor, networks, resolveContent } = this.#options;
     const { task, files } = resolveContent(this.#task);
+    if (task.volumes !== undefined) await this.#options.volumes.checkTask(task.volumes);
     const networking = await networks.connect(task);
     signal.throwIfAborted();
     const { containerId, hasEnded } = await executor.create(task, networking, files);

@@ -1,9 +1,10 @@
-/** `shoal node drain` takes a node out of service and waits until its tasks have stopped. */
+/** `shoal node drain` takes a node out of service and waits until its tasks and volumes have left. */
 
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, TaskJson } from "../../specs/engine-types.ts";
+import type { ManagedVolumeJson } from "../../specs/volume-types.ts";
 import { type Cli, printLine } from "../cli.ts";
-import { filterQuery } from "../client.ts";
+import { DaemonError, filterQuery } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";
 import { pauseOrAbort } from "../output/progress.ts";
 import { ellipsis } from "../output/units.ts";
@@ -26,19 +27,39 @@ const terminalStates = new Set([
 export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: number): Promise<void> {
   const name = escapeLine(node.Description?.Hostname ?? node.ID);
   const deadline = cli.now() + timeoutMs;
-  let lastReport = "";
+  let lastReport: readonly string[] = [];
   for (;;) {
     const remaining = (await listTasks(cli, { node: { [node.ID]: true } })).filter(
       ({ Status: status }) => !terminalStates.has(status.State),
     );
-    if (remaining.length === 0) {
+    // A pinned volume holds the drain up only through its tasks.
+    const volumes = (await listVolumes(cli)).filter(({ NodeID }) => NodeID === node.ID);
+    const leaving = volumes.filter(({ Mode, State }) => Mode === "follow" && State !== "missing");
+    const notices = volumes.flatMap(({ Notice }) => (Notice ? `  ${escapeLine(Notice)}` : []));
+    if (remaining.length === 0 && leaving.length === 0) {
       printLine(cli, `${name} is drained`);
+      for (const { Name } of volumes)
+        printLine(cli, `volume ${escapeLine(Name)} remains on ${name}`);
       return;
     }
-    const reasons = await pendingReasons(cli, remaining);
+    const pending = remaining.length > 0 ? await pendingReasons(cli, remaining) : [];
+    const isCovered = (line: string) => notices.some((notice) => line.endsWith(notice.trim()));
+    const reasons = [...notices, ...pending.filter((line) => !isCovered(line))];
     const report = [`${formatTaskCount(remaining.length)} left on ${name}`, ...reasons];
-    if (report.join() !== lastReport) for (const line of report) printLine(cli, line);
-    lastReport = report.join();
+    if (report.join() !== lastReport.join()) {
+      // While volumes are moving, only the lines that have changed are printed.
+      const lines =
+        volumes.length > 0 ? report.filter((line) => !lastReport.includes(line)) : report;
+      for (const line of lines) printLine(cli, line);
+    }
+    lastReport = report;
+    if (cli.now() >= deadline && volumes.length > 0) {
+      const names = volumes.map(({ Name }) => escapeLine(Name)).join(", ");
+      throw failure(
+        "unavailable",
+        `node drain: ${name} still has the volumes ${names} after ${timeoutMs / 1000} s; the node remains in drain mode, and "shoal volume ls" shows what they wait for`,
+      );
+    }
     if (cli.now() >= deadline) {
       throw failure(
         "unavailable",
@@ -66,6 +87,16 @@ async function pendingReasons(
     .filter(({ Status: status }) => status.State === "pending" && status.Err)
     .map((task) => `  ${ellipsis(task.ID, 12)} is pending: ${task.Status.Err}`);
   return [...new Set(reasons)].sort();
+}
+
+/** A manager of an earlier release has no managed volumes, and no route for them. */
+async function listVolumes(cli: Cli): Promise<readonly ManagedVolumeJson[]> {
+  try {
+    return await cli.engine().unversionedJson<ManagedVolumeJson[]>("GET", "/shoal/v1/volumes");
+  } catch (error) {
+    if (error instanceof DaemonError && error.status === 404) return [];
+    throw error;
+  }
 }
 
 async function listTasks(

@@ -24,6 +24,7 @@ import { simulateLoss } from "./forecast.ts";
 import { createJoinTokenBackend } from "./join-tokens.ts";
 import type { LocalNetworks } from "./local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
+import { createManagedVolumeBackend } from "./managed-volumes.ts";
 import { createNetworkBackend } from "./networks.ts";
 import { nodeLoads } from "./node-loads.ts";
 import { createPlacementBackend } from "./placement.ts";
@@ -58,6 +59,7 @@ export function createClusterBackend(
   | "nodes"
   | "services"
   | "placement"
+  | "managedVolumes"
   | "tasks"
   | "networks"
   | "secrets"
@@ -181,6 +183,7 @@ export function createClusterBackend(
     nodes,
     services,
     placement,
+    managedVolumes: createManagedVolumeBackend({ clock, random, change, read }),
     tasks,
     networks,
     ...secretAndConfigBackends,

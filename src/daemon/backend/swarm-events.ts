@@ -83,6 +83,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     }
     case "tasks":
       return dataLeftEvent(change.before, change.after);
+    case "volumes":
     case "users":
     case "quotas":
     case "hostedManifests":

@@ -139,6 +139,7 @@ export class EngineFixture {
     const { volumes } = this;
     return {
       load: async () => ({ volumes: [...volumes.values()], foreign: [] }),
+      read: async (name) => volumes.get(name) ?? null,
       getMountpoint: (name) => `/volumes/${name}`,
       save: async (volume) => void volumes.set(volume.name, volume),
       remove: async ({ name }) => void volumes.delete(name),

@@ -25,6 +25,8 @@ export interface VolumeStore {
    * that names the file if a record is corrupt.
    */
   load(): Promise<{ readonly volumes: readonly Volume[]; readonly foreign: readonly string[] }>;
+  /** Reads one volume from the disk. Returns null if there is none of this name. */
+  read(name: string): Promise<Volume | null>;
   /** Returns the directory that holds the content of the named volume. */
   getMountpoint(name: string): string;
   /** Creates the directory if it is missing, and writes the record durably. */

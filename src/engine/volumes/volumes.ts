@@ -16,6 +16,7 @@ import {
   validateVolume,
   volumeSpecForMount,
 } from "../../model/volume.ts";
+import { validateManagedVolume } from "../../model/volume-declarations.ts";
 import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
 import { PluginVolumes, type PluginVolumesOptions } from "./plugin-volumes.ts";
@@ -26,6 +27,8 @@ import type { PopulateRequest, VolumeStore } from "./volume-store.ts";
  * a copy operation.
  */
 type Holder = string | symbol;
+
+type VolumeListener = (action: "create" | "remove", volume: Volume) => void;
 
 export interface VolumesOptions {
   readonly store: VolumeStore;
@@ -52,6 +55,7 @@ export class Volumes {
   readonly #volumeLocks = new KeyedQueue();
   /** The holders of each volume, keyed by name. A volume stays mounted while it has a holder. */
   readonly #holders = new Map<string, Set<Holder>>();
+  readonly #listeners = new Set<VolumeListener>();
 
   constructor(options: VolumesOptions) {
     this.#options = options;
@@ -113,6 +117,7 @@ export class Volumes {
           }
         : spec;
     validateVolume(driver, namedSpec);
+    validateManagedVolume(namedSpec.labels, driver, namedSpec.options);
     if (this.plugins && (await this.plugins.handles(driver, namedSpec.name, spec.name === ""))) {
       return await this.plugins.create(driver, namedSpec);
     }
@@ -131,7 +136,46 @@ export class Volumes {
         const ids = users.map(({ id }) => id).join(", ");
         throw failure("conflict", `remove ${name}: volume is in use - [${ids}]`);
       }
+      refuseIfSealed(volume);
       await this.#delete(volume);
+    });
+  }
+
+  /** Calls `listener` when a volume is created or removed. Returns a function that unsubscribes. */
+  onChange(listener: VolumeListener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /**
+   * Runs an operation that changes a local volume on the disk, while no container can attach it. The
+   * operation receives the volume and the containers that may be using it.
+   */
+  withLock<T>(
+    name: string,
+    operation: (volume: Volume | undefined, users: readonly Container[]) => Promise<T>,
+  ): Promise<T> {
+    const reload = async () => {
+      const volume = await this.#options.store.read(name);
+      if (volume === null) this.#volumes.delete(name);
+      else this.#volumes.set(name, volume);
+    };
+    return this.#volumeLocks.run(name, async () => {
+      this.plugins?.requireUnusedName(name);
+      await reload();
+      const holders = [...(this.#holders.get(name) ?? [])];
+      // A task's container stays a holder after it has exited. A symbol is a `docker cp` in progress.
+      const users = this.#containersUsing(name).filter(
+        ({ id, state, host }) =>
+          state === "running" ||
+          holders.some((holder) => typeof holder === "symbol") ||
+          (holders.includes(id) && (host !== undefined || state === "created")),
+      );
+      try {
+        return await operation(this.#volumes.get(name), users);
+      } finally {
+        await reload();
+      }
     });
   }
 
@@ -148,6 +192,8 @@ export class Volumes {
       await this.#volumeLocks.run(name, async () => {
         const volume = this.#volumes.get(name);
         if (volume === undefined || this.#containersUsing(name).length > 0) return;
+        // A managed volume may be unused only because its service is stopped or is about to start.
+        if (typeof volume.copyId === "string") return;
         const size = await this.#options.store.diskUsage(volume);
         try {
           await this.#delete(volume);
@@ -236,7 +282,10 @@ export class Volumes {
       if (volume === undefined) continue;
       this.#getHolders(volume.name).add(holder);
       try {
-        await this.#volumeLocks.run(volume.name, () => this.#options.store.mount(volume));
+        await this.#volumeLocks.run(volume.name, () => {
+          refuseIfSealed(this.#volumes.get(volume.name));
+          return this.#options.store.mount(volume);
+        });
       } catch (error) {
         await release();
         throw error;
@@ -283,7 +332,11 @@ export class Volumes {
   async #getOrCreateForMount(containerId: string, mount: MountPoint): Promise<Volume> {
     const { driver, spec } = volumeSpecForMount(mount.source ?? "", mount.volume);
     requireLocalDriver(driver, spec.name);
-    if (!this.#volumes.has(spec.name)) validateMountedVolume(driver, spec);
+    refuseIfSealed(this.#volumes.get(spec.name));
+    if (!this.#volumes.has(spec.name)) {
+      validateMountedVolume(driver, spec);
+      validateManagedVolume(spec.labels, driver, spec.options);
+    }
     const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
     return await this.#getOrCreate({ ...spec, labels }, mount.isAnonymous ? containerId : null);
   }
@@ -370,6 +423,7 @@ export class Volumes {
     await store.save(volume);
     this.#volumes.set(volume.name, volume);
     this.#publish("create", volume.name, {});
+    for (const listener of this.#listeners) listener("create", volume);
     return volume;
   }
 
@@ -377,6 +431,7 @@ export class Volumes {
     await this.#options.store.remove(volume);
     this.#volumes.delete(volume.name);
     this.#publish("destroy", volume.name, {});
+    for (const listener of this.#listeners) listener("remove", volume);
   }
 
   #containersUsing(name: string): readonly Container[] {
@@ -397,4 +452,12 @@ export class Volumes {
       scope: "local",
     });
   }
+}
+
+function refuseIfSealed(volume: Volume | undefined): void {
+  if (volume?.isSealed !== true) return;
+  throw failure(
+    "conflict",
+    `volume ${volume.name} cannot be used here, because it is being moved or has been replaced; "shoal volume ls" shows its node`,
+  );
 }

@@ -230,13 +230,14 @@ export async function openSocket(
 const halfOpen = { allowHalfOpen: true };
 
 /**
- * Opens a connection to the API of node `nodeId` at `address`. Rejects with the node's error
- * message if it refuses.
+ * Opens a connection to the API of node `nodeId` at `address`, or to another path that upgrades to a
+ * raw stream. Rejects with the node's error message if it refuses.
  */
 export async function openEngineConnection(
   address: string,
   identity: TlsIdentity,
   nodeId: string,
+  path: string = clusterPaths.engine,
 ): Promise<Duplex> {
   const { host, port } = splitAddress(address);
   const operation = `connecting to ${address}`;
@@ -249,7 +250,7 @@ export async function openEngineConnection(
           : failure("unavailable", "another node has this address now"),
       host,
       port,
-      path: clusterPaths.engine,
+      path,
       agent: false,
       ...halfOpen,
       headers: { connection: "Upgrade", upgrade: engineProtocol },

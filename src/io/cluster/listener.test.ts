@@ -90,6 +90,7 @@ beforeAll(async () => {
         response.end(`${digest} ${query} ${asker}`);
       },
       isLastKnownKey: () => false,
+      volumeCopy: () => {},
       networkCheck: async () => ({}),
       engine: () => {},
       relay: (socket) => socket.close(),

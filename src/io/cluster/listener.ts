@@ -57,6 +57,8 @@ export interface ClusterHandlers {
   logs(query: URLSearchParams, signal: AbortSignal): AsyncIterable<string>;
   /** Accepts a manager's connection to this node's API. */
   engine(connection: Duplex, peer: Identity): void;
+  /** Accepts the connection of a node that copies a managed volume. */
+  volumeCopy(connection: Duplex, peer: Identity): void;
   /** Serves an image blob. `address` is the client's address. */
   blobs(
     digest: string,
@@ -93,6 +95,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.logs]: "manager",
   [clusterPaths.engine]: "manager",
   [clusterPaths.blobs]: "member",
+  [clusterPaths.volumeCopy]: "member",
   [clusterPaths.nodeRights]: "node",
 };
 
@@ -101,6 +104,7 @@ const upgradedPaths: readonly string[] = [
   clusterPaths.raft,
   clusterPaths.relay,
   clusterPaths.engine,
+  clusterPaths.volumeCopy,
 ];
 /** The protocol of a connection to a node's API, in its `Upgrade` header. */
 export const engineProtocol = "shoal-engine";
@@ -353,14 +357,15 @@ class MutualTlsListener implements ClusterListener {
       refuseUpgrade(socket, error);
       return;
     }
-    if (path === clusterPaths.engine) {
+    if (path === clusterPaths.engine || path === clusterPaths.volumeCopy) {
       // A process can still write output after its input has closed.
       socket.allowHalfOpen = true;
       if (head.byteLength > 0) socket.unshift(head);
       socket.write(
         `HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: ${engineProtocol}\r\n\r\n`,
       );
-      this.#handlers.engine(socket, peer);
+      if (path === clusterPaths.engine) this.#handlers.engine(socket, peer);
+      else this.#handlers.volumeCopy(socket, peer);
     } else if (path === clusterPaths.raft) {
       this.#managerServer.handleUpgrade(request, socket, head, (webSocket) =>
         this.#handlers.raft(webSocket, peer),

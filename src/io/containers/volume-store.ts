@@ -30,6 +30,8 @@ const removalName = "volume.removing";
 const metadataFile = /^(?:volume\.json(?:\.tmp-\d+)?|filling(?:-\d+)?|opts\.json)$/;
 /** In data root format 2, a removal renamed the whole directory with this prefix. */
 const removedPrefix = ".removed-";
+/** The directory for the copies of managed volumes. No volume can have this name. */
+export const copiesDirectoryName = ".copies";
 
 /** Creates the volume store in `dataRoot`. */
 export function createVolumeStore(dataRoot: string): VolumeStore {
@@ -72,6 +74,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
 
   return {
     getMountpoint,
+    read,
     async load() {
       await mkdir(root, { recursive: true, mode: 0o701 });
       // A leftover that cannot be removed must not stop the daemon. The next loop reports it as a
@@ -81,8 +84,8 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       const foreign: string[] = [];
       for (const name of await listDirectory(root)) {
         const volume = await read(name);
-        if (volume === null) foreign.push(join(root, name));
-        else volumes.push(volume);
+        if (volume !== null) volumes.push(volume);
+        else if (name !== copiesDirectoryName) foreign.push(join(root, name));
       }
       return { volumes, foreign };
     },

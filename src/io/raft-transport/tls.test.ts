@@ -184,6 +184,7 @@ async function open(
       logs: async function* () {},
       blobs: async () => {},
       isLastKnownKey: () => false,
+      volumeCopy: () => {},
       networkCheck: async () => ({}),
       engine: () => {},
       relay: () => {},

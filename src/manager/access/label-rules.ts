@@ -33,6 +33,8 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   scheduleOverlap: "free",
   scheduleTimeZone: "free",
   sticky: "free",
+  volume: "free",
+  volumeStandby: "free",
 };
 
 const rulesByKey: ReadonlyMap<string, Rule<string>> = new Map(

@@ -27,6 +27,7 @@ import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 import { checkFiles } from "./secrets.ts";
 import { planEndpoint } from "./service-ports.ts";
+import { checkVolumeDeclarations } from "./volumes.ts";
 
 /**
  * A service update within this time after a secret or config renewal counts as part of the same
@@ -52,6 +53,7 @@ export function createService(
     );
   }
   checkDependencies(view, spec);
+  checkVolumeDeclarations(view, spec, null);
   checkExclusive(view, spec);
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
@@ -93,6 +95,7 @@ export function updateService(
     throw rpcError("not-implemented", "service mode change is not allowed");
   }
   checkDependencies(view, spec);
+  checkVolumeDeclarations(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   checkExclusive(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);

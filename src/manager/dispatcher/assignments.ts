@@ -290,6 +290,7 @@ function toAssignedTask(task: Task): AssignedTask {
     hostPorts: task.hostPorts,
     genericResources: task.genericResources,
     ...(task.attached === undefined ? {} : { attached: task.attached }),
+    ...(task.volumes === undefined ? {} : { volumes: task.volumes }),
   };
   assigned.set(task, result);
   return result;

@@ -44,6 +44,7 @@ import {
 } from "./session.ts";
 import type { ProbeHost } from "./stopped-daemons.ts";
 import { StoredNotices } from "./stored-notices.ts";
+import { VolumeSessions } from "./volume-sessions.ts";
 
 export interface DispatcherOptions {
   readonly store: Store;
@@ -98,6 +99,7 @@ class LeaderDispatcher implements Dispatcher {
   readonly #timeouts: Timeouts;
   readonly #heartbeats: HeartbeatMonitor;
   readonly #states: NodeStates;
+  readonly #volumes: VolumeSessions;
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
   readonly #leavingTasks = new LeavingTasks();
@@ -116,6 +118,11 @@ class LeaderDispatcher implements Dispatcher {
     this.#wallClock = input.clock;
     this.#writer = createRowWriter(options);
     this.#leases = new Leases({ ...input, writer: this.#writer });
+    this.#volumes = new VolumeSessions({
+      ...input,
+      writer: this.#writer,
+      sessions: this.#sessions,
+    });
     this.#states = new NodeStates({
       ...options,
       writer: this.#writer,
@@ -163,6 +170,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#absentNodes.forgetAll();
     this.#heartbeats.stop();
     this.#states.stop();
+    this.#volumes.stop();
     this.#leases.stop();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
     for (const channel of this.#arrivals.removeAll()) this.#closeChannel(channel, "not-leader");
@@ -262,6 +270,7 @@ class LeaderDispatcher implements Dispatcher {
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
     syncHeartbeatScale(session, view, this.#timeouts.minimumFactor);
     this.#sendMembership(session, view, managerAddresses(view), cluster);
+    this.#volumes.sessionOpened(session);
     channel.send({
       kind: "assign-all",
       revision: session.revision,
@@ -294,6 +303,9 @@ class LeaderDispatcher implements Dispatcher {
         this.#leases.request(session.nodeId, message, (granted) =>
           session.channel.send({ kind: "lease-grant", ...granted }),
         );
+        return;
+      case "volume-report":
+        this.#volumes.receive(session, message.report);
         return;
       case "applied":
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
@@ -382,6 +394,7 @@ class LeaderDispatcher implements Dispatcher {
           }
         }
       }
+      this.#volumes.observe(change);
       if (change.table === "nodes") this.#observeNode(change);
       if (change.table === "clusters") this.#markMembershipStale();
       if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);

@@ -8,6 +8,7 @@ import type { DataLocation, Task } from "../../model/task.ts";
 import { localVolumes } from "../../model/task-volumes.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { unmanagedVolumes } from "../volumes/lookup.ts";
 import { rememberedSlotsMax } from "./limits.ts";
 import type { Slot } from "./slots.ts";
 
@@ -16,7 +17,7 @@ import type { Slot } from "./slots.ts";
  * yet.
  */
 export function dataLocation(service: Service, slot: number, view: View): DataLocation | null {
-  const volumeNames = slot === 0 ? [] : localVolumes(service.spec.task.container);
+  const volumeNames = slot === 0 ? [] : unmanagedVolumes(service, slot, view);
   if (volumeNames.length === 0) return null;
   const tasks = [...view.table("tasks").by("slot", `${service.id}/${slot}`)].filter(
     ({ stopReason }) => stopReason !== "original-returned",

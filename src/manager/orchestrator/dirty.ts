@@ -6,7 +6,8 @@ import { publishesIngress } from "../../model/endpoint.ts";
 import { leaseDurationMs } from "../../model/exclusive.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
-import type { Placement, Task, TaskSpec } from "../../model/task.ts";
+import type { Mount, Placement, Task, TaskSpec } from "../../model/task.ts";
+import { isManagedLabel } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
 import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
@@ -80,10 +81,21 @@ function toComparableSpec({ placement: _placement, container, ...rest }: TaskSpe
     // A renewed secret or config is renamed but keeps its ID, so ignore the name.
     references.map(({ id, file }) => ({ id, file })),
   );
+  const mounts = container.mounts.map(withoutManagedLabels);
   return {
     ...rest,
-    container: { ...container, secrets, configs, registryAuth: null, isolation: null },
+    container: { ...container, mounts, secrets, configs, registryAuth: null, isolation: null },
   };
+}
+
+/** The managers apply the labels of a managed volume, so changing them does not need a new container. */
+function withoutManagedLabels(mount: Mount): Mount {
+  if (mount.volume === null) return mount;
+  const labels = Object.entries(mount.volume.labels).filter(([key]) => !isManagedLabel(key));
+  const { noCopy, subpath, driver } = mount.volume;
+  const hasOptions = labels.length > 0 || noCopy || subpath !== "" || driver !== null;
+  const volume = hasOptions ? { ...mount.volume, labels: Object.fromEntries(labels) } : null;
+  return { ...mount, volume };
 }
 
 /** Returns the placement, treating a missing one as empty. */

@@ -9,6 +9,7 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
+import { isHeldByVolume } from "../volumes/lookup.ts";
 import type { ReconcileContext } from "./context.ts";
 import { progressDeadlineMs } from "./limits.ts";
 import { createSuccessor, restartTime, startWaitingTasks } from "./restart.ts";
@@ -43,7 +44,7 @@ export function stepMove(context: ReconcileContext, slot: Slot): boolean {
   if (firstLive === undefined || slot.number === 0 || !slot.live.every(isHealthy)) return false;
   if (slot.live.length === 1) {
     const mustMove = isOnDrainedNode(firstLive, view) || isOnStoppingHost(firstLive, view);
-    return mustMove && startMove(context, slot, firstLive);
+    return mustMove && !isHeldByVolume(firstLive, view) && startMove(context, slot, firstLive);
   }
   const move = findMove(slot);
   if (move === null || slot.live.length > 2) return false;

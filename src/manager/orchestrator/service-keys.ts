@@ -1,4 +1,5 @@
 /** Determines which services must be reconciled after a change. */
+import { isClosedForTransfer, type ManagedVolume } from "../../model/managed-volume.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import { isSticky } from "../../model/placement-labels.ts";
 import type { ServiceMode } from "../../model/service.ts";
@@ -27,6 +28,8 @@ export function* serviceKeysForChange(
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;
   } else if (change.table === "nodes") {
     yield* servicesAffectedByNode(change.before, change.after, view, mode);
+  } else if (change.table === "volumes") {
+    yield* servicesAffectedByVolume(change.before, change.after, view, mode);
   } else if (change.table === "clusters") {
     if (waitsDiffer(change.before?.spec.labels, change.after?.spec.labels)) {
       yield* serviceIdsByMode(view, mode);
@@ -106,6 +109,22 @@ function* servicesAffectedByNode(
     if (!eligibilityChanged && (!isSuspended(task) || task.suspension?.isOverdue === true))
       continue;
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;
+  }
+}
+
+/** Yields the services whose tasks may have to release a volume, or are no longer held by it. */
+function* servicesAffectedByVolume(
+  before: ManagedVolume | null,
+  after: ManagedVolume | null,
+  view: View,
+  mode: ServiceMode["kind"],
+): Iterable<string> {
+  if (before?.nodeId == null) return;
+  const isSameCopy = after?.copyId === before.copyId;
+  if (isSameCopy && isClosedForTransfer(after) === isClosedForTransfer(before)) return;
+  for (const { serviceId, spec } of view.table("tasks").by("node", before.nodeId)) {
+    if (spec.container.mounts.length === 0) continue;
+    if (view.table("services").get(serviceId)?.spec.mode.kind === mode) yield serviceId;
   }
 }
 

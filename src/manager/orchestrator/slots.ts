@@ -17,6 +17,7 @@ import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
+import { isHeldByVolume, mustReleaseVolume } from "../volumes/lookup.ts";
 import { clockSkewMsMax, stopMarginMs } from "./limits.ts";
 
 /** All task rows of one slot. */
@@ -125,14 +126,16 @@ export function stoppingTasks(slot: Slot, view: View): readonly Task[] {
 export function nodeLossReason(
   task: Task,
   view: View,
-): "gone" | "down" | "drain" | "shutdown" | "evicted" | null {
+): "gone" | "down" | "drain" | "shutdown" | "evicted" | "volume" | null {
   if (task.nodeId === null) return null;
   const node = view.table("nodes").get(task.nodeId);
   if (node === undefined) return "gone";
   if (isBefore(task.status.state, "assigned") && isStickyTask(task, view)) return null;
   if (node.state === "down") return "down";
   if (task.isEvicted === true) return "evicted";
-  if (node.spec.availability === "drain") {
+  if (mustReleaseVolume(task, view)) return "volume";
+  // A task leaves a drained node together with its managed volumes, or not at all.
+  if (node.spec.availability === "drain" && !isHeldByVolume(task, view)) {
     return servesUntilReplaced(task, view, usesStartFirstOnDrain) ? null : "drain";
   }
   if (!isShuttingDown(node)) return null;

@@ -31,6 +31,9 @@ export function stopOrSuspend(task: Task, view: View, now: InstantMs): Action {
   if (isLostToShutdown(task, view)) {
     return setDesiredState(task, "shutdown", now, { stopReason: "node-shutdown" });
   }
+  if (nodeLossReason(task, view) === "volume") {
+    return setDesiredState(task, "shutdown", now, { stopReason: "volume-switch" });
+  }
   if (!isOnDownNode(task, view)) return setDesiredState(task, "shutdown", now);
   const stopReason = "node-silent";
   const node = view.table("nodes").get(task.nodeId ?? "");

@@ -1,5 +1,6 @@
 /** Explains where a task is running or what it is waiting for, for `shoal service explain`. */
 import type { InstantMs } from "../../lib/clock.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { isJob } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { taskNotice } from "../../model/task-notice.ts";
@@ -9,6 +10,8 @@ import type { View } from "../../store/types.ts";
 import { dependencyWaitReason } from "../orchestrator/dependencies.ts";
 import { isFinished } from "../orchestrator/restart.ts";
 import { buildSlot } from "../orchestrator/slots.ts";
+import { taskVolumes } from "../volumes/lookup.ts";
+import { volumeNotice } from "../volumes/status.ts";
 import { nodeViewsWithout } from "./node-views.ts";
 
 export interface TaskReasons {
@@ -21,17 +24,31 @@ export interface TaskReasons {
 }
 
 export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons {
+  const volumes = isTerminal(task.desired) ? [] : taskVolumes(task, view);
   const nodes = isTerminal(task.status.state)
     ? []
-    : explainNodes(task, nodeViewsWithout(view, now, task.id));
+    : explainNodes(task, nodeViewsWithout(view, now, task.id)).map((verdict) =>
+        withVolumeVerdict(verdict, volumes),
+      );
+  const state = describeState(view, task, now);
+  const volumeNotices = volumes.flatMap((volume) => volumeNotice(volume, view) ?? []);
   const reason = [
-    describeState(view, task, now),
+    state,
     taskNotice(task) ?? [],
+    volumeNotices.flatMap((notice) => notice.split("; ")).filter((part) => !state.includes(part)),
     explainNotReplaced(view, task),
   ]
     .flat()
     .join("; ");
   return { reason, since: task.status.at, nodes };
+}
+
+/** Rejects a node that does not have the task's managed volumes. */
+function withVolumeVerdict(verdict: NodeVerdict, volumes: readonly ManagedVolume[]): NodeVerdict {
+  const distant = volumes.find(({ nodeId }) => nodeId !== null && nodeId !== verdict.nodeId);
+  if (distant === undefined || !verdict.fits) return verdict;
+  const reason = `volume ${distant.name} is on ${distant.nodeName}`;
+  return { ...verdict, fits: false, filter: "volume", reason };
 }
 
 /** Returns the reason why the restart policy leaves this task's slot empty, if it does. */

@@ -5,7 +5,9 @@
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Node } from "../../model/node.ts";
+import type { Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
@@ -17,6 +19,13 @@ import { type Controller, inSteps } from "../controller.ts";
 import { dataLocation } from "../orchestrator/data-location.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { waitsDiffer } from "../silence-policy.ts";
+import { taskVolumes } from "../volumes/lookup.ts";
+import {
+  bindVolumes,
+  planVolumePlacement,
+  toBindings,
+  withVolumeLocation,
+} from "../volumes/placement.ts";
 import { findHold } from "./holds.ts";
 import { nodeViewsInSteps } from "./node-views.ts";
 import {
@@ -51,10 +60,11 @@ function isRelevantChange(change: Change, view: View): boolean {
   }
   const affectsPlacement =
     (change.table === "nodes" && nodeDiffers(change.before, change.after)) ||
+    change.table === "volumes" ||
     (change.table === "services" && priorityDiffers(change.before, change.after)) ||
     (change.table === "services" &&
       change.before?.specVersion !== change.after?.specVersion &&
-      hasDownNode(view)) ||
+      (hasDownNode(view) || hasMounts(change.after))) ||
     (change.table === "clusters" &&
       waitsDiffer(change.before?.spec.labels, change.after?.spec.labels));
   return affectsPlacement && hasPendingTasks(view);
@@ -99,6 +109,11 @@ function hasDownNode(view: View): boolean {
   return false;
 }
 
+/** The labels of a service's volumes can change without replacing its pending tasks. */
+function hasMounts(service: Service | null): boolean {
+  return service !== null && service.spec.task.container.mounts.length > 0;
+}
+
 function hasPendingTasks(view: View): boolean {
   return view.table("tasks").by("state", "pending").next().done !== true;
 }
@@ -113,14 +128,21 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   const groups: ActionGroup[] = [];
   const placeable: Task[] = [];
   const tasks = new Map<string, Task>();
+  const volumesByTask = new Map<string, readonly ManagedVolume[]>();
+  const volumesBeingPlaced = new Set<ManagedVolume>();
   yield* eachInSteps(pendingTasks, (row) => {
     const task = withCurrentData(row, view);
     tasks.set(task.id, task);
-    const hold = findHold(task, view);
-    if (hold === null) placeable.push(task);
-    else if (hold.kind === "pin") placeable.push({ ...task, nodeId: hold.nodeId });
-    else if (task.status.error !== hold.reason)
-      groups.push([setPendingReason(task, hold.reason, now)]);
+    const plan = planVolumePlacement(task, view);
+    const candidate = plan?.kind === "bind" ? plan.task : task;
+    const hold = plan?.kind === "wait" ? plan : findHold(candidate, view);
+    if (hold?.kind === "wait") {
+      if (task.status.error !== hold.reason)
+        groups.push([setPendingReason(task, hold.reason, now)]);
+      return;
+    }
+    if (plan?.kind === "bind") volumesByTask.set(task.id, plan.volumes);
+    placeable.push(hold === null ? candidate : { ...candidate, nodeId: hold.nodeId });
   });
   const prioritySchedule = hasPriorities(view)
     ? yield* scheduleWithPriorities(view, placeable, now)
@@ -129,10 +151,16 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     prioritySchedule ?? (yield* scheduleInSteps(placeable, yield* nodeViewsInSteps(view, now)));
   yield* eachInSteps(placements, (placement) => {
     const task = tasks.get(placement.taskId);
-    if (task !== undefined) groups.push([assignTask(task, placement, now)]);
+    const volumes = volumesByTask.get(placement.taskId) ?? [];
+    // Only the first task places a new volume. The others follow it in the next pass.
+    if (task === undefined || volumes.some((volume) => volumesBeingPlaced.has(volume))) return;
+    for (const volume of volumes) if (volume.nodeId === null) volumesBeingPlaced.add(volume);
+    const assignment = assignTask(task, placement, volumes, now);
+    groups.push([assignment, ...bindVolumes(volumes, placement.nodeId, view)]);
   });
-  yield* eachInSteps(unplaced, ({ taskId, reason }) => {
+  yield* eachInSteps(unplaced, ({ taskId, reason: schedulerReason }) => {
     const task = tasks.get(taskId);
+    const reason = withVolumeLocation(schedulerReason, volumesByTask.get(taskId) ?? []);
     if (task !== undefined && task.status.error !== reason)
       groups.push([setPendingReason(task, reason, now)]);
   });
@@ -153,7 +181,11 @@ function withCurrentData(task: Task, view: View): Task {
   if (task.spec.container.mounts.length === 0) return task;
   const service = view.table("services").get(task.serviceId);
   const data = service === undefined ? null : dataLocation(service, task.slot, view);
-  return data === null ? task : { ...task, data };
+  if (data !== null) return { ...task, data };
+  if (task.data === undefined || taskVolumes(task, view).length === 0) return task;
+  // The volume has become a managed one, so its row records the location.
+  const { data: _outdated, ...rest } = task;
+  return rest;
 }
 
 /**
@@ -173,7 +205,12 @@ function compare(a: string, b: string): number {
   return a < b ? -1 : Number(a > b);
 }
 
-function assignTask(task: Task, { nodeId, genericResources }: Placement, now: InstantMs): Action {
+function assignTask(
+  task: Task,
+  { nodeId, genericResources }: Placement,
+  volumes: readonly ManagedVolume[],
+  now: InstantMs,
+): Action {
   const status = {
     ...task.status,
     state: "assigned",
@@ -185,7 +222,8 @@ function assignTask(task: Task, { nodeId, genericResources }: Placement, now: In
     at: now,
     appliedAt: now,
   } as const;
-  return updateRow("tasks", task, { nodeId, genericResources, status });
+  const bindings = volumes.length > 0 && { volumes: toBindings(volumes) };
+  return updateRow("tasks", task, { nodeId, genericResources, status, ...bindings });
 }
 
 /**

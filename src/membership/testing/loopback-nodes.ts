@@ -2,6 +2,7 @@
  * A test fixture that runs nodes on loopback. Certificates, logs, sockets and agents are real,
  * while tasks and networks are faked.
  */
+
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -12,6 +13,7 @@ import { silentLog } from "../../lib/log.ts";
 import type { NodeDescription } from "../../model/node.ts";
 import { createAgent } from "../../worker/agent.ts";
 import { FakeExecutor, FakeNetworks, MemoryWorkerDb } from "../../worker/testing/fakes.ts";
+import { noVolumes } from "../../worker/testing/no-volumes.ts";
 import { createSwarmNode, type SwarmNode } from "../swarm-node.ts";
 import { swarmFiles } from "../swarm-state.ts";
 
@@ -60,6 +62,7 @@ export class LoopbackNodes {
           registered = resolve;
         });
         const agent = createAgent({
+          volumeHost: noVolumes,
           ...options,
           executor: new FakeExecutor(),
           networks: new FakeNetworks(),
@@ -92,6 +95,7 @@ export class LoopbackNodes {
       taskLogs: async function* () {},
       findImage: async () => null,
       blobs: async () => {},
+      volumeCopy: () => {},
       networkCheck: async () => ({}),
       engine: () => {},
       onFatal: (error) => {

@@ -100,6 +100,7 @@ async function listen(store: PeerStore): Promise<string> {
     logs: async function* () {},
     blobs: blobsOf.handleRequest.bind(blobsOf),
     isLastKnownKey: () => false,
+    volumeCopy: () => {},
     networkCheck: async () => ({}),
     engine: () => {},
     relay: () => {},

@@ -1,0 +1,57 @@
+/** Routes for the volumes that the managers track. These are Shoal extensions to the Docker API. */
+
+import type { FastifyRequest } from "fastify";
+import type { StartedTransfer } from "../../backend/managed-volumes.ts";
+import { failure } from "../../lib/errors.ts";
+import { writeManagedVolume } from "../convert/managed-volume.ts";
+import { sendEmpty, sendJson } from "../reply.ts";
+import { getQuery, pathParameter } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
+import type { RouteTable } from "../route-table.ts";
+
+const administer = { action: "administer", resource: "volume" } as const;
+const getVolumes = (request: FastifyRequest) => getBackend(request).managedVolumes;
+
+export function managedVolumeRoutes(routes: RouteTable): void {
+  routes.get("/shoal/v1/volumes", { action: "list", resource: "volume" }, async (request, reply) =>
+    sendJson(reply, (await getVolumes(request).list()).map(writeManagedVolume)),
+  );
+  routes.get(
+    "/shoal/v1/volumes/:name",
+    { action: "inspect", resource: "volume" },
+    async (request, reply) =>
+      sendJson(
+        reply,
+        writeManagedVolume(await getVolumes(request).get(pathParameter(request, "name"))),
+      ),
+  );
+  routes.post("/shoal/v1/volumes/:name/move", administer, async (request, reply) => {
+    const [node] = getQuery(request).all("node");
+    const started = await getVolumes(request).move(pathParameter(request, "name"), node || null);
+    return sendJson(reply, writeStartedTransfer(started));
+  });
+  routes.post("/shoal/v1/volumes/:name/promote", administer, async (request, reply) =>
+    sendJson(
+      reply,
+      writeStartedTransfer(await getVolumes(request).promote(pathParameter(request, "name"))),
+    ),
+  );
+  routes.post("/shoal/v1/volumes/:name/cancel", administer, async (request, reply) => {
+    await getVolumes(request).cancel(pathParameter(request, "name"));
+    return sendEmpty(reply, 200);
+  });
+  routes.post("/shoal/v1/volumes/:name/adopt", administer, async (request, reply) => {
+    const [node] = getQuery(request).all("node");
+    if (!node) throw failure("invalid", "adopting a volume: the parameter node is missing");
+    await getVolumes(request).adopt(pathParameter(request, "name"), node);
+    return sendEmpty(reply, 200);
+  });
+  routes.post("/shoal/v1/volumes/:name/forget", administer, async (request, reply) => {
+    await getVolumes(request).forget(pathParameter(request, "name"));
+    return sendEmpty(reply, 200);
+  });
+}
+
+export function writeStartedTransfer({ transferId, copyId }: StartedTransfer): object {
+  return { TransferID: transferId, CopyID: copyId };
+}

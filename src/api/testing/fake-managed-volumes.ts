@@ -1,0 +1,16 @@
+/** A backend without managed volumes, for API tests. */
+import type { ManagedVolumeBackend } from "../../backend/managed-volumes.ts";
+import { failure } from "../../lib/errors.ts";
+
+const notFound = (name: string) =>
+  Promise.reject(failure("not-found", `managed volume ${name} not found`));
+
+export const fakeManagedVolumes: ManagedVolumeBackend = {
+  list: async () => [],
+  get: notFound,
+  move: notFound,
+  promote: notFound,
+  cancel: notFound,
+  adopt: notFound,
+  forget: notFound,
+};

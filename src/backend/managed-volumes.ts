@@ -1,0 +1,33 @@
+/** The backend contract for the volumes that the managers track. */
+import type { ManagedVolume } from "../model/managed-volume.ts";
+
+/** A managed volume with the values that are derived from other rows. */
+export interface ManagedVolumeView {
+  readonly volume: ManagedVolume;
+  readonly state: string;
+  /** What an operator should know about the volume, or null if all is well. */
+  readonly notice: string | null;
+  /** The names of the services that mount the volume. */
+  readonly services: readonly string[];
+  /** The hostnames of the nodes that the row refers to, by node ID. */
+  readonly nodeNames: ReadonlyMap<string, string>;
+}
+
+/** Volumes are referenced by their full name. */
+export interface ManagedVolumeBackend {
+  list(): Promise<readonly ManagedVolumeView[]>;
+  get(name: string): Promise<ManagedVolumeView>;
+  /** Starts a move. If `node` is null, the scheduler chooses one. */
+  move(name: string, node: string | null): Promise<StartedTransfer>;
+  /** Starts the switch to the standby copy. */
+  promote(name: string): Promise<StartedTransfer>;
+  cancel(name: string): Promise<void>;
+  adopt(name: string, node: string): Promise<void>;
+  forget(name: string): Promise<void>;
+}
+
+/** A transfer has succeeded once `copyId` is the volume's copy. */
+export interface StartedTransfer {
+  readonly transferId: string;
+  readonly copyId: string;
+}

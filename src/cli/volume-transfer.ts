@@ -1,0 +1,72 @@
+/** Follows the transfer of a managed volume until its new copy is ready. */
+import { failure, ShoalError } from "../lib/errors.ts";
+import type { ManagedVolumeJson, StartedTransferJson } from "../specs/volume-types.ts";
+import { type Cli, printLine } from "./cli.ts";
+import { DaemonError } from "./client.ts";
+import { escapeLine } from "./output/escape.ts";
+import { pauseOrAbort } from "./output/progress.ts";
+
+const pollIntervalMs = 200;
+/** How long the command keeps polling while the managers have no leader. */
+const outageMsMax = 60_000;
+
+export function volumePath(name: string, operation = ""): string {
+  return `/shoal/v1/volumes/${encodeURIComponent(name)}${operation && `/${operation}`}`;
+}
+
+export function getVolume(cli: Cli, name: string): Promise<ManagedVolumeJson> {
+  return cli.engine().unversionedJson<ManagedVolumeJson>("GET", volumePath(name));
+}
+
+/**
+ * Prints the volume's notice whenever it changes, until `isDone` returns true. Ctrl-C stops the
+ * wait with an error, but does not cancel the operation.
+ */
+export async function watchVolume(
+  cli: Cli,
+  name: string,
+  isDone: (volume: ManagedVolumeJson) => boolean,
+): Promise<ManagedVolumeJson> {
+  let lastNotice = "";
+  let respondedAt = cli.now();
+  for (;;) {
+    const volume = await getVolume(cli, name).catch((error: unknown) => {
+      const isOutage = error instanceof ShoalError && error.code === "unavailable";
+      const mayRecover = isOutage || (error instanceof DaemonError && error.status >= 500);
+      if (!mayRecover || cli.now() - respondedAt > outageMsMax) throw error;
+      return null;
+    });
+    if (volume !== null) {
+      respondedAt = cli.now();
+      if (isDone(volume)) return volume;
+      if (volume.Notice !== "" && volume.Notice !== lastNotice) {
+        printLine(cli, escapeLine(volume.Notice));
+      }
+      lastNotice = volume.Notice;
+    }
+    if (await pauseOrAbort(pollIntervalMs, cli.signal)) {
+      const advice = `"shoal volume ls" shows its progress`;
+      throw failure("unavailable", `stopped waiting; the operation continues, and ${advice}`);
+    }
+  }
+}
+
+/** Resolves with the volume once the new copy is ready. Throws with the reason if the transfer fails. */
+export function waitForTransfer(
+  cli: Cli,
+  name: string,
+  { TransferID, CopyID }: StartedTransferJson,
+): Promise<ManagedVolumeJson> {
+  return watchVolume(cli, name, (volume) => {
+    if (volume.Transfer?.ID === TransferID) return false;
+    if (volume.CopyID === CopyID) {
+      if (volume.State === "activating") return false;
+      if (volume.State === "ready" || volume.Transfer !== null) return true;
+      throw failure("unavailable", escapeLine(volume.Notice));
+    }
+    const reason = volume.Failures.find((item) => item.TransferID === TransferID)?.Reason;
+    const location = volume.Node === "" ? "" : `; it remains on ${volume.Node}`;
+    const text = `the transfer of volume ${name} failed: ${reason ?? "another one replaced it"}`;
+    throw failure("failed-precondition", escapeLine(text + location));
+  });
+}

@@ -1,0 +1,86 @@
+/** The backend operations for managed volumes. */
+import type {
+  ManagedVolumeBackend,
+  ManagedVolumeView,
+  StartedTransfer,
+} from "../../backend/managed-volumes.ts";
+import { present } from "../../lib/assert.ts";
+import { mapInSteps, type Steps } from "../../lib/steps.ts";
+import {
+  adoptVolume,
+  cancelTransfer,
+  forgetVolume,
+  moveVolume,
+  promoteStandby,
+  type VolumeChange,
+} from "../../manager/control/volumes.ts";
+import { nodeName, requireVolume, serviceVolumes } from "../../manager/volumes/lookup.ts";
+import { displayState, volumeNotice } from "../../manager/volumes/status.ts";
+import { involvedNodeIds, type ManagedVolume } from "../../model/managed-volume.ts";
+import type { View } from "../../store/types.ts";
+import type { PlacementBackendOptions } from "./placement.ts";
+
+export function createManagedVolumeBackend({
+  clock,
+  random,
+  change,
+  read,
+}: PlacementBackendOptions): ManagedVolumeBackend {
+  return {
+    list: () => read((view) => describeVolumes([...view.table("volumes").all()], view)),
+    async get(name) {
+      const [found] = await read((view) => describeVolumes([requireVolume(view, name)], view));
+      return present(found, `the description of volume ${name}`);
+    },
+    move: async (name, node) =>
+      findStartedTransfer(
+        name,
+        await change(name, (view) => moveVolume(view, name, node, clock.now(), random)),
+      ),
+    promote: async (name) =>
+      findStartedTransfer(name, await change(name, (view) => promoteStandby(view, name, random))),
+    async cancel(name) {
+      await change(name, (view) => cancelTransfer(view, name, clock.now()));
+    },
+    async adopt(name, node) {
+      await change(name, (view) => adoptVolume(view, name, node, random));
+    },
+    async forget(name) {
+      await change(name, (view) => forgetVolume(view, name, random));
+    },
+  };
+}
+
+/** Returns the transfer that a committed change has started for the volume `name`. */
+export function findStartedTransfer(name: string, { group }: VolumeChange): StartedTransfer {
+  const [transfer] = group.flatMap((action) =>
+    action.table === "volumes" && action.kind === "put" && action.row.name === name
+      ? (action.row.transfer ?? [])
+      : [],
+  );
+  const { id: transferId, copyId } = present(transfer, `the transfer of volume ${name}`);
+  return { transferId, copyId };
+}
+
+function* describeVolumes(
+  volumes: readonly ManagedVolume[],
+  view: View,
+): Steps<readonly ManagedVolumeView[]> {
+  const servicesByVolume = new Map(volumes.map(({ name }): [string, string[]] => [name, []]));
+  for (const service of view.table("services").by("mounts-volumes", "yes")) {
+    for (const { name } of serviceVolumes(service, view)) {
+      servicesByVolume.get(name)?.push(service.spec.name);
+    }
+    yield;
+  }
+  return yield* mapInSteps(volumes, (volume) => {
+    const nodeIds = [...involvedNodeIds(volume), ...volume.failures.map(({ nodeId }) => nodeId)];
+    return {
+      volume,
+      state: displayState(volume, view),
+      notice: volumeNotice(volume, view),
+      services: (servicesByVolume.get(volume.name) ?? []).sort(),
+      nodeNames: new Map(nodeIds.map((id) => [id, nodeName(view, id)])),
+    };
+  });
+}

@@ -1,0 +1,96 @@
+/** Runs the programs that read and write volumes, so that no work on the event loop grows with their size. */
+import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
+import { failure } from "../../lib/errors.ts";
+
+/** The number of characters of a program's error output that are kept. */
+const errorOutputLengthMax = 2_048;
+
+export interface ProgramOptions {
+  readonly signal: AbortSignal;
+  readonly cwd?: string;
+  readonly env?: Readonly<Record<string, string>>;
+  /** The third entry must be "pipe". By default, there is no input and the output is a pipe. */
+  readonly stdio?: StdioOptions;
+}
+export interface ProgramExit {
+  /** Null if a signal ended the program. */
+  readonly code: number | null;
+  readonly errorOutput: string;
+}
+export interface RunningProgram {
+  readonly child: ChildProcess;
+  /** Rejects if the program cannot be started, or if the signal aborts. */
+  readonly exit: Promise<ProgramExit>;
+}
+
+/** Starts a program in its own process group, which is killed when the signal aborts. */
+export function startProgram(
+  program: string,
+  args: readonly string[],
+  { signal, cwd, env, stdio = ["ignore", "pipe", "pipe"] }: ProgramOptions,
+): RunningProgram {
+  signal.throwIfAborted();
+  const environment = { PATH: process.env["PATH"] ?? "/usr/bin:/bin", LC_ALL: "C", ...env };
+  const child = spawn(program, args, { cwd, env: environment, stdio, detached: true });
+  const killGroup = () => {
+    try {
+      if (child.pid !== undefined) process.kill(-child.pid, "SIGKILL");
+    } catch {
+      // The group has no process left.
+    }
+  };
+  signal.addEventListener("abort", killGroup);
+  let errorOutput = "";
+  child.stderr?.on("data", (chunk) => {
+    errorOutput = (errorOutput + String(chunk)).slice(0, errorOutputLengthMax);
+  });
+  const exit = new Promise<ProgramExit>((resolve, reject) => {
+    child.once("error", (error: NodeJS.ErrnoException) => {
+      const reason = error.code === "ENOENT" ? "it is not installed on this node" : error.message;
+      reject(failure("failed-precondition", `running ${program}: ${reason}`, error));
+    });
+    child.once("exit", (code) => {
+      killGroup();
+      const finish = () =>
+        signal.aborted ? reject(signal.reason) : resolve({ code, errorOutput });
+      if (child.stderr === null || child.stderr.closed) finish();
+      else child.stderr.once("close", finish);
+    });
+  }).finally(() => signal.removeEventListener("abort", killGroup));
+  // The caller may await something else first.
+  exit.catch(() => {});
+  return { child, exit };
+}
+
+/** Runs a program whose output is short, and returns the output. Rejects unless it succeeds. */
+export async function runToEnd(
+  program: string,
+  args: readonly string[],
+  options: ProgramOptions & { readonly successCodes?: readonly number[] },
+): Promise<string> {
+  const { child, exit } = startProgram(program, args, options);
+  let output = "";
+  for await (const chunk of child.stdout ?? []) output += String(chunk);
+  const result = await exit;
+  if ((options.successCodes ?? [0]).includes(result.code ?? -1)) return output;
+  throw programFailure(program, result);
+}
+
+export function programFailure(program: string, { code, errorOutput }: ProgramExit): Error {
+  const lines = errorOutput.split("\n").filter((line) => line.trim() !== "");
+  const detail = lines.slice(0, 2).join("; ") || `exit code ${code ?? "unknown"}`;
+  return failure("internal", `${program} failed: ${detail}`);
+}
+
+/** Returns the disk usage of a directory in bytes. Files may vanish while it is measured. */
+export async function diskUsage(directory: string, signal: AbortSignal): Promise<number> {
+  const args = ["--summarize", "--one-file-system", "--block-size=1", "--", `${directory}/`];
+  const bytes = Number.parseInt(await runToEnd("du", args, { signal, successCodes: [0, 1] }), 10);
+  if (Number.isNaN(bytes)) throw failure("not-found", `measuring ${directory}: it cannot be read`);
+  return bytes;
+}
+
+/** Writes all changes of the file system that contains `path` to its disk. */
+export async function flushFileSystem(path: string, signal: AbortSignal): Promise<void> {
+  await runToEnd("sync", ["--file-system", "--", path], { signal });
+}

@@ -1,0 +1,200 @@
+/** Fills a copy of a volume from another node, in passes that each transfer only the differences. */
+import { open, rename, stat, statfs } from "node:fs/promises";
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { setTimeout as delay } from "node:timers/promises";
+import { failure, ShoalError } from "../../lib/errors.ts";
+import type { CopyRequest, CopyResponse } from "../../wire/volumes.ts";
+import { pathExists } from "../files/own-files.ts";
+import {
+  diskUsage,
+  flushFileSystem,
+  programFailure,
+  runToEnd,
+  startProgram,
+} from "./child-process.ts";
+import { listingTrailer, readLine, writeLine } from "./copy-connection.ts";
+import { copyFiles } from "./copy-store.ts";
+
+/** How long a request is repeated while the source is unreachable or has not received its assignment. */
+const connectMsMax = 10_000;
+const connectRetryMs = 100;
+/** The space that must remain free on the target's disk, in bytes. */
+const reserveBytes = 16 * 1024 ** 2;
+/** rsync's exit codes for files that changed or vanished while they were read. */
+const partialCodes = [23, 24];
+
+export interface CopySession {
+  readonly name: string;
+  readonly jobId: string;
+  /** The directory of the copy, which contains `_data`. */
+  readonly directory: string;
+  readonly connect: () => Promise<Duplex>;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * `live` tolerates files that change meanwhile. `frozen` and `sealed` must be exact, and for
+ * `sealed` the source confirms that no container can write.
+ */
+export type PassMode = "live" | "frozen" | "sealed";
+
+/** Rejects if the volume does not fit on this node, or if it should move but cannot leave its node. */
+export async function checkSpace(session: CopySession, willMove: boolean): Promise<void> {
+  const { connection, response } = await request(session, willMove ? "check-move" : "measure");
+  connection.destroy();
+  const { bavail, bsize } = await statfs(session.directory);
+  const needed = (response.sizeBytes ?? 0) - (await diskUsage(session.directory, session.signal));
+  if (needed + reserveBytes <= bavail * bsize) return;
+  const [neededText, freeText] = [needed + reserveBytes, bavail * bsize].map(formatMebibytes);
+  const reason = `the copy needs ${neededText}, and ${freeText} are free`;
+  throw failure("failed-precondition", `no space left on the target's disk: ${reason}`);
+}
+
+/** Makes the copy equal to the source, and writes it to the disk. */
+export async function copyPass(
+  session: CopySession,
+  mode: PassMode,
+  onBytes: (bytes: number) => void,
+): Promise<void> {
+  const { directory, signal } = session;
+  const path = (file: keyof typeof copyFiles) => join(directory, copyFiles[file]);
+  await fetchListing(session, mode === "sealed" ? "list-sealed" : "list", path("nextListing"));
+  const hasBaseline = await pathExists(path("listing"));
+  let isExact = true;
+  if (hasBaseline) {
+    // rsync skips a file with the same size and mtime, so the content of changed files is compared first.
+    const script = 'comm -z -13 "$1" "$2" | cut -z -s -d " " -f 3- > "$3"';
+    const files = [path("listing"), path("nextListing"), path("changes")];
+    await runToEnd("bash", ["-o", "pipefail", "-c", script, "bash", ...files], { signal });
+    if ((await stat(path("changes"))).size > 0) {
+      const list = ["--from0", `--files-from=${path("changes")}`, "--ignore-missing-args"];
+      isExact = await runRsync(session, ["--ignore-times", ...list], mode, onBytes);
+    }
+  }
+  const tree = ["--recursive", "--delete", ...(hasBaseline ? [] : ["--ignore-times"])];
+  isExact = (await runRsync(session, tree, mode, hasBaseline ? () => {} : onBytes)) && isExact;
+  // While the containers are paused, the flush can wait.
+  if (mode !== "frozen") await flushFileSystem(directory, signal);
+  if (isExact && mode !== "frozen") await rename(path("nextListing"), path("listing"));
+}
+
+/** Runs a pass while the volume's containers are paused. Returns when the pause began. */
+export async function frozenPass(session: CopySession): Promise<number> {
+  const { connection } = await request(session, "freeze");
+  const frozenAt = performance.now();
+  try {
+    await copyPass(session, "frozen", () => {});
+    writeLine(connection, {});
+    const { error } = ((await readLine(connection)) ?? {}) as CopyResponse;
+    if (error !== undefined) throw failure("internal", String(error));
+  } finally {
+    connection.destroy();
+  }
+  await flushFileSystem(session.directory, session.signal);
+  return frozenAt;
+}
+
+async function fetchListing(
+  session: CopySession,
+  operation: "list" | "list-sealed",
+  path: string,
+): Promise<void> {
+  const { directory, signal } = session;
+  const { connection } = await request(session, operation);
+  try {
+    const args = ["-z", "--buffer-size=32M", "-T", directory, "-o", path];
+    const { child, exit } = startProgram("sort", args, { stdio: "pipe", signal });
+    if (child.stdin !== null) await pipeline(connection, child.stdin).catch(() => {});
+    const result = await exit;
+    if (result.code !== 0) throw programFailure("sort", result);
+  } finally {
+    connection.destroy();
+  }
+  const file = await open(path, "r");
+  try {
+    const position = Math.max(0, (await file.stat()).size - listingTrailer.length);
+    const { buffer } = await file.read(Buffer.alloc(listingTrailer.length), { position });
+    if (buffer.toString() === listingTrailer) return;
+    throw failure("unavailable", "the source node did not finish listing the volume's files");
+  } finally {
+    await file.close();
+  }
+}
+
+/** Returns false if a live pass could not read every file. */
+async function runRsync(
+  session: CopySession,
+  selection: readonly string[],
+  mode: PassMode,
+  onBytes: (bytes: number) => void,
+): Promise<boolean> {
+  const { directory, signal } = session;
+  const data = join(directory, "_data");
+  // An update in place would also change the other names of a file that is no longer linked to them.
+  const findLink = [data, "-type", "f", "-links", "+1", "-printf", "1", "-quit"];
+  const hasHardLinks = (await runToEnd("find", findLink, { signal })) !== "";
+  const args = [
+    ...["-lptgoDHAXS", "--numeric-ids", "--modify-window=-1", "--force", "--one-file-system"],
+    ...["--info=progress2", "--no-human-readable", ...(hasHardLinks ? [] : ["--inplace"])],
+    ...[...selection, "rsync://source/volume/", `${data}/`],
+  ];
+  const { connection } = await request(session, "read");
+  try {
+    // rsync connects through this program, whose descriptor 3 leads to the other node.
+    const env = { RSYNC_CONNECT_PROG: "cat <&3 & exec cat >&3 3<&-" };
+    const stdio = ["ignore", "pipe", "pipe", "pipe"] as const;
+    const { child, exit } = startProgram("rsync", args, { env, stdio: [...stdio], signal });
+    const tunnel = child.stdio[3] as Duplex | null | undefined;
+    tunnel?.on("error", () => {}).pipe(connection);
+    if (tunnel != null) connection.once("close", () => tunnel.end()).pipe(tunnel);
+    child.stdout?.on("data", (chunk) => {
+      const bytes = [...String(chunk).matchAll(/\r\s*(\d+)\s+\d+%/g)].at(-1)?.[1];
+      if (bytes !== undefined) onBytes(Number(bytes));
+    });
+    const result = await exit.finally(() => tunnel?.destroy());
+    if (result.code === 0) return true;
+    const isPermanent = /No space left|quota exceeded|not supported/i.test(result.errorOutput);
+    if (mode === "live" && partialCodes.includes(result.code ?? 0) && !isPermanent) {
+      // A vanished file leaves the others exact.
+      return result.code === 24;
+    }
+    throw programFailure("rsync", result);
+  } finally {
+    connection.destroy();
+  }
+}
+
+/** Sends a request on a new connection, which closes when the session's signal aborts. */
+async function request(
+  { name, jobId, connect, signal }: CopySession,
+  operation: CopyRequest["operation"],
+): Promise<{ readonly connection: Duplex; readonly response: CopyResponse }> {
+  const deadline = performance.now() + connectMsMax;
+  for (;;) {
+    let connection: Duplex | null = null;
+    try {
+      connection = await connect();
+      const destroy = connection.destroy.bind(connection, undefined);
+      connection.on("error", () => {});
+      signal.addEventListener("abort", destroy);
+      connection.once("close", () => signal.removeEventListener("abort", destroy));
+      signal.throwIfAborted();
+      writeLine(connection, { name, jobId, operation } satisfies CopyRequest);
+      const response = ((await readLine(connection)) ?? {}) as CopyResponse;
+      if (response.error === undefined) return { connection, response };
+      const code = response.isTransient === true ? "unavailable" : "failed-precondition";
+      throw failure(code, String(response.error));
+    } catch (error) {
+      connection?.destroy();
+      const isTransient = error instanceof ShoalError && error.code === "unavailable";
+      if (!isTransient || performance.now() > deadline) throw error;
+    }
+    await delay(connectRetryMs, undefined, { signal });
+  }
+}
+
+function formatMebibytes(bytes: number): string {
+  return `${Math.round(bytes / 1024 ** 2)} MiB`;
+}

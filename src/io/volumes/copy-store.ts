@@ -1,0 +1,119 @@
+/**
+ * Stores the copies of managed volumes that no container can mount: incoming, standby and moved-away
+ * ones. Each is a directory DATA_ROOT/volumes/.copies/COPY_ID with the layout of a volume, so that
+ * one rename makes it the volume.
+ */
+import { chmod, mkdir, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import type { Volume } from "../../model/volume.ts";
+import { copiesDirectoryName } from "../containers/volume-store.ts";
+import { syncDirectory } from "../files/atomic-files.ts";
+import { readChecked, writeChecked } from "../files/checked-json.ts";
+import { listDirectory, pathExists } from "../files/own-files.ts";
+import { removeTree } from "../files/remove-tree.ts";
+
+/** How long a complete copy is kept after the managers have stopped naming it. */
+export const copyRetentionMs: number = 24 * 60 * 60_000;
+
+const copyIdPattern = /^[0-9a-z]{25}$/;
+/** The files next to `_data` that exist only while the directory is a copy. */
+export const copyFiles = {
+  /** It exists only if the copy is complete. */
+  record: "copy.json",
+  /** The source's files as of the last complete pass. */
+  listing: "listing",
+  nextListing: "listing.next",
+  changes: "changes",
+} as const;
+
+interface CopyRecord {
+  readonly name: string;
+  /** When the copy was first found without an assignment. */
+  readonly unassignedAt?: InstantMs;
+}
+
+export class CopyStore {
+  readonly #volumesDirectory: string;
+  readonly #root: string;
+
+  constructor(dataRoot: string) {
+    this.#volumesDirectory = join(dataRoot, "volumes");
+    this.#root = join(this.#volumesDirectory, copiesDirectoryName);
+  }
+
+  directory(copyId: string): string {
+    if (!copyIdPattern.test(copyId)) throw failure("invalid", `invalid copy ID ${copyId}`);
+    return join(this.#root, copyId);
+  }
+
+  async list(): Promise<readonly string[]> {
+    return (await listDirectory(this.#root)).filter((name) => copyIdPattern.test(name));
+  }
+
+  /** Creates the copy if necessary and marks it as incomplete. Returns its directory. */
+  async open(copyId: string): Promise<string> {
+    const directory = this.directory(copyId);
+    await mkdir(this.#root, { recursive: true, mode: 0o700 });
+    await mkdir(join(directory, "_data"), { recursive: true });
+    await rm(join(directory, copyFiles.record), { force: true });
+    await syncDirectory(directory);
+    return directory;
+  }
+
+  /**
+   * Marks a copy as complete. Its data must already be on the disk. The volume's record is written
+   * now, so that the activation needs no free space.
+   */
+  async complete(copyId: string, volume: Omit<Volume, "mountpoint">): Promise<void> {
+    const directory = this.directory(copyId);
+    await chmod(directory, 0o701);
+    await writeChecked(join(directory, "volume.json"), { ...volume, copyId });
+    await writeChecked(join(directory, copyFiles.record), { name: volume.name });
+    await syncDirectory(this.#root);
+  }
+
+  isComplete(copyId: string): Promise<boolean> {
+    return pathExists(join(this.directory(copyId), copyFiles.record));
+  }
+
+  /** Makes a complete copy the volume `name`, whose directory must not exist. */
+  async activate(copyId: string, name: string): Promise<void> {
+    await rename(this.directory(copyId), join(this.#volumesDirectory, name));
+    await syncDirectory(this.#volumesDirectory);
+  }
+
+  /** Removes the files that an activated copy no longer needs. */
+  async removeCopyFiles(name: string): Promise<void> {
+    for (const file of Object.values(copyFiles)) {
+      await rm(join(this.#volumesDirectory, name, file), { force: true });
+    }
+  }
+
+  /** Turns the volume `name` into a complete copy, which expires unless it is assigned again. */
+  async retire(name: string, copyId: string): Promise<void> {
+    const source = join(this.#volumesDirectory, name);
+    await mkdir(this.#root, { recursive: true, mode: 0o700 });
+    await writeChecked(join(source, copyFiles.record), { name });
+    await rename(source, this.directory(copyId));
+    await syncDirectory(this.#volumesDirectory);
+  }
+
+  /** Removes an unassigned copy if it is incomplete or has expired. Returns true if it was removed. */
+  async expire(copyId: string, now: InstantMs): Promise<boolean> {
+    const directory = this.directory(copyId);
+    const recordPath = join(directory, copyFiles.record);
+    const record = (await readChecked(recordPath)) as CopyRecord | null;
+    if (record !== null) {
+      const { unassignedAt } = record;
+      if (unassignedAt === undefined) {
+        await writeChecked(recordPath, { ...record, unassignedAt: now });
+      }
+      if (now - (unassignedAt ?? now) < copyRetentionMs) return false;
+      await rm(recordPath);
+    }
+    await removeTree(directory);
+    return true;
+  }
+}

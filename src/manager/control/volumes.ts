@@ -1,0 +1,180 @@
+/** The operations that users perform on managed volumes. Each returns the actions to commit. */
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure, type ShoalError } from "../../lib/errors.ts";
+import type { Random } from "../../lib/random.ts";
+import { featureLevels, hasLevel } from "../../model/feature-level.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
+import { isTerminal } from "../../model/task-state.ts";
+import {
+  declaresVolumes,
+  hasManagedLabel,
+  mountedVolumes,
+} from "../../model/volume-declarations.ts";
+import { removeRow, updateRow } from "../../store/actions.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
+import { requireLevel } from "../feature-levels.ts";
+import { startMove } from "../volumes/controller.ts";
+import {
+  findVolume,
+  nodeName,
+  requireVolume,
+  servicesUsing,
+  serviceVolumes,
+} from "../volumes/lookup.ts";
+import { unavailableReason } from "../volumes/status.ts";
+import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volumes/targets.ts";
+import { failTransfer, isTransferred, newTransfer, withNewCopy } from "../volumes/transfers.ts";
+import { lookUp } from "./lookup.ts";
+
+export interface VolumeChange {
+  readonly group: ActionGroup;
+}
+
+/** Starts moving a volume and those that share a task with it. Without a node, the best one is chosen. */
+export function moveVolume(
+  view: View,
+  name: string,
+  nodeReference: string | null,
+  now: InstantMs,
+  random: Random,
+): VolumeChange {
+  const volume = requireVolume(view, name);
+  const refuse = (reason: string) => refusal("move", name, reason);
+  const group = findGroup(volume, findVolumeUsers(view), view);
+  for (const member of group.volumes) {
+    requireNoTransfer(member, "move", view);
+    const reason = unavailableReason(member, view);
+    if (reason !== null) throw refuse(reason);
+    if (member.state !== "ready") throw refuse(`volume ${member.name} is ${member.state}`);
+  }
+  const nodeId =
+    nodeReference === null
+      ? chooseTarget(group, () => true, view, now)
+      : lookUp(view, "nodes", nodeReference).id;
+  if (nodeId === null) throw refuse("no other node can run its tasks");
+  if (nodeId === volume.nodeId) throw refuse(`it is already on ${volume.nodeName}`);
+  const problem = targetProblem(group, nodeId, view, now);
+  if (problem !== null) throw refusal("move", `${name} to ${nodeName(view, nodeId)}`, problem);
+  return { group: startMove(group, nodeId, false, random) };
+}
+
+/** Cancels a transfer before its switch. The tasks continue on the current copy. */
+export function cancelTransfer(view: View, name: string, now: InstantMs): VolumeChange {
+  const { transfer } = requireVolume(view, name);
+  if (transfer === null) throw refusal("cancel the transfer of", name, "none is in progress");
+  const members = [...view.table("volumes").by("node", transfer.nodeId)]
+    .filter(isTransferred)
+    .filter((volume) => volume.transfer.id === transfer.id);
+  return { group: failTransfer(members, "it was canceled", now) };
+}
+
+/** Starts the switch to the standby copy. It is refused while the current copy is usable. */
+export function promoteStandby(view: View, name: string, random: Random): VolumeChange {
+  const volume = requireVolume(view, name);
+  requireNoTransfer(volume, "promote", view);
+  const copy = volume.standby?.complete ?? null;
+  if (copy === null) {
+    const advice = "set the label shoal.volume.standby, or restore a backup";
+    throw refusal("promote", name, `it has no complete standby copy; ${advice}`);
+  }
+  requireUnusable(volume, "promote", view);
+  const { nodeId, copyId } = copy;
+  if (view.table("nodes").get(nodeId)?.state !== "ready") {
+    const reason = `its standby copy is on ${nodeName(view, nodeId)}, which is not ready`;
+    throw refusal("promote", name, reason);
+  }
+  const transfer = newTransfer({ id: random.id(), kind: "promote", nodeId, copyId }, []);
+  const standby = volume.standby && { ...volume.standby, runId: null };
+  return { group: [updateRow("volumes", volume, { transfer, standby })] };
+}
+
+/** Makes the volume of this name on a node the valid copy. */
+export function adoptVolume(
+  view: View,
+  name: string,
+  nodeReference: string,
+  random: Random,
+): VolumeChange {
+  const volume = requireVolume(view, name);
+  requireNoTransfer(volume, "adopt", view);
+  requireUnusable(volume, "adopt", view);
+  const node = lookUp(view, "nodes", nodeReference);
+  if (node.state !== "ready" || !hasLevel(node, featureLevels.storage)) {
+    const reason = `node ${nodeName(view, node.id)} is not ready, or runs an earlier release`;
+    throw refusal("adopt", name, reason);
+  }
+  const next = { nodeId: node.id, copyId: random.id(), state: "adopting" } as const;
+  const changes = withNewCopy(volume, next, false, view);
+  const oldCopies = changes.oldCopies?.filter(({ nodeId }) => nodeId !== node.id) ?? [];
+  return { group: [updateRow("volumes", volume, { ...changes, oldCopies })] };
+}
+
+/**
+ * Stops managing a volume, and deletes no data. If a service still declares the volume and its data
+ * is unusable, the row is reset instead, so that the next task starts with an empty volume.
+ */
+export function forgetVolume(view: View, name: string, random: Random): VolumeChange {
+  const volume = requireVolume(view, name);
+  requireNoTransfer(volume, "forget", view);
+  const users = servicesUsing(name, view);
+  const declaring = users.find((service) =>
+    serviceVolumes(service, view).some((use) => use.name === name && hasManagedLabel(use.labels)),
+  );
+  if (declaring === undefined) return { group: [removeRow("volumes", volume)] };
+  if (unavailableReason(volume, view) === null || volume.state === "ambiguous") {
+    const reason = `service ${declaring.spec.name} declares it; remove the labels from the volume there first`;
+    throw refusal("forget", name, reason);
+  }
+  const next = { nodeId: null, copyId: random.id(), state: "unplaced" } as const;
+  const changes = { ...withNewCopy(volume, next, false, view), sizeBytes: null, standby: null };
+  return { group: [updateRow("volumes", volume, changes)] };
+}
+
+/**
+ * Checks the volumes that a service spec declares. A volume cannot become managed while tasks use
+ * separate copies of it on several nodes.
+ */
+export function checkVolumeDeclarations(
+  view: View,
+  spec: ServiceSpec,
+  service: Service | null,
+): void {
+  if (!declaresVolumes(spec.task.container)) return;
+  requireLevel(view, featureLevels.storage, "managed volumes");
+  const nodesByName = new Map<string, Set<string>>();
+  for (const task of service === null ? [] : view.table("tasks").by("service", service.id)) {
+    if (task.nodeId === null || isTerminal(task.desired)) continue;
+    const mounted = mountedVolumes(task.spec.container, task).map(({ name }) => name);
+    for (const { name, labels } of mountedVolumes(spec.task.container, task)) {
+      if (!hasManagedLabel(labels) || !mounted.includes(name)) continue;
+      if (findVolume(view, name) !== undefined) continue;
+      const nodes = (nodesByName.get(name) ?? new Set<string>()).add(nodeName(view, task.nodeId));
+      nodesByName.set(name, nodes);
+      if (nodes.size < 2) continue;
+      throw failure(
+        "failed-precondition",
+        `cannot manage volume ${name}: tasks use separate copies of it on ${[...nodes].join(" and ")}; ` +
+          "scale the service to one replica first, or give each slot its own volume with {{.Task.Slot}}",
+      );
+    }
+  }
+}
+
+export function requireNoTransfer(volume: ManagedVolume, verb: string, view: View): void {
+  if (volume.transfer === null) return;
+  const target = nodeName(view, volume.transfer.nodeId);
+  const advice = `wait for it, or run "shoal volume cancel ${volume.name}"`;
+  throw refusal(verb, volume.name, `a transfer to ${target} is in progress; ${advice}`);
+}
+
+/** Refuses to replace a copy that is in use, because its latest writes would be left behind. */
+function requireUnusable(volume: ManagedVolume, verb: string, view: View): void {
+  if (volume.nodeId === null || unavailableReason(volume, view) !== null) return;
+  const advice = `to change its node without losing writes, run "shoal volume move"`;
+  throw refusal(verb, volume.name, `its data is available on ${volume.nodeName}; ${advice}`);
+}
+
+function refusal(verb: string, name: string, reason: string): ShoalError {
+  return failure("failed-precondition", `cannot ${verb} volume ${name}: ${reason}`);
+}

@@ -1,0 +1,86 @@
+/** Computes the volume assignments of a node from the rows. */
+import type { ManagedVolume, Transfer } from "../../model/managed-volume.ts";
+import type { View } from "../../store/types.ts";
+import type { CopySource, OldAssignment, VolumeAssignment } from "../../wire/volumes.ts";
+
+export function volumeAssignments(view: View, nodeId: string): readonly VolumeAssignment[] {
+  const volumes = view.table("volumes");
+  const probes = [...volumes.by("state", "locating")].map(
+    ({ id: volumeId, name }): VolumeAssignment => ({ role: "probe", volumeId, name }),
+  );
+  const own = [...volumes.by("node", nodeId)].flatMap((volume) => [
+    ...holderAssignments(volume, nodeId),
+    ...targetAssignments(volume, nodeId, view),
+    ...standbyAssignments(volume, nodeId, view),
+    ...oldAssignments(volume, nodeId),
+  ]);
+  return [...probes, ...own];
+}
+
+function holderAssignments(volume: ManagedVolume, nodeId: string): readonly VolumeAssignment[] {
+  if (volume.nodeId !== nodeId) return [];
+  const { id: volumeId, name, copyId, state, labels, transfer, standby } = volume;
+  const readers = [];
+  if (transfer?.kind === "move") readers.push({ nodeId: transfer.nodeId, jobId: transfer.id });
+  if (standby?.runId != null && standby.spare !== null) {
+    readers.push({ nodeId: standby.spare.nodeId, jobId: standby.runId });
+  }
+  const isSealed = transfer?.phase === "last-pass";
+  return [{ role: "holder", volumeId, name, copyId, state, labels, isSealed, readers }];
+}
+
+function targetAssignments(
+  volume: ManagedVolume,
+  nodeId: string,
+  view: View,
+): readonly VolumeAssignment[] {
+  const { id: volumeId, name, labels, transfer } = volume;
+  if (transfer?.nodeId !== nodeId) return [];
+  const { id: transferId, kind, copyId, phase, isPhaseDone } = transfer;
+  if (isPhaseDone || phase === "stopping") return [{ role: "keep", volumeId, name, copyId }];
+  const isFinal = phase === "last-pass";
+  const source = kind === "move" ? findSource(volume, view) : null;
+  const images = isFinal ? [] : listImages(transfer, view);
+  const job = { transferId, kind, labels, isFinal, source, images };
+  return [{ role: "target", volumeId, name, copyId, ...job }];
+}
+
+function standbyAssignments(
+  volume: ManagedVolume,
+  nodeId: string,
+  view: View,
+): readonly VolumeAssignment[] {
+  const { id: volumeId, name, labels, standby, transfer } = volume;
+  if (standby === null) return [];
+  const { complete, spare, runId } = standby;
+  const source = findSource(volume, view);
+  return [complete, spare].flatMap((copy): readonly VolumeAssignment[] => {
+    if (copy?.nodeId !== nodeId || copy.copyId === transfer?.copyId) return [];
+    const { copyId } = copy;
+    return copy === spare && runId !== null && source !== null
+      ? [{ role: "standby", volumeId, name, copyId, runId, labels, source }]
+      : [{ role: "keep", volumeId, name, copyId }];
+  });
+}
+
+function oldAssignments(volume: ManagedVolume, nodeId: string): readonly OldAssignment[] {
+  const { id: volumeId, name, state, oldCopies } = volume;
+  return oldCopies
+    .filter((copy) => copy.nodeId === nodeId)
+    .map(({ copyId, isMoved }) => {
+      // A moved copy stays in place until the new one is ready, so that it can still be adopted.
+      const movedAction = state === "ready" ? "expire" : "seal";
+      return { role: "old", volumeId, name, copyId, action: isMoved ? movedAction : "rename" };
+    });
+}
+
+function findSource({ nodeId }: ManagedVolume, view: View): CopySource | null {
+  const node = view.table("nodes").get(nodeId ?? "");
+  return node === undefined ? null : { nodeId: node.id, address: node.clusterAddress };
+}
+
+function listImages({ serviceIds }: Transfer, view: View) {
+  return serviceIds
+    .flatMap((id) => view.table("services").get(id)?.spec.task.container ?? [])
+    .map(({ image, registryAuth }) => ({ image, registryAuth }));
+}

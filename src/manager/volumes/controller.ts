@@ -1,0 +1,170 @@
+/** The controller that advances transfers, moves volumes that follow their tasks, and starts standby runs. */
+import { after, type InstantMs } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Steps } from "../../lib/steps.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import type { Task } from "../../model/task.ts";
+import { followsTasks } from "../../model/volume-declarations.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
+import { type Controller, type Decision, inSteps } from "../controller.ts";
+import { meetsConstraints } from "../orchestrator/constraints.ts";
+import { DecisionBuilder } from "../orchestrator/rows.ts";
+import { isInFuture } from "../orchestrator/slots.ts";
+import { movesPerNodeMax, retryDelayMs, retryDelayMsMax, targetRecheckMs } from "./limits.ts";
+import { stepStandby } from "./standby.ts";
+import { chooseTarget, findGroup, findVolumeUsers, type VolumeGroup } from "./targets.ts";
+import {
+  isTransferred,
+  newTransfer,
+  stepTransfer,
+  type TransferContext,
+  type TransferredVolume,
+} from "./transfers.ts";
+
+/** The controller has a single key, because transfers span volumes and wait for each other. */
+const controllerKey = "volumes";
+
+export const volumeController: Controller = {
+  name: "volumes",
+  keysForChange: (change, view) =>
+    view.table("volumes").size > 0 && isRelevantChange(change) ? [controllerKey] : [],
+  keysAtStart: (view) => (view.table("volumes").size > 0 ? [controllerKey] : []),
+  ...inSteps((_key, view, now, random) => decide(view, now, random)),
+};
+
+function isRelevantChange({ table, before, after }: Change): boolean {
+  if (table === "tasks") {
+    const hasMounts = (task: Task | null) => (task?.spec.container.mounts.length ?? 0) > 0;
+    return hasMounts(after ?? before);
+  }
+  return table === "volumes" || table === "nodes" || table === "services";
+}
+
+function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
+  const builder = new DecisionBuilder();
+  const volumes = [...view.table("volumes").all()];
+  const transfers = groupByTransfer(volumes);
+  const users = findVolumeUsers(view);
+  const closed = [...transfers.values()].flat().filter((row) => row.transfer.phase !== "copying");
+  const context: TransferContext = {
+    view,
+    now,
+    users,
+    stoppedServiceIds: new Set(
+      closed.flatMap(({ id }) => (users.get(id) ?? []).map(({ serviceId }) => serviceId)),
+    ),
+    requeueAt: (at) => builder.requeueAt(at),
+  };
+  for (const members of transfers.values()) {
+    builder.add(cancelIfUnnecessary(members, context) ?? stepTransfer(members, context));
+    yield;
+  }
+  const movesByNode = new Map<string | null, number>();
+  const countMove = (nodeId: string | null) =>
+    movesByNode.set(nodeId, (movesByNode.get(nodeId) ?? 0) + 1);
+  for (const [first] of transfers.values()) countMove(first?.nodeId ?? null);
+  const handled = new Set<ManagedVolume>();
+  for (const volume of volumes) {
+    yield;
+    if (volume.transfer !== null || handled.has(volume)) continue;
+    const mayMove = (movesByNode.get(volume.nodeId) ?? 0) < movesPerNodeMax;
+    const group = mayMove && mustLeave(volume, context) ? findGroup(volume, users, view) : null;
+    const move = group === null ? [] : startAutomaticMove(group, context, random);
+    if (group === null || move.length === 0) {
+      const action = dropLostCopies(volume, view) ?? stepStandby(volume, context, random);
+      builder.add(action === null ? [] : [action]);
+      continue;
+    }
+    builder.add(move);
+    countMove(volume.nodeId);
+    for (const member of group.volumes) handled.add(member);
+  }
+  return builder.decision();
+}
+
+function groupByTransfer(volumes: readonly ManagedVolume[]): Map<string, TransferredVolume[]> {
+  const transfers = new Map<string, TransferredVolume[]>();
+  for (const volume of volumes.filter(isTransferred)) {
+    transfers.set(volume.transfer.id, [...(transfers.get(volume.transfer.id) ?? []), volume]);
+  }
+  return transfers;
+}
+
+/** Returns true if the volume's node is drained, or no longer meets the constraints of a user. */
+function mustLeave(volume: ManagedVolume, { view, users }: TransferContext): boolean {
+  const node = view.table("nodes").get(volume.nodeId ?? "");
+  if (node === undefined || !followsTasks(volume.labels)) return false;
+  if (node.spec.availability === "drain") return true;
+  return (users.get(volume.id) ?? []).some(({ serviceId }) => {
+    const placement = view.table("services").get(serviceId)?.spec.task.placement ?? null;
+    return !meetsConstraints(placement, node);
+  });
+}
+
+function cancelIfUnnecessary(
+  volumes: readonly TransferredVolume[],
+  context: TransferContext,
+): ActionGroup | null {
+  const isOptional = volumes.every(
+    ({ transfer }) => transfer.isAutomatic && transfer.phase === "copying",
+  );
+  if (!isOptional || volumes.some((volume) => mustLeave(volume, context))) return null;
+  return volumes.map((volume) => updateRow("volumes", volume, { transfer: null }));
+}
+
+function startAutomaticMove(
+  group: VolumeGroup,
+  { view, now, requeueAt }: TransferContext,
+  random: Random,
+): ActionGroup {
+  const canMove = ({ state, transfer, labels, nodeId }: ManagedVolume) =>
+    state === "ready" &&
+    transfer === null &&
+    followsTasks(labels) &&
+    view.table("nodes").get(nodeId ?? "")?.state === "ready";
+  if (!group.volumes.every(canMove)) return [];
+  const isAllowed = (nodeId: string) =>
+    group.volumes.every((volume) => retryTime(volume, nodeId, now) <= now);
+  const nodeId = chooseTarget(group, isAllowed, view, now);
+  if (nodeId === null) {
+    requeueAt(after(now, targetRecheckMs));
+    return [];
+  }
+  return startMove(group, nodeId, true, random);
+}
+
+/** Returns the actions that start moving all volumes of a group to a node. */
+export function startMove(
+  { volumes, tasks }: VolumeGroup,
+  nodeId: string,
+  isAutomatic: boolean,
+  random: Random,
+): ActionGroup {
+  const id = random.id();
+  return volumes.map((volume) => {
+    const fields = { id, kind: "move", nodeId, copyId: random.id(), isAutomatic } as const;
+    const standby = volume.standby && { ...volume.standby, runId: null };
+    return updateRow("volumes", volume, { transfer: newTransfer(fields, tasks), standby });
+  });
+}
+
+/** Returns when an automatic move may try this target again. A failed last pass has stopped the tasks in vain. */
+function retryTime({ failures }: ManagedVolume, nodeId: string, now: InstantMs): InstantMs {
+  const own = failures.filter((failure) => failure.nodeId === nodeId);
+  const last = own.at(-1);
+  if (last === undefined || isInFuture(last.at, now)) return now;
+  return after(last.at, Math.min(retryDelayMsMax, retryDelayMs * 2 ** (own.length - 1)));
+}
+
+/** Removes the old and standby copies on nodes that have left the swarm from the row. */
+function dropLostCopies(volume: ManagedVolume, view: View): Action | null {
+  const exists = ({ nodeId }: { readonly nodeId: string }) =>
+    view.table("nodes").get(nodeId) !== undefined;
+  const { oldCopies, standby } = volume;
+  if (!oldCopies.every(exists)) {
+    return updateRow("volumes", volume, { oldCopies: oldCopies.filter(exists) });
+  }
+  if (standby?.complete == null || exists(standby.complete)) return null;
+  return updateRow("volumes", volume, { standby: { ...standby, complete: null } });
+}

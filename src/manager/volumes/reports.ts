@@ -1,0 +1,148 @@
+/** Converts the volume reports of nodes into row updates. A report about an outdated assignment is ignored. */
+import type { InstantMs } from "../../lib/clock.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { removeRow, updateRow } from "../../store/actions.ts";
+import type { Action, View } from "../../store/types.ts";
+import type { AssignmentReport, ProbeResult } from "../../wire/volumes.ts";
+import { reportedErrorLengthMax } from "./limits.ts";
+import { nodeName, servicesUsing } from "./lookup.ts";
+
+type Report<K extends AssignmentReport["kind"]> = Extract<AssignmentReport, { readonly kind: K }>;
+
+/** A size is stored again only if it has changed by this share, which keeps idle swarms quiet. */
+const sizeChangeMin = 0.01;
+/** The maximum number of nodes that the message about an ambiguous volume names. */
+const namedNodesMax = 10;
+
+/** The fields of a report are not trusted, because any worker can send one. */
+export function storeReport(
+  report: AssignmentReport,
+  nodeId: string,
+  view: View,
+  now: InstantMs,
+): Action | null {
+  const volume = view.table("volumes").get(report.volumeId);
+  if (volume === undefined) return null;
+  switch (report.kind) {
+    case "holder":
+      return isHolder(volume, nodeId, report.copyId) ? storeHolder(volume, report) : null;
+    case "removed":
+      return isHolder(volume, nodeId, report.copyId) ? storeRemoval(volume, view) : null;
+    case "progress":
+    case "target":
+      return storeTarget(volume, report, nodeId);
+    case "standby":
+      return storeStandby(volume, report, nodeId, now);
+    case "set-aside": {
+      const oldCopies = volume.oldCopies.filter(
+        (copy) => copy.nodeId !== nodeId || copy.copyId !== report.copyId,
+      );
+      if (oldCopies.length === volume.oldCopies.length) return null;
+      return updateRow("volumes", volume, { oldCopies });
+    }
+    default:
+      return null;
+  }
+}
+
+/** Decides where a volume is, from the results of all nodes. Empty volumes do not count as data. */
+export function storeLocation(
+  volume: ManagedVolume,
+  results: ReadonlyMap<string, ProbeResult>,
+  view: View,
+): Action {
+  const nodesWith = (wanted: ProbeResult) =>
+    [...results].flatMap(([nodeId, result]) => (result === wanted ? nodeId : []));
+  const inUse = nodesWith("in-use");
+  const candidates = inUse.length > 0 ? inUse : nodesWith("data");
+  const [nodeId] = candidates;
+  if (nodeId === undefined) return updateRow("volumes", volume, { state: "unplaced" });
+  if (candidates.length === 1) {
+    const location = { nodeId, nodeName: nodeName(view, nodeId) };
+    return updateRow("volumes", volume, { state: "adopting", ...location });
+  }
+  const names = candidates.map((id) => nodeName(view, id)).sort();
+  const problem = `has data on ${names.length} nodes (${names.slice(0, namedNodesMax).join(", ")})`;
+  return updateRow("volumes", volume, { state: "ambiguous", problem });
+}
+
+function isHolder(volume: ManagedVolume, nodeId: string, copyId: string): boolean {
+  return volume.nodeId === nodeId && volume.copyId === copyId;
+}
+
+function storeHolder(volume: ManagedVolume, report: Report<"holder">): Action | null {
+  const problem = toError(report.problem);
+  // A node keeps trying to create or activate a copy, so a problem there does not make it missing.
+  const isRetried = volume.state === "creating" || volume.state === "activating";
+  const state = problem === null ? "ready" : isRetried ? volume.state : "missing";
+  const reportedSize = toCount(report.sizeBytes);
+  const isSizeNew =
+    reportedSize !== null &&
+    (volume.sizeBytes === null ||
+      Math.abs(reportedSize - volume.sizeBytes) > volume.sizeBytes * sizeChangeMin);
+  if (state === volume.state && problem === volume.problem && !isSizeNew) return null;
+  const sizeBytes = isSizeNew ? reportedSize : volume.sizeBytes;
+  return updateRow("volumes", volume, { state, problem, sizeBytes });
+}
+
+/**
+ * A volume that no service mounts is forgotten, so that `stack rm`, `volume rm` and `stack deploy`
+ * start with empty data as they do in Docker.
+ */
+function storeRemoval(volume: ManagedVolume, view: View): Action | null {
+  if (volume.transfer === null && servicesUsing(volume.name, view).length === 0) {
+    return removeRow("volumes", volume);
+  }
+  const problem = 'it was removed with "docker volume rm"';
+  return volume.problem === problem
+    ? null
+    : updateRow("volumes", volume, { state: "missing", problem });
+}
+
+function storeTarget(
+  volume: ManagedVolume,
+  report: Report<"progress" | "target">,
+  nodeId: string,
+): Action | null {
+  const { transfer } = volume;
+  if (transfer?.id !== report.transferId || transfer.nodeId !== nodeId) return null;
+  if (transfer.isPhaseDone || transfer.error !== null) return null;
+  if (report.kind === "progress") {
+    const [pass, bytes] = [toCount(report.progress?.pass), toCount(report.progress?.bytes)];
+    if (pass === null || bytes === null || transfer.phase !== "copying") return null;
+    return updateRow("volumes", volume, { transfer: { ...transfer, progress: { pass, bytes } } });
+  }
+  if (transfer.phase !== (report.isFinal === true ? "last-pass" : "copying")) return null;
+  const error = toError(report.error);
+  return updateRow("volumes", volume, {
+    transfer: { ...transfer, error, isPhaseDone: error === null },
+  });
+}
+
+function storeStandby(
+  volume: ManagedVolume,
+  report: Report<"standby">,
+  nodeId: string,
+  now: InstantMs,
+): Action | null {
+  const { standby } = volume;
+  if (standby?.runId !== report.runId || standby.spare?.nodeId !== nodeId) return null;
+  const error = toError(report.error);
+  const ended = { ...standby, runId: null, error };
+  if (error !== null) return updateRow("volumes", volume, { standby: ended });
+  const takenAt = (now - Math.min(now, toCount(report.ageMs) ?? 0)) as InstantMs;
+  const previous = standby.complete;
+  const spare = previous && { nodeId: previous.nodeId, copyId: previous.copyId };
+  return updateRow("volumes", volume, {
+    standby: { ...ended, complete: { ...standby.spare, takenAt }, spare },
+  });
+}
+
+function toError(value: unknown): string | null {
+  if (value === null) return null;
+  return typeof value === "string" ? value.slice(0, reportedErrorLengthMax) : "unknown error";
+}
+
+function toCount(value: unknown): number | null {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= 0 ? value : null;
+}

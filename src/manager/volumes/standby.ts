@@ -1,0 +1,90 @@
+/** Schedules the runs that update the standby copy of a volume. */
+import { after, type InstantMs } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
+import type { ManagedVolume, Standby, VolumeCopy } from "../../model/managed-volume.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { Action } from "../../store/types.ts";
+import { isInFuture } from "../orchestrator/slots.ts";
+import { retryDelayMs, targetRecheckMs } from "./limits.ts";
+import { nodeName } from "./lookup.ts";
+import { chooseTarget, findGroup, nodeProblem } from "./targets.ts";
+import type { TransferContext } from "./transfers.ts";
+
+const noStandby: Standby = {
+  complete: null,
+  spare: null,
+  runId: null,
+  startedAt: null,
+  error: null,
+};
+
+/** Returns the next write for the standby copy of a volume that is not being transferred, or null. */
+export function stepStandby(
+  volume: ManagedVolume,
+  context: TransferContext,
+  random: Random,
+): Action | null {
+  const { view, now, requeueAt } = context;
+  const intervalMs = readLabel(shoalLabels.volumeStandby, volume.labels);
+  if (intervalMs === null) {
+    return volume.standby === null ? null : updateRow("volumes", volume, { standby: null });
+  }
+  const standby = volume.standby ?? noStandby;
+  const update = (changes: Partial<Standby>) =>
+    updateRow("volumes", volume, { standby: { ...standby, ...changes } });
+  const getNode = (id: string | null | undefined) => view.table("nodes").get(id ?? "");
+  const isHolderReady = volume.state === "ready" && getNode(volume.nodeId)?.state === "ready";
+  if (standby.runId !== null) {
+    const nodeId = standby.spare?.nodeId ?? "";
+    const problem = nodeProblem(getNode(nodeId));
+    if (!isHolderReady || nodeId === volume.nodeId) return update({ runId: null });
+    if (problem === null) return null;
+    return update({ runId: null, error: `copying to ${nodeName(view, nodeId)}: ${problem}` });
+  }
+  if (!isHolderReady) return null;
+  const dueAt = nextRunTime(standby, volume, intervalMs, now);
+  if (dueAt > now) {
+    requeueAt(dueAt);
+    return null;
+  }
+  const spare = chooseSpare(volume, standby, context, random);
+  if (spare !== null) return update({ spare, runId: random.id(), startedAt: now });
+  requeueAt(after(now, targetRecheckMs));
+  const error = "no other node can run the tasks of the volume";
+  return standby.error === error ? null : update({ error });
+}
+
+function nextRunTime(
+  { startedAt, error, complete }: Standby,
+  { nodeId }: ManagedVolume,
+  intervalMs: number,
+  now: InstantMs,
+): InstantMs {
+  if (startedAt === null || isInFuture(startedAt, now)) return now;
+  // A copy on the volume's own node protects nothing, as after a move to the standby node.
+  const isUrgent = error !== null || complete === null || complete.nodeId === nodeId;
+  return after(startedAt, isUrgent ? Math.min(intervalMs, 4 * retryDelayMs) : intervalMs);
+}
+
+/** Prefers the existing spare copy, because only its differences are copied. */
+function chooseSpare(
+  volume: ManagedVolume,
+  { spare, complete }: Standby,
+  { view, now, users }: TransferContext,
+  random: Random,
+): VolumeCopy | null {
+  const group = findGroup(volume, users, view);
+  const choose = (isAllowed: (nodeId: string) => boolean) =>
+    chooseTarget(group, isAllowed, view, now);
+  // The volumes of a task can only be promoted together if their copies are on the same node.
+  const [anchor] = group.volumes
+    .toSorted((a, b) => (a.id < b.id ? -1 : 1))
+    .flatMap((other) => other.standby?.complete?.nodeId ?? other.standby?.spare?.nodeId ?? []);
+  const nodeId =
+    choose((id) => id === anchor) ??
+    choose((id) => id === (complete ?? spare)?.nodeId) ??
+    choose(() => true);
+  if (nodeId === null) return null;
+  return spare?.nodeId === nodeId ? spare : { nodeId, copyId: random.id() };
+}

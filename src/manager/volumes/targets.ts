@@ -1,0 +1,110 @@
+/** Finds the volumes that must move together, and the nodes that can take them with their tasks. */
+import type { InstantMs } from "../../lib/clock.ts";
+import { featureLevels, hasLevel } from "../../model/feature-level.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import type { Node } from "../../model/node.ts";
+import type { Task } from "../../model/task.ts";
+import { isTerminal } from "../../model/task-state.ts";
+import { explainNodes } from "../../scheduler/explain.ts";
+import { schedule } from "../../scheduler/place.ts";
+import type { View } from "../../store/types.ts";
+import { nodeViews } from "../placement/node-views.ts";
+import { taskVolumes } from "./lookup.ts";
+
+/** The volumes of one node that tasks link to each other, and those tasks with their current spec. */
+export interface VolumeGroup {
+  readonly volumes: readonly ManagedVolume[];
+  readonly tasks: readonly Task[];
+}
+
+/** The live tasks of each managed volume, by volume ID. Global tasks are left out, because they do not move. */
+export type VolumeUsers = ReadonlyMap<string, readonly Task[]>;
+
+export function findVolumeUsers(view: View): VolumeUsers {
+  const users = new Map<string, Task[]>();
+  for (const service of view.table("services").by("mounts-volumes", "yes")) {
+    if (service.spec.mode.kind === "global" || service.spec.mode.kind === "global-job") continue;
+    for (const task of view.table("tasks").by("service", service.id)) {
+      if (isTerminal(task.desired) || isTerminal(task.status.state)) continue;
+      for (const { id } of taskVolumes(task, view)) {
+        if (users.get(id)?.push(task) === undefined) users.set(id, [task]);
+      }
+    }
+  }
+  return users;
+}
+
+export function findGroup(first: ManagedVolume, users: VolumeUsers, view: View): VolumeGroup {
+  const volumes = new Set([first]);
+  const tasks = new Map<string, Task>();
+  for (const volume of volumes) {
+    for (const task of users.get(volume.id) ?? []) {
+      // A slot can have two live tasks during an update, but only one of them is replaced.
+      tasks.set(`${task.serviceId}/${task.slot}`, withCurrentSpec(task, view));
+      for (const other of taskVolumes(task, view)) {
+        if (other.nodeId === first.nodeId) volumes.add(other);
+      }
+    }
+  }
+  return { volumes: [...volumes], tasks: [...tasks.values()] };
+}
+
+/** Returns the reason why a node cannot receive a copy, or null. */
+export function nodeProblem(node: Node | undefined): string | null {
+  if (node === undefined) return "the node was removed from the swarm";
+  if (node.state !== "ready") return `the node is ${node.state}`;
+  if (node.spec.availability !== "active") {
+    return `the availability of the node is ${node.spec.availability}`;
+  }
+  return hasLevel(node, featureLevels.storage) ? null : "the node runs an earlier release";
+}
+
+/** Returns the reason why the tasks of a group could not run on a node, or null. */
+export function targetProblem(
+  { tasks }: VolumeGroup,
+  nodeId: string,
+  view: View,
+  now: InstantMs,
+): string | null {
+  const problem = nodeProblem(view.table("nodes").get(nodeId));
+  if (problem !== null) return problem;
+  // A task that is already on the node has its resources there.
+  const arriving = tasks.filter((task) => task.nodeId !== nodeId);
+  if (arriving.length === 0) return null;
+  const pinned = arriving.map((task) => ({ ...task, nodeId }));
+  const [unplaced] = schedule(pinned, nodeViews(view, now)).unplaced;
+  if (unplaced === undefined) return null;
+  const task = arriving.find(({ id }) => id === unplaced.taskId);
+  return `a task of service ${task?.serviceName} does not fit there (${unplaced.reason})`;
+}
+
+/** Returns the best node for a group among those that `isAllowed` accepts, or null. */
+export function chooseTarget(
+  group: VolumeGroup,
+  isAllowed: (nodeId: string) => boolean,
+  view: View,
+  now: InstantMs,
+): string | null {
+  const views = nodeViews(view, now);
+  const [task] = group.tasks;
+  const ranked =
+    task === undefined
+      ? views.toSorted((a, b) => a.activeTasks - b.activeTasks).map(({ node }) => node.id)
+      : explainNodes(task, views)
+          .filter(({ fits }) => fits)
+          .map(({ nodeId }) => nodeId);
+  const holderId = group.volumes[0]?.nodeId;
+  const isSuitable = (id: string) =>
+    id !== holderId && isAllowed(id) && targetProblem(group, id, view, now) === null;
+  return ranked.find(isSuitable) ?? null;
+}
+
+/** Returns the task as its replacement would be created. */
+function withCurrentSpec(task: Task, view: View): Task {
+  const service = view.table("services").get(task.serviceId);
+  if (service === undefined) return task;
+  const { task: spec, labels: serviceLabels } = service.spec;
+  // Without its bindings, the scheduler does not treat the task as tied to a node.
+  const { volumes: _bindings, ...unbound } = task;
+  return { ...unbound, spec, serviceLabels, specVersion: service.specVersion };
+}

@@ -1,0 +1,149 @@
+/**
+ * A managed volume is a local volume whose location the managers record. Each copy of its data has
+ * an ID, and only the copy that the row names may be mounted by a task.
+ */
+import type { InstantMs } from "../lib/clock.ts";
+import type { Labels, Stored } from "./stored.ts";
+
+export type ManagedVolumeState =
+  /** The nodes are asked whether they already have a volume of this name. */
+  | "locating"
+  /** Several nodes have data under this name, so an operator must choose one. */
+  | "ambiguous"
+  /** No node has data. The volume is created on the node of its first task. */
+  | "unplaced"
+  /** The node creates the volume, or takes over an existing one. */
+  | "creating"
+  /** The node takes over an existing volume, and never creates one. */
+  | "adopting"
+  /** A transfer has been committed, and the node moves the new copy into place. */
+  | "activating"
+  | "ready"
+  /** The node does not have the copy, or a restore has not provided one yet. */
+  | "missing";
+
+/** One copy of a volume's data on one node. */
+export interface VolumeCopy {
+  readonly nodeId: string;
+  readonly copyId: string;
+}
+
+/** A copy that used to be the valid one. It is listed until its node has set it aside. */
+export interface OldCopy extends VolumeCopy {
+  /** True if the new copy has all of its data. Any other old copy is kept without a time limit. */
+  readonly isMoved: boolean;
+}
+
+/**
+ * The replacement of a volume's copy with a new one. Volumes that share a transfer ID pass through
+ * the phases together and switch in one action group.
+ */
+export interface Transfer extends VolumeCopy {
+  readonly id: string;
+  /** A move copies from the current node, and a promotion takes the standby copy. */
+  readonly kind: "move" | "promote";
+  /**
+   * In `copying`, tasks keep running while the target fills its copy. In `stopping`, the tasks stop.
+   * In `last-pass`, which only a move has, the target copies the remaining changes.
+   */
+  readonly phase: "copying" | "stopping" | "last-pass";
+  /** True once the target has finished the work of the current phase. */
+  readonly isPhaseDone: boolean;
+  /** True if the leader started the move. It is canceled when its cause disappears. */
+  readonly isAutomatic: boolean;
+  /** The services whose images the target pulls before the tasks stop. */
+  readonly serviceIds: readonly string[];
+  readonly progress: TransferProgress | null;
+  /** The error that the target reported. The leader then cancels the transfer. */
+  readonly error: string | null;
+}
+
+export interface TransferProgress {
+  /** The number of the current pass over the data, starting at 1. */
+  readonly pass: number;
+  readonly bytes: number;
+}
+
+export interface TransferFailure {
+  readonly transferId: string;
+  /** The ID of the target node. */
+  readonly nodeId: string;
+  readonly reason: string;
+  readonly at: InstantMs;
+}
+
+/** The state of `shoal.volume.standby`. Two copies alternate, so that one is always complete. */
+export interface Standby {
+  readonly complete: (VolumeCopy & { readonly takenAt: InstantMs }) | null;
+  /** The copy that the next or current run updates. */
+  readonly spare: VolumeCopy | null;
+  /** The ID of the run in progress. */
+  readonly runId: string | null;
+  /** When the last run started. */
+  readonly startedAt: InstantMs | null;
+  /** The reason why the last run failed or could not start. */
+  readonly error: string | null;
+}
+
+export interface ManagedVolume extends Stored {
+  /** The name with templates expanded. */
+  readonly name: string;
+  readonly labels: Labels;
+  /** The service spec that supplied the labels. The labels of a newer spec replace them. */
+  readonly labelSource: { readonly serviceId: string; readonly specVersion: number } | null;
+  readonly state: ManagedVolumeState;
+  /** The node that has the valid copy, or null if there is none yet. */
+  readonly nodeId: string | null;
+  /** The hostname is copied, because the node may be removed. */
+  readonly nodeName: string;
+  readonly copyId: string;
+  /** The number of valid copies that the volume has had, starting at 1. */
+  readonly generation: number;
+  /** The reason why the volume cannot be used, as reported by the nodes. */
+  readonly problem: string | null;
+  /** The disk usage that the node last reported. */
+  readonly sizeBytes: number | null;
+  readonly transfer: Transfer | null;
+  /** The most recent failures since the last successful transfer, oldest first. */
+  readonly failures: readonly TransferFailure[];
+  readonly oldCopies: readonly OldCopy[];
+  readonly standby: Standby | null;
+}
+
+/** The copy of a managed volume that a task was placed on. */
+export interface VolumeBinding {
+  readonly name: string;
+  readonly copyId: string;
+}
+
+/** Returns the row of a volume that has no data yet. */
+export function newManagedVolume(
+  fields: Pick<ManagedVolume, "id" | "name" | "labels" | "copyId" | "state"> &
+    Partial<Omit<ManagedVolume, "meta">>,
+): Omit<ManagedVolume, "meta"> {
+  return {
+    labelSource: null,
+    nodeId: null,
+    nodeName: "",
+    generation: 1,
+    problem: null,
+    sizeBytes: null,
+    transfer: null,
+    failures: [],
+    oldCopies: [],
+    standby: null,
+    ...fields,
+  };
+}
+
+/** Returns true if a transfer requires that no task uses the volume. */
+export function isClosedForTransfer({ transfer }: ManagedVolume): boolean {
+  return transfer !== null && transfer.phase !== "copying";
+}
+
+/** Returns the IDs of the nodes that have a copy of the volume or are receiving one. */
+export function involvedNodeIds(volume: ManagedVolume): readonly string[] {
+  const { transfer, oldCopies, standby } = volume;
+  const copies = [volume, transfer, standby?.complete, standby?.spare, ...oldCopies];
+  return [...new Set(copies.flatMap((copy) => copy?.nodeId ?? []))];
+}

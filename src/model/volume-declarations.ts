@@ -1,0 +1,111 @@
+/** Finds and validates the managed volumes that the mounts of a service declare with labels. */
+import { failure, ShoalError } from "../lib/errors.ts";
+import { expandVolumeName, type TemplateTask } from "./expand.ts";
+import {
+  findLabel,
+  invalidLabel,
+  labelText,
+  readLabel,
+  shoalLabels,
+  validateLabelValues,
+} from "./labels.ts";
+import type { ServiceSpec } from "./service.ts";
+import type { Labels } from "./stored.ts";
+import type { ContainerSpec, Mount } from "./task.ts";
+import { localVolumes } from "./task-volumes.ts";
+
+export interface VolumeDeclaration {
+  readonly name: string;
+  readonly labels: Labels;
+}
+
+/** The template fields whose values are unknown before placement, or change with every task. */
+const unstableFields = /\.Node\b|\.Task\.(ID|Name)\b/;
+
+/** Returns true if any of the labels makes the managers track the volume. */
+export function hasManagedLabel(labels: Labels): boolean {
+  return Object.keys(labels).some(isManagedLabel);
+}
+
+export function isManagedLabel(key: string): boolean {
+  return key.startsWith("shoal.") && findLabel(key)?.targets.includes("volume") === true;
+}
+
+export function followsTasks(labels: Labels): boolean {
+  return readLabel(shoalLabels.volume, labels) === "follow";
+}
+
+export function declaresVolumes({ mounts }: Pick<ContainerSpec, "mounts">): boolean {
+  return mounts.some(isDeclaration);
+}
+
+/** Returns the named local volumes that `container` mounts in the slot of `task`, with their labels. */
+export function mountedVolumes(
+  container: Pick<ContainerSpec, "mounts">,
+  task: TemplateTask,
+): readonly VolumeDeclaration[] {
+  if (container.mounts.length === 0) return [];
+  return container.mounts.flatMap((mount) => {
+    const [source] = localVolumes({ mounts: [mount] });
+    const name = source === undefined ? null : stableName(source, task);
+    return name === null ? [] : [{ name, labels: mount.volume?.labels ?? {} }];
+  });
+}
+
+/** Throws ShoalError("invalid") if a mount has the label of a managed volume but cannot be one. */
+export function validateVolumeDeclarations({ mode, task }: ServiceSpec): void {
+  for (const { source, volume } of task.container.mounts.filter(isDeclaration)) {
+    const { labels = {}, driver = null } = volume ?? {};
+    validateManagedVolume(labels, driver?.name ?? "", driver?.options ?? {});
+    if (mode.kind === "global" || mode.kind === "global-job") {
+      throw refusal(labels, "a global service has a separate volume on every node");
+    }
+    if (source === null) throw refusal(labels, "the volume has no name");
+    if (source.includes("{{") && unstableFields.test(source)) {
+      throw refusal(labels, `the name ${source} changes with the node or task; use .Task.Slot`);
+    }
+  }
+}
+
+/** Validates the labels of a volume, and that a managed volume is a plain local directory. */
+export function validateManagedVolume(
+  labels: Labels,
+  driver: string,
+  options: Readonly<Record<string, string>>,
+): void {
+  if (!hasManagedLabel(labels)) return;
+  validateLabelValues("volume", labels);
+  if (!["", "local", "default"].includes(driver)) {
+    throw refusal(labels, `the volume uses the driver ${driver}, which stores the data itself`);
+  }
+  if (Object.keys(options).length > 0) {
+    throw refusal(labels, "the volume has mount options, so its data is not in the data root");
+  }
+  const standby = labelText(shoalLabels.volumeStandby, labels);
+  if (standby !== undefined && labelText(shoalLabels.volume, labels) === undefined) {
+    const reason = "it requires shoal.volume=pinned or shoal.volume=follow";
+    throw invalidLabel(shoalLabels.volumeStandby.key, standby, reason);
+  }
+}
+
+function refusal(labels: Labels, reason: string): ShoalError {
+  const key = Object.keys(labels).find(isManagedLabel) ?? shoalLabels.volume.key;
+  return failure("invalid", `invalid volume label ${key}=${labels[key]}: ${reason}`);
+}
+
+function isDeclaration({ kind, volume }: Mount): boolean {
+  return kind === "volume" && volume !== null && hasManagedLabel(volume.labels);
+}
+
+/** Returns the expanded name, or null if it is not the same for all tasks of the slot. */
+function stableName(source: string, task: TemplateTask): string | null {
+  if (!source.includes("{{")) return source;
+  if (unstableFields.test(source)) return null;
+  try {
+    return expandVolumeName(source, task);
+  } catch (error) {
+    // The node reports the error when it expands the template for the task.
+    if (error instanceof ShoalError) return null;
+    throw error;
+  }
+}

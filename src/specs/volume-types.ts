@@ -1,0 +1,29 @@
+/** The JSON of the /shoal/v1/volumes routes, as the CLI and the dashboard read it. */
+
+interface NodeReferenceJson {
+  readonly NodeID: string;
+  /** The hostname. */
+  readonly Node: string;
+}
+
+export interface ManagedVolumeJson extends NodeReferenceJson {
+  readonly ID: string;
+  readonly Name: string;
+  readonly Labels: Readonly<Record<string, string>>;
+  readonly Mode: "pinned" | "follow";
+  readonly State: string;
+  readonly Notice: string;
+  readonly CopyID: string;
+  readonly Generation: number;
+  /** The disk usage in bytes, or null if it has not been measured. */
+  readonly Size: number | null;
+  readonly Services: readonly string[];
+  readonly Transfer: (NodeReferenceJson & { readonly ID: string; readonly Phase: string }) | null;
+  readonly Failures: readonly { readonly TransferID: string; readonly Reason: string }[];
+  readonly Standby: (NodeReferenceJson & { readonly TakenAt: string }) | null;
+}
+
+export interface StartedTransferJson {
+  readonly TransferID: string;
+  readonly CopyID: string;
+}

@@ -1,0 +1,133 @@
+/**
+ * The messages about managed volumes. The leader sends each node the complete list of its
+ * assignments, and the node reports the result of each. Both are idempotent.
+ */
+import type { ManagedVolumeState, Transfer, TransferProgress } from "../model/managed-volume.ts";
+import type { Labels } from "../model/stored.ts";
+import type { ContainerSpec } from "../model/task.ts";
+
+interface NamedVolume {
+  readonly volumeId: string;
+  readonly name: string;
+}
+interface NamedCopy extends NamedVolume {
+  readonly copyId: string;
+}
+/** The node from which a copy is filled. */
+export interface CopySource {
+  readonly nodeId: string;
+  /** The `host:port` of its cluster listener. */
+  readonly address: string;
+}
+
+/** The node reports whether it has a volume of this name. */
+export interface ProbeAssignment extends NamedVolume {
+  readonly role: "probe";
+}
+/** The node has the valid copy. */
+export interface HolderAssignment extends NamedCopy {
+  readonly role: "holder";
+  readonly state: ManagedVolumeState;
+  readonly labels: Labels;
+  /** If true, no container may mount the volume, because the last pass of a move reads it. */
+  readonly isSealed: boolean;
+  /** The nodes that may read the volume, each for one transfer or standby run. */
+  readonly readers: readonly { readonly nodeId: string; readonly jobId: string }[];
+}
+/** The node fills the copy that will become the valid one. */
+export interface TargetAssignment extends NamedCopy {
+  readonly role: "target";
+  readonly transferId: string;
+  readonly kind: Transfer["kind"];
+  readonly labels: Labels;
+  /** True for the last pass of a move. */
+  readonly isFinal: boolean;
+  readonly source: CopySource | null;
+  readonly images: readonly Pick<ContainerSpec, "image" | "registryAuth">[];
+}
+/** The node updates a standby copy. */
+export interface StandbyAssignment extends NamedCopy {
+  readonly role: "standby";
+  readonly runId: string;
+  readonly labels: Labels;
+  readonly source: CopySource;
+}
+/** The node keeps a copy that is not in use, such as a standby copy. */
+export interface KeepAssignment extends NamedCopy {
+  readonly role: "keep";
+}
+/** The node has a copy that is no longer valid. */
+export interface OldAssignment extends NamedCopy {
+  readonly role: "old";
+  /**
+   * `seal` only prevents mounts, until the new copy is in place. `expire` sets the copy aside and
+   * removes it later. `rename` keeps it as an ordinary volume with another name.
+   */
+  readonly action: "seal" | "expire" | "rename";
+}
+export type VolumeAssignment =
+  | ProbeAssignment
+  | HolderAssignment
+  | TargetAssignment
+  | StandbyAssignment
+  | KeepAssignment
+  | OldAssignment;
+
+/** What a node has under the name of a volume. */
+export type ProbeResult = "none" | "empty" | "data" | "in-use";
+
+/** The result of one assignment. */
+export type AssignmentReport = { readonly volumeId: string } & (
+  | { readonly kind: "probe"; readonly result: ProbeResult }
+  /** `problem` is null if the node has the copy. `sizeBytes` is null until it is measured. */
+  | {
+      readonly kind: "holder";
+      readonly copyId: string;
+      readonly problem: string | null;
+      readonly sizeBytes: number | null;
+    }
+  /** A user has removed the volume from its node. */
+  | { readonly kind: "removed"; readonly copyId: string }
+  | { readonly kind: "progress"; readonly transferId: string; readonly progress: TransferProgress }
+  | {
+      readonly kind: "target";
+      readonly transferId: string;
+      readonly isFinal: boolean;
+      readonly error: string | null;
+    }
+  /** `ageMs` is the time since the moment that the copy represents. */
+  | {
+      readonly kind: "standby";
+      readonly runId: string;
+      readonly ageMs: number;
+      readonly error: string | null;
+    }
+  | { readonly kind: "set-aside"; readonly copyId: string }
+);
+
+export type VolumeReport =
+  | AssignmentReport
+  /** The node has copies on its disk, so it needs its list of assignments even if that is empty. */
+  | { readonly kind: "sync" }
+  /** A user has created a volume on the node with the label of a managed volume. */
+  | { readonly kind: "created"; readonly name: string; readonly labels: Labels };
+
+/** The first line that a node sends on a connection to the node that it copies a volume from. */
+export interface CopyRequest {
+  readonly name: string;
+  /** The ID of the transfer or standby run. */
+  readonly jobId: string;
+  /**
+   * `measure` returns the size, and `check-move` does so only if no standalone container would
+   * prevent a move. `list` streams the files with their inode numbers and ctimes, and
+   * `list-sealed` does so only once no container can write. `read` connects to rsync. `freeze`
+   * pauses the volume's containers until the client sends another line.
+   */
+  readonly operation: "measure" | "check-move" | "list" | "list-sealed" | "read" | "freeze";
+}
+export interface CopyResponse {
+  readonly error?: string;
+  /** True if the request may succeed later, because the source has not received its assignment. */
+  readonly isTransient?: boolean;
+  readonly sizeBytes?: number;
+}

@@ -1,0 +1,17 @@
+/** A VolumeHost for agents that are never assigned a managed volume. */
+import type { VolumeHost } from "../volumes/volume-host.ts";
+
+const refuse = () => Promise.reject(new Error("this node has no managed volumes"));
+
+export const noVolumes: VolumeHost = {
+  inventory: async () => ({ hasCopies: false, unregistered: [] }),
+  onChange: () => () => {},
+  probe: async () => "none",
+  hold: refuse,
+  verify: refuse,
+  measure: refuse,
+  receive: refuse,
+  updateStandby: refuse,
+  setAside: refuse,
+  cleanUp: async () => {},
+};

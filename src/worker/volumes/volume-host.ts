@@ -1,0 +1,50 @@
+/**
+ * The interface to a node's disk for managed volumes. io/volumes implements it with directories and
+ * rsync, and the simulator implements it in memory. Every operation is idempotent.
+ */
+import type { TransferProgress } from "../../model/managed-volume.ts";
+import type { VolumeDeclaration } from "../../model/volume-declarations.ts";
+import type {
+  HolderAssignment,
+  OldAssignment,
+  ProbeResult,
+  StandbyAssignment,
+  TargetAssignment,
+} from "../../wire/volumes.ts";
+
+export interface VolumeInventory {
+  /** True if the disk has a copy of any managed volume. */
+  readonly hasCopies: boolean;
+  /** The volumes that have the label of a managed volume, but were never registered. */
+  readonly unregistered: readonly VolumeDeclaration[];
+}
+
+export interface VolumeHost {
+  inventory(): Promise<VolumeInventory>;
+  /** Calls `listener` when a user creates or removes a volume. Returns a function that unsubscribes. */
+  onChange(listener: (action: "create" | "remove", name: string) => void): () => void;
+  probe(name: string): Promise<ProbeResult>;
+  /**
+   * Creates, adopts, activates or verifies the valid copy, according to its state, and seals or
+   * unseals it. Rejects with the reason if the node does not have the copy.
+   */
+  hold(assignment: HolderAssignment): Promise<void>;
+  /** Rejects with the reason unless the volume is this copy and is not sealed. */
+  verify(name: string, copyId: string): Promise<void>;
+  /** Returns the disk usage in bytes. */
+  measure(name: string, signal: AbortSignal): Promise<number>;
+  /** Does the target's work for the current phase of a transfer. The result is durable when it resolves. */
+  receive(
+    assignment: TargetAssignment,
+    onProgress: (progress: TransferProgress) => void,
+    signal: AbortSignal,
+  ): Promise<void>;
+  /** Updates a standby copy, and returns its age in milliseconds. */
+  updateStandby(assignment: StandbyAssignment, signal: AbortSignal): Promise<number>;
+  setAside(assignment: OldAssignment): Promise<void>;
+  /**
+   * Handles the copies that no assignment names. A volume becomes an ordinary one, an incomplete
+   * copy is removed, and a complete one expires after a day.
+   */
+  cleanUp(isAssigned: (copyId: string) => boolean): Promise<void>;
+}
