@@ -76,3 +76,9 @@ groups:
         annotations:
           summary: "The event loop of shoald on {{ $labels.instance }} stalls for {{ $value | humanizeDuration }}"
           description: Requests and heartbeats are delayed, and a leader can lose its role. Check the node's CPU load and free memory.
+      - alert: AuditEntriesLost
+        expr: increase(shoal_audit_entries_lost_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log"
+          description: Requests continue without being recorded. docker info shows the reason.

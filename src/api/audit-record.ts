@@ -91,6 +91,8 @@ export class AuditRecord {
     const { request, path, match, caller } = this.#audited;
     const { name, stack } = this.#findTarget();
     const { before = null, after = null, table = "" } = this.#change ?? {};
+    // A removed network keeps its row until its last task has stopped.
+    const isUpdate = before !== null && after !== null && request.method !== "DELETE";
     this.#backend.audit.write({
       Time: new Date(this.#clock.now()).toISOString(),
       ...describeCaller(caller, this.principal),
@@ -103,7 +105,7 @@ export class AuditRecord {
       ...(typeof status === "number" && { Status: status }),
       ...(this.#missing !== null && { Missing: this.#missing }),
       ...(after !== null && { Version: after.meta.version }),
-      ...(before !== null && after !== null && { Changed: listChanges(table, before, after) }),
+      ...(isUpdate && { Changed: listChanges(table, before, after) }),
     });
   }
 
@@ -183,6 +185,8 @@ function describeCaller(
 
 /** Returns the paths of the changed fields. A service's paths are those of the Engine API. */
 function listChanges(table: string, before: object, after: object): readonly string[] {
+  // A renewal renames the row with the old content, and inserts a row with the new content.
+  if ("contentOf" in after && !("contentOf" in before)) return ["Spec.Data"];
   if (table === "services") {
     const [old, current] = [before, after].map((row) =>
       writeServiceSpec((row as Service).spec, false),

@@ -99,7 +99,7 @@ export async function startDaemon(
   const removeSocketLink = await openApiSockets(api, config, log);
   await node.userListener.start(api);
   await dashboard.open(config, backend, api);
-  await metrics?.open(backend);
+  await metrics?.open(backend, node.audit);
   const closeRegistry = await openRegistry({
     config,
     repositories: nodeEngine.repositories,

@@ -26,7 +26,7 @@ import {
 } from "../metrics/recorder.ts";
 import { type MetricsServer, openMetrics } from "../metrics/server.ts";
 import { managerFamilies, membershipFamilies, TaskRecorder } from "../metrics/swarm.ts";
-import { writeText } from "../metrics/text.ts";
+import { family, writeText } from "../metrics/text.ts";
 import type { Container } from "../model/container.ts";
 import { readPinned } from "../store/pinned-reads.ts";
 import type { Config } from "./config/config.ts";
@@ -122,13 +122,13 @@ export class NodeMetrics {
     };
   }
 
-  async open(backend: Backend): Promise<void> {
+  async open(backend: Backend, audit: { readonly lostEntries: number }): Promise<void> {
     const { log, config } = this.#options;
     const address = config.metrics;
     if (address === null) return;
     this.#server = await openMetrics({
       ...address,
-      read: () => this.#collectMetrics(backend),
+      read: () => this.#collectMetrics(backend, audit.lostEntries),
       limitConnections: (server) =>
         new ConnectionLimit(listenerCaps.metrics, log).guardHttp(server),
       log,
@@ -141,7 +141,7 @@ export class NodeMetrics {
     await this.#server?.close();
   }
 
-  async #collectMetrics(backend: Backend): Promise<string> {
+  async #collectMetrics(backend: Backend, lostAuditEntries: number): Promise<string> {
     const { config, engine, clock, swarm } = this.#options;
     const [info, containers, images, volumes, { layersBytes }, disk] = await Promise.all([
       backend.system.info(),
@@ -178,6 +178,12 @@ export class NodeMetrics {
           },
         },
         this.#recorder,
+      ),
+      family(
+        "counter",
+        "shoal_audit_entries_lost_total",
+        "Audit entries that could not be written.",
+        [["", lostAuditEntries]],
       ),
       ...containerFamilies(measured, load, config.cgroupParent),
       ...membershipFamilies(state?.nodeId ?? "", state?.clusterId ?? "", manager !== null),

@@ -10,6 +10,7 @@ import {
   shortId,
   taskCounts,
 } from "./format.ts";
+import { hasRole } from "./identity.ts";
 import type { Overview, ServiceRow } from "./overview.ts";
 import { request } from "./session.ts";
 import type { ClusterState } from "./state.ts";
@@ -72,10 +73,11 @@ export function servicesView(
       };
     });
   return h("div", null, [
-    h("p", { class: "controls" }, [
-      h("button", { onClick: () => openForm("new"), class: "main" }, "New service"),
-      h("button", { onClick: () => openForm("stack") }, "Deploy a stack"),
-    ]),
+    hasRole("deployer") &&
+      h("p", { class: "controls" }, [
+        h("button", { onClick: () => openForm("new"), class: "main" }, "New service"),
+        h("button", { onClick: () => openForm("stack") }, "Deploy a stack"),
+      ]),
     rows.length === 0
       ? h("p", { class: "empty" }, "There are no services yet.")
       : table(["Name", "Tasks", "Mode", "Image", "Ports", "Update", "Last updated"], rows),

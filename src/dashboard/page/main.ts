@@ -9,6 +9,7 @@ import { Component, type ComponentChild, h, render } from "preact";
 import { ClusterView } from "./cluster-view.ts";
 import { Dialog, type Proposal } from "./dialog.ts";
 import { countRunning, plural } from "./format.ts";
+import { getIdentity, hasRole } from "./identity.ts";
 import { Events, networksView, nodesView, servicesView, storageView } from "./lists.ts";
 import { NewService } from "./new-service.ts";
 import { NodeView } from "./node-view.ts";
@@ -66,6 +67,7 @@ class Page extends Component<object, State> {
   override render(_: object, { connection, errorText, proposal, path }: State): ComponentChild {
     if (connection === "signed-out") return signedOutView();
     const { overview } = this.#cluster;
+    const identity = getIdentity();
     return [
       h("header", null, [
         h("a", { href: "#/", class: "logo" }, "Shoal"),
@@ -77,6 +79,7 @@ class Page extends Component<object, State> {
           ),
         ),
         h("p", { class: "summary" }, this.#summary()),
+        identity !== null && h("span", { class: "chip" }, `${identity.Name} (${identity.Role})`),
         h("button", { class: "sign-out", onClick: () => this.#signOut() }, "Sign out"),
       ]),
       connection === "lost" &&
@@ -125,6 +128,9 @@ class Page extends Component<object, State> {
     if (overview === null) return null;
     const propose = (proposal: Proposal) => this.setState({ proposal });
     const [, view = "", id = ""] = this.state.path.split("/");
+    if (view === "services" && (id === "stack" || id === "new") && !hasRole("deployer")) {
+      return h("p", { class: "empty" }, "Creating services requires the role deployer.");
+    }
     if (view === "services" && id === "stack") return h(StackForm, { propose });
     if (view === "services" && id === "new") return h(NewService, { overview, propose });
     if (view === "services" && id !== "") {

@@ -2,10 +2,15 @@
 import { Component, type ComponentChild, createRef, h } from "preact";
 import type { Proposal } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
+import { getIdentity, hasRole } from "./identity.ts";
 import type { Overview } from "./overview.ts";
+
+const stackLabel = "com.docker.stack.namespace";
 
 interface ServiceInput {
   readonly name: string;
+  /** The stack of the service, which is required for users other than admins. */
+  readonly stack?: string;
   readonly image: string;
   /** The number of replicas, or null for a global service. */
   readonly replicas: number | null;
@@ -19,6 +24,7 @@ interface ServiceInput {
 export function dockerCommand(settings: ServiceInput): string {
   const flags = [
     ...(settings.name === "" ? [] : ["--name", settings.name]),
+    ...(settings.stack ? ["--label", `${stackLabel}=${settings.stack}`] : []),
     ...(settings.replicas === null
       ? ["--mode", "global"]
       : ["--replicas", String(settings.replicas)]),
@@ -59,6 +65,7 @@ export function proposeCreate(settings: ServiceInput): Proposal {
     run: async () => {
       const { ID } = await apiRequest<{ ID: string }>("POST", "/services/create", {
         Name: settings.name,
+        ...(settings.stack ? { Labels: { [stackLabel]: settings.stack } } : {}),
         TaskTemplate: {
           ContainerSpec: { Image: settings.image, Env: settings.env },
           Placement: { Constraints: settings.constraints },
@@ -98,8 +105,11 @@ export class NewService extends Component<Props, { error: string }> {
         .split(/[\s,]+/)
         .filter((port) => port !== "");
       for (const port of ports) parsePort(port);
+      const stack = text("stack");
+      const prefix = stack === "" || text("name").startsWith(`${stack}_`) ? "" : `${stack}_`;
       const settings: ServiceInput = {
-        name: text("name"),
+        name: prefix + text("name"),
+        stack,
         image: text("image"),
         replicas: text("mode") === "global" ? null : Number(text("replicas")),
         ports,
@@ -127,7 +137,19 @@ export class NewService extends Component<Props, { error: string }> {
           "Image",
           h("input", { name: "image", required: true, placeholder: "nginx:1.27", autofocus: true }),
         ),
-        field("Name", h("input", { name: "name", placeholder: "generated if empty" })),
+        ...(hasRole("admin")
+          ? [field("Name", h("input", { name: "name", placeholder: "generated if empty" }))]
+          : [
+              field(
+                "Stack",
+                h("input", {
+                  name: "stack",
+                  required: true,
+                  placeholder: getIdentity()?.Stacks.join(", "),
+                }),
+              ),
+              field("Name", h("input", { name: "name", required: true })),
+            ]),
         field(
           "Mode",
           h("select", { name: "mode" }, [

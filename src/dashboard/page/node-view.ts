@@ -2,6 +2,7 @@
 import { type ComponentChild, h } from "preact";
 import type { Proposal } from "./dialog.ts";
 import { formatAge, gibibytes, percent } from "./format.ts";
+import { hasRole } from "./identity.ts";
 import { table } from "./lists.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
 import { proposeAvailability } from "./proposals.ts";
@@ -38,22 +39,23 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
         h("span", { class: "chip" }, `${key}=${value}`),
       ),
     ]),
-    h(
-      "p",
-      { class: "controls" },
-      Object.entries(availabilityLabels)
-        .filter(([availability]) => availability !== node.availability)
-        .map(([availability, label]) =>
-          h(
-            "button",
-            {
-              class: availability === "drain" ? "bad" : "",
-              onClick: () => propose(proposeAvailability(node, availability, tasks, overview)),
-            },
-            label,
+    hasRole("admin") &&
+      h(
+        "p",
+        { class: "controls" },
+        Object.entries(availabilityLabels)
+          .filter(([availability]) => availability !== node.availability)
+          .map(([availability, label]) =>
+            h(
+              "button",
+              {
+                class: availability === "drain" ? "bad" : "",
+                onClick: () => propose(proposeAvailability(node, availability, tasks, overview)),
+              },
+              label,
+            ),
           ),
-        ),
-    ),
+      ),
     tasks.length === 0
       ? h("p", { class: "empty" }, "There are no tasks on this node.")
       : table(

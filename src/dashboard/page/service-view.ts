@@ -12,6 +12,7 @@ import {
   type TaskJson,
 } from "./engine.ts";
 import { compareNames, formatAge, plural, shortId, taskCounts, taskPhase } from "./format.ts";
+import { hasRole } from "./identity.ts";
 import { table } from "./lists.ts";
 import type { Overview, ServiceRow, TaskRow } from "./overview.ts";
 import {
@@ -79,8 +80,78 @@ export class ServiceView extends Component<Props, State> {
     );
   }
 
+  #renderControls(): ComponentChild {
+    const { service, tasks, propose } = this.props;
+    return h("div", { class: "controls" }, [
+      service.mode === "replicated" &&
+        h(
+          "form",
+          {
+            onSubmit: (event: Event) => {
+              event.preventDefault();
+              propose(
+                proposeScale(
+                  service,
+                  tasks,
+                  Number(this.#replicas.current?.value ?? service.replicas),
+                ),
+              );
+            },
+          },
+          [
+            h("label", null, [
+              "Tasks ",
+              h("input", {
+                type: "number",
+                min: 0,
+                max: 10_000,
+                name: "replicas",
+                defaultValue: service.replicas ?? 0,
+                ref: this.#replicas,
+              }),
+            ]),
+            h("button", null, "Scale"),
+          ],
+        ),
+      hasRole("deployer") &&
+        h(
+          "form",
+          {
+            onSubmit: (event: Event) => {
+              event.preventDefault();
+              const image = this.#image.current?.value ?? "";
+              if (image !== "") this.#propose((current) => proposeImageUpdate(current, image));
+            },
+          },
+          [
+            h("label", null, [
+              "Image ",
+              h("input", { name: "image", defaultValue: service.image, ref: this.#image }),
+            ]),
+            h("button", null, "Update"),
+          ],
+        ),
+      h("button", { onClick: () => this.#propose(proposeRestart) }, "Restart"),
+      h(
+        "button",
+        {
+          disabled: !service.canRollBack,
+          title: service.canRollBack ? undefined : "This service has no previous version.",
+          onClick: () => this.#propose(proposeRollback),
+        },
+        "Roll back",
+      ),
+      hasRole("deployer") &&
+        h(
+          "button",
+          { class: "bad", onClick: () => propose(proposeRemoval(service, tasks)) },
+          "Remove",
+        ),
+    ]);
+  }
+
   override render(
-    { service, tasks, overview, propose }: Props,
+    { service, tasks, overview }: Props,
     { explanations, taskHistory, error }: State,
   ): ComponentChild {
     const { running, desired } = taskCounts(service, tasks);
@@ -107,70 +178,7 @@ export class ServiceView extends Component<Props, State> {
       service.update !== null &&
         h("p", { class: "update" }, updateStatus(service, service.update, tasks)),
       error !== "" && h("p", { class: "error", role: "alert" }, error),
-      h("div", { class: "controls" }, [
-        service.mode === "replicated" &&
-          h(
-            "form",
-            {
-              onSubmit: (event: Event) => {
-                event.preventDefault();
-                propose(
-                  proposeScale(
-                    service,
-                    tasks,
-                    Number(this.#replicas.current?.value ?? service.replicas),
-                  ),
-                );
-              },
-            },
-            [
-              h("label", null, [
-                "Tasks ",
-                h("input", {
-                  type: "number",
-                  min: 0,
-                  max: 10_000,
-                  name: "replicas",
-                  defaultValue: service.replicas ?? 0,
-                  ref: this.#replicas,
-                }),
-              ]),
-              h("button", null, "Scale"),
-            ],
-          ),
-        h(
-          "form",
-          {
-            onSubmit: (event: Event) => {
-              event.preventDefault();
-              const image = this.#image.current?.value ?? "";
-              if (image !== "") this.#propose((current) => proposeImageUpdate(current, image));
-            },
-          },
-          [
-            h("label", null, [
-              "Image ",
-              h("input", { name: "image", defaultValue: service.image, ref: this.#image }),
-            ]),
-            h("button", null, "Update"),
-          ],
-        ),
-        h("button", { onClick: () => this.#propose(proposeRestart) }, "Restart"),
-        h(
-          "button",
-          {
-            disabled: !service.canRollBack,
-            title: service.canRollBack ? undefined : "This service has no previous version.",
-            onClick: () => this.#propose(proposeRollback),
-          },
-          "Roll back",
-        ),
-        h(
-          "button",
-          { class: "bad", onClick: () => propose(proposeRemoval(service, tasks)) },
-          "Remove",
-        ),
-      ]),
+      hasRole("operator") && this.#renderControls(),
       h("h2", null, "Task placement"),
       explanations.length === 0
         ? h("p", { class: "empty" }, "This service has no active tasks.")
@@ -187,8 +195,10 @@ export class ServiceView extends Component<Props, State> {
               ],
             })),
           ),
-      h("h2", null, "Logs"),
-      h(Logs, { key: service.id, serviceId: service.id, overview }),
+      hasRole("operator") && [
+        h("h2", null, "Logs"),
+        h(Logs, { key: service.id, serviceId: service.id, overview }),
+      ],
       taskHistory.length > 0 && [
         h("h2", null, "Task history"),
         table(

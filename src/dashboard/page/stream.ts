@@ -3,6 +3,7 @@
  * another manager if necessary.
  */
 import type { FeedMessage } from "../feed.ts";
+import { loadIdentity } from "./identity.ts";
 import { request, signIn } from "./session.ts";
 
 type Message = FeedMessage | { readonly kind: "managers"; readonly links: readonly string[] };
@@ -38,6 +39,7 @@ export async function subscribe(
       const response = await request("/stream", { signal: attempt.signal });
       if (response.status === 401) return onConnection("signed-out");
       if (!response.ok || response.body === null) throw new Error(`status ${response.status}`);
+      await loadIdentity();
       onConnection("open");
       failures = 0;
       for await (const text of readEvents(response.body, resetIdleTimer)) {
@@ -55,6 +57,7 @@ export async function subscribe(
       failures = attempt.signal.aborted && failures > 0 ? failuresMax : failures + 1;
     }
     clearTimeout(idleTimer);
+    attempt.abort();
     onConnection("lost");
     if (failures >= failuresMax) await failOver(links);
     await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
