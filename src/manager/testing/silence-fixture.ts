@@ -2,6 +2,7 @@
  * A test cluster with the real orchestrator and scheduler, whose nodes can go silent and return.
  */
 import { present } from "../../lib/assert.ts";
+import { currentLevel } from "../../model/feature-level.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { Mount, Task, TaskSpec } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -49,6 +50,22 @@ export async function swarmWith(
   ]);
   cluster.addNodes(...Array.from({ length: nodes }, (_, index) => `n${index + 1}`));
   cluster.createService("web", spec);
+  await cluster.clock.advance(second);
+  return cluster;
+}
+
+export function setLevel(cluster: ClusterFixture, nodeId: string, featureLevel: number): void {
+  const { description } = cluster.node(nodeId);
+  cluster.setNode(nodeId, { description: description && { ...description, featureLevel } });
+}
+
+/** Like `swarmWith`, for three nodes that run the current release. */
+export async function upgradedSwarmWith(spec: ServiceSpec): Promise<ClusterFixture> {
+  const cluster = await swarmWith(spec, 0);
+  for (const id of ["n1", "n2", "n3"]) {
+    cluster.addNodes(id);
+    setLevel(cluster, id, currentLevel);
+  }
   await cluster.clock.advance(second);
   return cluster;
 }
