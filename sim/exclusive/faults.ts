@@ -2,18 +2,26 @@
  * The faults of the `exclusive` scenario. They outlast a lease, and they combine the events that a
  * lease must survive. The nemesis adds its own faults.
  */
+import { leaseDurationMs } from "../../src/model/exclusive.ts";
 import type { Cluster } from "../cluster.ts";
 import type { Machine } from "../machine.ts";
 import type { SimRandom } from "../random.ts";
 
 /** The rates of the clocks that measure leases, relative to the leader's clock. */
 const clockRates = [0.95, 0.95, 1, 1.05];
-/** The durations of faults, in ms. */
-const durationsMs = [5_000, 16_000, 28_000, 75_000];
+/** The durations of faults, as multiples of the lease of a task on the affected node. */
+const durationFactors = [0.4, 1.5, 1.5, 1.5];
+/** The lease that is assumed for a task without one, in ms. */
+const defaultLeaseMs = 10_000;
 /** The maximum time between two faults, in ms. */
 const calmMsMax = 8_000;
-/** How long messages are delayed before a partition, in ms. It exceeds the leader's margin. */
-const delayMs = 4_500;
+/**
+ * How long a grant is delayed, as a part of the lease. The delay exceeds the leader's margin, but
+ * ends before the stop signal is due.
+ */
+const delayFactor = 0.45;
+/** The time in which a node sends at least one request, in ms. */
+const requestMs = 1_200;
 /** How long a leader is paused, in ms. */
 const pauseMs = 9_000;
 
@@ -32,15 +40,21 @@ export class LeaseFaults {
   start(until: number): void {
     this.#until = until;
     this.#after(this.#random.between(2_000, calmMsMax), () => {
-      const durationMs = this.#random.pick(durationsMs);
-      this.#inject(durationMs);
+      const { machines, rows } = this.#cluster;
+      const busy = machines.filter(({ executor }) => executor.running().length > 0);
+      const node = this.#random.pick(busy.length > 0 ? busy : machines);
+      const leasesMs = node.executor
+        .running()
+        .map((id) => leaseDurationMs(rows.tasks.get(id)?.serviceLabels ?? {}) ?? 0);
+      const leaseMs = Math.max(defaultLeaseMs, ...leasesMs);
+      const durationMs = leaseMs * this.#random.pick(durationFactors);
+      this.#inject(node, durationMs, leaseMs * delayFactor);
       this.#after(durationMs, () => this.start(until));
     });
   }
 
-  #inject(durationMs: number): void {
+  #inject(node: Machine, durationMs: number, delayMs: number): void {
     const { machines, network, world } = this.#cluster;
-    const node = this.#random.pick(machines);
     const manager = this.#cluster.leader();
     const leader = manager === null ? node : this.#cluster.getMachine(manager);
     const faults: readonly (() => void)[] = [
@@ -64,11 +78,15 @@ export class LeaseFaults {
         this.#after(durationMs / 2, () => leader.start());
       },
       () => {
-        // The last grants arrive long after the leader has recorded them.
-        for (const { host } of machines) {
-          if (host !== node.host) network.stall(host, node.host, world.after(delayMs));
+        // The daemon is paused with a grant in its socket, and reads the grant much later.
+        for (const { host } of machines.filter((other) => other !== node)) {
+          network.stall(host, node.host, world.after(requestMs));
+          this.#after(requestMs - 1, () => {
+            node.pause(delayMs);
+            network.stall(node.host, host, world.after(2 * delayMs));
+          });
         }
-        this.#after(delayMs + 10, () => this.#partition([node], durationMs));
+        this.#after(requestMs + delayMs + 100, () => this.#partition([node], durationMs));
       },
       () => {
         // The leader resumes without knowing that it was deposed.

@@ -4,10 +4,11 @@ import type { Mutant } from "./mutants.ts";
 const pitfall = "two tasks of an exclusive service's slot never run at the same time";
 
 /**
- * Matches an overlap, and the violation that precedes most overlaps: a manager records the end of a
+ * Matches an overlap, and the violations that precede most overlaps: a manager records the end of a
  * task whose process is still running.
  */
-export const exclusiveViolation: RegExp = /exclusive tasks of \S+ overlap|but its process runs/;
+export const exclusiveViolation: RegExp =
+  /exclusive tasks of \S+ overlap|but its process runs|healthy task \S+ is stopped/;
 
 export const exclusiveMutants: readonly Mutant[] = [
   {

@@ -140,6 +140,7 @@ export const scenarios: readonly Scenario[] = [
     faults: ["one-way", "deaf-leader", "transfer", "clock-jump", "stop-daemon", "power-off"],
     faultIntervalMs: 25_000,
     faultMs: 180_000,
+    tasks: { ...base.tasks, unavailablePerMille: Math.min(base.tasks.unavailablePerMille, 20) },
     lossPerMilleMax: Math.min(base.lossPerMilleMax, 10),
   })),
   scenario("managers", "only managers and few requests, to focus on consensus", (base) => ({

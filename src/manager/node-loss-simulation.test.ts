@@ -11,6 +11,7 @@ import { placementController } from "./placement/placement.ts";
 import { type ClusterFixture, createClusterFixture } from "./testing/cluster-fixture.ts";
 import { createTestRandom } from "./testing/random.ts";
 import { testNode, testServiceSpec, testTaskSpec } from "./testing/rows.ts";
+import { firstServingTask, upgradedSwarmWith } from "./testing/silence-fixture.ts";
 
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
 
@@ -39,6 +40,14 @@ const replicated = (name: string, replicas: number, memoryBytes = 0) =>
     mode: { kind: "replicated", replicas },
     task: testTaskSpec({ reservations: { nanoCpus: 0, memoryBytes } }),
   });
+
+test.each([
+  ["30s", { afterMs: expect.closeTo(36_000, -3), reason: "" }],
+  ["wait", { afterMs: null, reason: expect.stringContaining("shoal node fence") }],
+])("the forecast for shoal.exclusive=%s includes its wait", async (mode, expected) => {
+  const cluster = await upgradedSwarmWith(testServiceSpec({ labels: { "shoal.exclusive": mode } }));
+  expect(await tried(cluster, firstServingTask(cluster).nodeId ?? "")).toMatchObject([expected]);
+});
 
 describe.each([1, 2, 3, 4])("seed %i", (seed) => {
   test("tasks move to the predicted nodes", async () => {

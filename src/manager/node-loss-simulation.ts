@@ -17,9 +17,11 @@ import { createStore } from "../store/store.ts";
 import type { ActionGroup, Committed, Store, StoreSnapshot } from "../store/types.ts";
 import { allocatorController } from "./allocator/allocator.ts";
 import { createControllerLoop } from "./controller-loop.ts";
+import { expiryWaitMs } from "./dispatcher/leases.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
 import { heartbeatScale, silenceTimeoutMs } from "./dispatcher/session.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
+import { hasLease, markStopped } from "./orchestrator/exclusive.ts";
 import { placementController } from "./placement/placement.ts";
 import { createSilenceController } from "./silence-controller.ts";
 
@@ -95,6 +97,12 @@ export async function simulateNodeLoss(
     const silence = { elapsedMs: 0, isMassOutage: false };
     write(lostNodes.map((node) => [updateRow("nodes", node, { state: "down", silence })]));
   });
+  for (const lostTask of lostTasks.filter(hasLease)) {
+    clock.wakeAt(after(options.now, expiryWaitMs(lostTask)), () => {
+      const task = store.view().table("tasks").get(lostTask.id);
+      if (task !== undefined) write([[markStopped(task, "lease expired", clock.now())]]);
+    });
+  }
   const end = after(options.now, simulatedMsMax);
   const isDone = () =>
     clock.now() > after(options.now, detectionMs) &&

@@ -20,6 +20,11 @@ const killMarginMs = 2_000;
 const expiryCheckMs = 250;
 const expiredReason = "lease expired: the node did not renew it";
 
+/** Returns how long after its last renewal a task's lease is certain to have expired, in ms. */
+export function expiryWaitMs(task: Task): number {
+  return (leaseDurationMs(task.serviceLabels) ?? 0) * clockRateMargin + killMarginMs;
+}
+
 export interface LeasesOptions {
   readonly store: Store;
   readonly writer: RowWriter;
@@ -119,8 +124,7 @@ export class Leases {
       leasedIds.add(task.id);
       const renewedAt = this.#renewedAt.get(task.id) ?? now;
       this.#renewedAt.set(task.id, renewedAt);
-      const waitMs = (leaseDurationMs(task.serviceLabels) ?? 0) * clockRateMargin + killMarginMs;
-      if (now >= after(renewedAt, waitMs)) this.#expire(task.id);
+      if (now >= after(renewedAt, expiryWaitMs(task))) this.#expire(task.id);
     }
     for (const id of this.#renewedAt.keys()) if (!leasedIds.has(id)) this.#renewedAt.delete(id);
     if (leasedIds.size === 0) return;

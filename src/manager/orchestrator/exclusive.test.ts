@@ -95,6 +95,17 @@ test.for<[string, Change]>([
   expect(running[0]?.id).not.toBe(task.id);
 });
 
+test("a rolling update still replaces one slot at a time", async () => {
+  const { cluster } = await setUp("wait", 3);
+  cluster.plan = { ...healthyPlan, stopMs: () => 2 * second };
+  cluster.updateService("web", exclusiveSpec("wait", 3, 1));
+  for (let step = 0; step < 150; step++) {
+    await cluster.clock.advance(100);
+    expect(servingTasks(cluster).length).toBeGreaterThanOrEqual(2);
+  }
+  expect(cluster.service("web").updateStatus?.state).toBe("completed");
+});
+
 test("an evicted task shows why it was stopped", async () => {
   const { cluster, task, nodeId } = await setUp("wait");
   setNodeSpec({ labels: { bad: "1" } })(cluster, nodeId);
