@@ -67,8 +67,10 @@ export interface PluginStore {
   install(plugin: Plugin): Promise<void>;
   save(plugin: Plugin): Promise<void>;
   remove(plugin: Plugin): Promise<void>;
-  /** Creates the socket directory and the shared mount, and detaches disconnected FUSE mounts. */
-  prepareRun(plugin: Plugin): Promise<void>;
+  /** Creates the socket directory and the shared mount. Returns the mounts that an earlier run left. */
+  prepareRun(plugin: Plugin): Promise<readonly string[]>;
+  /** Detaches those of the mounts whose FUSE process has exited. */
+  detachDisconnected(mountPoints: readonly string[]): Promise<void>;
   /** Removes the socket directory, and detaches the shared mount with the plugin's mounts in it. */
   cleanUpRun(plugin: Plugin): Promise<void>;
   /** Returns the last lines of the plugin's output. */

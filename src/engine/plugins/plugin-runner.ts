@@ -39,9 +39,20 @@ export class PluginRunner {
 
   /** Starts the plugin unless it is running, and waits until it accepts connections. */
   async start(plugin: Plugin, timeoutMs: number): Promise<void> {
+    const isRunning = (await this.#queryState(plugin))?.status === "running";
+    const leftoverMounts = isRunning ? [] : await this.#run(plugin);
+    try {
+      await this.#waitForSocket(plugin, timeoutMs);
+    } finally {
+      // Detach them only now, so that the plugin starts in the same state as under dockerd. rclone
+      // 1.60 hangs if it can restore a mount at startup.
+      await this.#options.store.detachDisconnected(leftoverMounts);
+    }
+  }
+
+  async #waitForSocket(plugin: Plugin, timeoutMs: number): Promise<void> {
     const { transport, store } = this.#options;
     const clock = monotonic(this.#options.clock);
-    if ((await this.#queryState(plugin))?.status !== "running") await this.#run(plugin);
     const deadline = clock.now() + timeoutMs;
     while (!(await transport.isListening(this.socketPath(plugin)))) {
       const state = await this.#queryState(plugin);
@@ -74,12 +85,13 @@ export class PluginRunner {
     await store.cleanUpRun(plugin);
   }
 
-  async #run(plugin: Plugin): Promise<void> {
+  /** Creates and starts the container. Returns the mounts that an earlier run left. */
+  async #run(plugin: Plugin): Promise<readonly string[]> {
     const { native, store, host, baseLayer, cgroupParent } = this.#options;
     const paths = store.paths(plugin);
     const spec = await buildPluginSpec(plugin, paths, host, cgroupParent);
     await this.#delete(plugin);
-    await store.prepareRun(plugin);
+    const leftoverMounts = await store.prepareRun(plugin);
     await native.call("run", {
       containerId: plugin.id,
       spec,
@@ -98,6 +110,7 @@ export class PluginRunner {
       seccomp: "unconfined",
       health: null,
     });
+    return leftoverMounts;
   }
 
   async #delete({ id }: Plugin): Promise<void> {

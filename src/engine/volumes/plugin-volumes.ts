@@ -85,6 +85,8 @@ export class PluginVolumes {
     if (known !== undefined && !matchesDriver(known.driver, driver)) {
       await this.#forgetIfDeleted(known);
     }
+    // Refuse before taking the name's lock, which a request to a hung plugin may hold.
+    if (driver !== "" && isLocalDriver(driver)) this.requireUnusedName(name);
     if (driver !== "") return !isLocalDriver(driver);
     if (isGenerated) return this.catalog.findKnown(name) !== undefined;
     return (await this.catalog.search(name)) !== undefined;

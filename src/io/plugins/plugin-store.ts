@@ -81,7 +81,11 @@ export function createPluginStore(dataRoot: string, execRoot: string): PluginSto
       const { socketDirectory, propagatedMount } = paths(plugin);
       await removeTree(socketDirectory);
       await mkdir(socketDirectory, { recursive: true, mode: 0o700 });
-      if (plugin.content.config.PropagatedMount !== "") await prepareSharedMount(propagatedMount);
+      if (plugin.content.config.PropagatedMount === "") return [];
+      return await prepareSharedMount(propagatedMount);
+    },
+    async detachDisconnected(mountPoints) {
+      for (const point of await findDisconnected(mountPoints)) await detach(point);
     },
     async cleanUpRun(plugin) {
       const { socketDirectory, propagatedMount } = paths(plugin);
@@ -104,8 +108,11 @@ async function removeUnusedContent(directory: string, plugin: Plugin | null): Pr
   }
 }
 
-/** Makes `directory` a shared mount, so that the plugin's mounts in it propagate to the host. */
-async function prepareSharedMount(directory: string): Promise<void> {
+/**
+ * Makes `directory` a shared mount, so that the plugin's mounts in it propagate to the host.
+ * Returns the mount points that it already contains.
+ */
+async function prepareSharedMount(directory: string): Promise<readonly string[]> {
   await mkdir(directory, { recursive: true, mode: 0o755 });
   const path = await realpath(directory);
   const points = (await mountsBelow(path)).map(({ point }) => point);
@@ -115,7 +122,7 @@ async function prepareSharedMount(directory: string): Promise<void> {
     await runProgram("mount", ["--make-private", "--", path], mountTimeoutMs);
   }
   await runProgram("mount", ["--make-shared", "--", path], mountTimeoutMs);
-  for (const point of await findDisconnected(points)) await detach(point);
+  return points.filter((point) => point !== path);
 }
 
 async function detach(point: string): Promise<void> {
