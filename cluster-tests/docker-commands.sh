@@ -329,7 +329,7 @@ expect 0 '^$' docker network prune -f --filter label=none
 refused 'secret not found: s1' --secret s1
 refused 'config not found: c1' --config c1
 refused "expanding hostname failed: template: .*can't evaluate field Nope" --hostname '{{.Nope}}'
-refused 'plugin "nope" not found' --mount type=volume,source=v1,target=/v,volume-driver=nope
+refused 'invalid option: "nope"' --mount type=volume,source=v1,target=/v,volume-opt=nope=1
 for kind in secret config; do
   expect 0 "$id" docker "$kind" create --label a=b "${kind}1" "$folder/see.sh"
   expect 1 "$kind ${kind}1 already exists" docker "$kind" create "${kind}1" "$folder/see.sh"

@@ -192,6 +192,16 @@ describe.skipIf(![...rclonePrograms, "/dev/fuse"].every(existsSync))(
       expect(await readFile(join(node.folder, "copy"), "utf8")).toBe("hello");
     });
 
+    test("an empty volume receives the image's files", async () => {
+      await docker(`${run} --name seed busybox cp /.dockerenv /tmp/seed`);
+      await docker("commit seed seeded");
+      const target = join(node.folder, "empty");
+      await mkdir(target);
+      await docker(`volume create -d files -o remote=${target} empty`);
+      await docker(`${run} --rm -v empty:/tmp seeded true`);
+      expect(existsSync(join(target, "seed"))).toBe(true);
+    });
+
     test("it is created, pushed, installed, configured and upgraded as a managed plugin", async () => {
       await docker(`plugin create ${remote} ${await writePluginDirectory()}`);
       await docker(`plugin push ${remote}`);

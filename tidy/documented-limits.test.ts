@@ -57,6 +57,9 @@ const constants: Readonly<Record<string, string>> = {
   Mounts: "model/spec-limits.ts#mountsMax",
   "Exposed ports": "api/limits.ts#containerPortsMax",
   "Name of a volume": "model/volume.ts#nameLengthMax",
+  "Volume plugins that a node reports": "engine/plugins/limits.ts#reportedDriversMax",
+  "Response of a volume plugin": "io/plugins/plugin-transport.ts#responseBytesMax",
+  "Configuration of a plugin": "model/plugin-config.ts#pluginConfigBytesMax",
   "Tag, labels and variables on a log line":
     "engine/containers/native-create.ts#logAttributesLengthMax",
   "Past events that a node keeps": "engine/event-log.ts#eventsMax",

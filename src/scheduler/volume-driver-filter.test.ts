@@ -10,7 +10,9 @@ function requireDriver(name: string) {
   const volume = { noCopy: false, subpath: "", labels: {}, driver: { name, options: {} } };
   const spec = aTaskSpec();
   const mounts = [aMount({ kind: "volume", source: "data", volume })];
-  return taskRequirements(aTask("task", { spec: { ...spec, container: { ...spec.container, mounts } } }));
+  return taskRequirements(
+    aTask("task", { spec: { ...spec, container: { ...spec.container, mounts } } }),
+  );
 }
 
 test.each<[string, Partial<NodeDescription>, string]>([

@@ -15,11 +15,36 @@ const copyTimeoutMs = 600_000;
  */
 export const imageMountName: RegExp = /^\.image-[A-Za-z0-9]{6}$/;
 
+/** Copies the content of `source` into `target`. `workDirectory` is available for temporary files. */
+type Copy = (source: string, target: string, workDirectory: string) => Promise<unknown>;
+
+const copyWithCp: Copy = (source, target) =>
+  runProgram("cp", ["-a", "--", `${source}/.`, `${target}/`], copyTimeoutMs);
+
+/**
+ * Copies through an archive. `cp -a` sets modes as ACLs, and fails on FUSE file systems that return
+ * an I/O error for them, such as rclone.
+ */
+export const copyWithTar: Copy = async (source, target, workDirectory) => {
+  const archive = join(workDirectory, "content.tar");
+  const options = [
+    "--numeric-owner",
+    "--xattrs",
+    "--xattrs-include=*",
+    "--force-local",
+    "-f",
+    archive,
+  ];
+  await runProgram("tar", ["-c", ...options, "-C", source, "."], copyTimeoutMs);
+  await runProgram("tar", ["-xp", ...options, "-C", target], copyTimeoutMs);
+};
+
 /** Populates a volume from an image. `root` is the directory that contains all volumes. */
 export async function fillVolume(
   root: string,
   name: string,
   request: PopulateRequest,
+  copy: Copy = copyWithCp,
 ): Promise<void> {
   const { directory, layers, path, copyMode } = request;
   const destination = await stat(directory);
@@ -38,7 +63,7 @@ export async function fillVolume(
     const source = await resolveWithin(await mountImage(layers, workDirectory), path);
     if (source !== null && (await stat(source)).isDirectory()) {
       await mkdir(marker, { recursive: true });
-      await runProgram("cp", ["-a", "--", `${source}/.`, `${directory}/`], copyTimeoutMs);
+      await copy(source, directory, workDirectory);
     }
     await removeIfEmpty(marker);
   } finally {

@@ -4,7 +4,7 @@ import { mkdir, realpath, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { PluginVolumeRecord, PluginVolumeStore } from "../../engine/plugins/plugin-host.ts";
 import { failure } from "../../lib/errors.ts";
-import { fillVolume, imageMountName } from "../containers/volume-fill.ts";
+import { copyWithTar, fillVolume, imageMountName } from "../containers/volume-fill.ts";
 import { volumeSubpath } from "../containers/volume-store.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { followWithin } from "../files/link-free-path.ts";
@@ -75,7 +75,7 @@ export function createPluginVolumeStore(dataRoot: string, execRoot: string): Plu
       }
       return false;
     },
-    populate: (name, request) => fillVolume(root, toFileName(name), request),
+    populate: (name, request) => fillVolume(root, toFileName(name), request, copyWithTar),
     findDisconnected,
   };
 }
