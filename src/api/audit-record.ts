@@ -37,6 +37,8 @@ export class AuditRecord {
   /** True if the request is audited even if it is allowed. Refusals are always audited. */
   readonly isRequired: boolean;
   principal: Principal | null = null;
+  /** The full ID of the task container that the request has been resolved to. */
+  containerId: string | null = null;
   readonly #audited: AuditedRequest;
   readonly #backend: Pick<Backend, "audit" | "access">;
   readonly #clock: Pick<Clock, "now">;
@@ -129,9 +131,11 @@ export class AuditRecord {
       getReference(match) || targetParameters.flatMap((name) => query.all(name))[0] || "";
     // A lookup can scan all tasks, which an unauthenticated client must not be able to cause.
     const isAuthenticated = this.principal !== null || getCredential(caller) === null;
-    const described = isAuthenticated
-      ? this.#backend.access.describe(match.route.resource, reference)
-      : null;
+    const { resource } = match.route;
+    // The name of a standalone container, such as `db`, can also be the prefix of a container ID.
+    const isAmbiguous = resource === "container" && !/\.|^[0-9a-f]{12}/.test(reference);
+    const lookup = this.containerId ?? (isAmbiguous ? "" : reference);
+    const described = isAuthenticated ? this.#backend.access.describe(resource, lookup) : null;
     return described ?? { name: reference, stack: "" };
   }
 }

@@ -169,6 +169,7 @@ export class RequestEntry {
     if (principal !== null && principal.user.spec.role !== "admin") {
       const { user } = principal;
       const id = this.#users.admit(request, match, user, !(exchange instanceof ServerResponse));
+      if (match.route.resource === "container") audit.containerId = id;
       if (match.route.path === "/containers/:id/exec") {
         const createExec = (exec: ExecRequest) => this.#users.createExec(user, id, exec);
         setScope(request, { ...scope, backend: scoped, createExec });
@@ -177,6 +178,7 @@ export class RequestEntry {
       reference = id;
     }
     const target = await this.#proxy.locate(match.route, reference);
+    if (target !== null && match.route.resource === "container") audit.containerId = target.id;
     // Only managers know the names of tasks, so the request continues with the container's ID.
     if (target !== null) request.url = replaceReference(request.url ?? "/", target.id);
     return { match: routes.match(request.method, request.url), node: target?.node ?? null };
