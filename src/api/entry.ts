@@ -45,8 +45,15 @@ export class RequestEntry {
     this.#users = new UserContainers(options.backend, this.#proxy);
   }
 
-  /** Handles all requests of `server`. `identify` returns the caller of a connection. */
-  attach(server: Server, identify: (socket: Socket) => Caller): void {
+  /** Handles all requests of `server`. `identifyConnection` returns the caller of a connection. */
+  attach(server: Server, identifyConnection: (socket: Socket) => Caller): void {
+    // Parsing a client certificate takes longer than most requests, so do it once.
+    const callers = new WeakMap<Socket, Caller>();
+    const identify = (socket: Socket): Caller => {
+      const caller = callers.get(socket) ?? identifyConnection(socket);
+      callers.set(socket, caller);
+      return caller;
+    };
     server.on("request", (request, response) =>
       this.handle(request, response, identify(request.socket)),
     );

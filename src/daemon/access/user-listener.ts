@@ -134,19 +134,13 @@ export class UserListener {
   }
 }
 
-/** Returns a function that identifies the caller of a connection. It verifies each certificate once. */
 function createIdentifier(authority: UserAuthority): (socket: TLSSocket) => Caller {
   const authorityKey = createPublicKey(authority.certificatePem);
-  const callers = new WeakMap<TLSSocket, Caller>();
-  return (socket) => {
-    const caller = callers.get(socket) ?? {
-      kind: "user",
-      address: socket.remoteAddress ?? "",
-      credential: readClientCredential(socket, authorityKey),
-    };
-    callers.set(socket, caller);
-    return caller;
-  };
+  return (socket) => ({
+    kind: "user",
+    address: socket.remoteAddress ?? "",
+    credential: readClientCredential(socket, authorityKey),
+  });
 }
 
 function isWildcard(host: string): boolean {
