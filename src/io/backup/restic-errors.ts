@@ -1,0 +1,74 @@
+/**
+ * Explains why restic failed. It matches the output, because restic 0.14 exits with code 1 for
+ * almost every failure.
+ */
+import { ShoalError } from "../../lib/errors.ts";
+
+export type ResticProblem = keyof typeof explanations | "other";
+
+const explanations = {
+  "not-installed": "restic is not installed on the node; install the package restic",
+  password: "wrong password: RESTIC_PASSWORD does not open the repository",
+  locked: "the repository is locked by another restic process",
+  full: "no space left on device",
+  incomplete: "the backup lacks files that could not be read",
+  missing: "the repository does not exist",
+} as const;
+/** The maximum length of restic's own text in an error message. */
+const detailLengthMax = 400;
+
+export class ResticError extends ShoalError {
+  readonly problem: ResticProblem;
+
+  /** `output` must not contain credentials. */
+  constructor(command: string, exitCode: number, output: string) {
+    const problem = classify(exitCode, output);
+    const detail = `restic ${command}: ${summarize(output) || `exit code ${exitCode}`}`;
+    super(
+      problem === "missing" ? "not-found" : "failed-precondition",
+      problem === "other" ? detail : `${explanations[problem]} (${detail})`,
+    );
+    this.problem = problem;
+  }
+}
+
+export function hasResticProblem(error: unknown, problem: ResticProblem): boolean {
+  return error instanceof ResticError && error.problem === problem;
+}
+
+function classify(exitCode: number, output: string): ResticProblem {
+  if (exitCode === 127) return "not-installed";
+  if (exitCode === 12 || output.includes("wrong password or no key found")) return "password";
+  if (exitCode === 11 || output.includes("repository is already locked")) return "locked";
+  if (output.includes("no space left on device")) return "full";
+  if (exitCode === 3) return "incomplete";
+  const isMissing = /unable to open config file.*(?:no such file|does not exist)/.test(output);
+  return exitCode === 10 || isMissing ? "missing" : "other";
+}
+
+/** Returns the distinct lines of the error output as one line, without stack traces. */
+function summarize(output: string): string {
+  const lines = output
+    .split("\n")
+    .filter((line) => !/^(?:\t|github\.com\/|main\.|runtime\.|golang\.org\/)/.test(line))
+    .map((line) =>
+      extractMessage(line)
+        .replace(/^Fatal: /, "")
+        .replace(/\s+/g, " ")
+        .trim(),
+    )
+    .filter((line) => line !== "");
+  const text = [...new Set(lines)].join("; ");
+  if (text.length <= detailLengthMax) return text;
+  return `${text.slice(0, detailLengthMax / 2)} ... ${text.slice(-detailLengthMax / 2)}`;
+}
+
+/** With `--json`, restic reports some errors as JSON objects. */
+function extractMessage(line: string): string {
+  try {
+    const { message, error, item } = JSON.parse(line);
+    return String(message ?? error?.message ?? (item ? `cannot read ${item}` : line));
+  } catch {
+    return line;
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Runs the real restic against repositories in a temporary directory. SHOAL_TEST_RESTIC selects
+ * another restic program.
+ */
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import type { VolumeFreeze } from "../../engine/volumes/freeze.ts";
+import { parseBackupRepository } from "../../model/backup-repository.ts";
+import type { BackupRequest } from "../../worker/backup/backup-store.ts";
+import { runConfined } from "./confined-process.ts";
+import { createResticStore } from "./restic-store.ts";
+
+const program = process.env["SHOAL_TEST_RESTIC"] ?? "restic";
+const root = mkdtempSync(join(process.env["SHOAL_TEST_DIRECTORY"] ?? tmpdir(), "shoal-restic-"));
+afterAll(() => rmSync(root, { recursive: true }));
+const { signal } = new AbortController();
+const store = createResticStore(join(root, "work"), program);
+const password = "correct horse";
+
+function shell(script: string, directory = root): string {
+  const env = { ...process.env, RESTIC_REPOSITORY: `${root}/repo`, RESTIC_PASSWORD: password };
+  return execFileSync("sh", ["-ec", script], { cwd: directory, env, encoding: "utf8" });
+}
+
+function aRepository(path = "repo", repositoryPassword = password) {
+  const text = `RESTIC_REPOSITORY=${root}/${path}\nRESTIC_PASSWORD=${repositoryPassword}`;
+  return parseBackupRepository("offsite", Buffer.from(text));
+}
+
+function aRequest(volumeName: string, overrides: Partial<BackupRequest> = {}): BackupRequest {
+  const directory = join(root, volumeName);
+  mkdirSync(directory, { recursive: true });
+  const freeze: VolumeFreeze = { signal, release: async () => ({ held: true }) };
+  return {
+    repository: aRepository(),
+    volumeName,
+    directory,
+    swarmId: "swarm1",
+    mode: "pause",
+    retention: null,
+    createsRepository: true,
+    quiesce: async () => freeze,
+    onProgress: () => {},
+    ...overrides,
+  };
+}
+
+function listAll(): string[] {
+  const snapshots: { hostname: string; tags?: string[] }[] = JSON.parse(
+    shell(`${program} snapshots --no-cache --json`),
+  );
+  return snapshots.map(({ hostname, tags }) => `${hostname} ${tags?.[0] ?? "untagged"}`);
+}
+
+test("a restore returns the state during the pause, and retention keeps other snapshots", async () => {
+  const request = aRequest("db", {
+    retention: { last: 1 },
+    quiesce: async () => {
+      shell("echo paused >file", request.directory);
+      return { signal, release: async () => ({ held: true }) };
+    },
+  });
+  shell(
+    `echo running >file; ln file hard; ln -s /etc/passwd link; mkfifo fifo; mkdir empty
+    chown 70:71 . file; chmod 700 .; chmod 4750 file`,
+    request.directory,
+  );
+  await store.backup({ ...request, quiesce: null, mode: "live" }, signal);
+  shell(`${program} backup --no-cache --quiet --host db db`);
+  const { snapshot, warning } = await store.backup(request, signal);
+  expect([warning, snapshot.mode]).toEqual([null, "pause"]);
+  expect(listAll()).toEqual(["db untagged", "db shoal"]);
+
+  const directory = join(root, "restored");
+  mkdirSync(directory);
+  await store.restore({ ...request, snapshot, directory }, signal);
+  const describeTree = "find . -printf '%p %y %m %U:%G %n %l\\n' | sort";
+  expect(shell(describeTree, directory)).toBe(shell(describeTree, request.directory));
+  expect(readFileSync(join(directory, "hard"), "utf8")).toBe("paused\n");
+});
+
+test("a pause that does not hold leaves no snapshot", async () => {
+  const release = async () => ({ held: false, reason: "container web was started" });
+  const request = aRequest("torn", { quiesce: async () => ({ signal, release }) });
+  await expect(store.backup(request, signal)).rejects.toThrow("container web was started");
+  expect(listAll().filter((line) => line.startsWith("torn"))).toEqual([]);
+});
+
+test.for<[string, Partial<BackupRequest>]>([
+  ["wrong password", { repository: aRepository("repo", "tr0ub4dor") }],
+  ["earlier backups does not exist", { repository: aRepository("gone"), createsRepository: false }],
+  ["the directory contains other files", { repository: aRepository("db") }],
+])("a backup fails with a reason: %s", async ([reason, overrides]) => {
+  await expect(store.backup(aRequest("db", overrides), signal)).rejects.toThrow(reason);
+});
+
+test("a program cannot follow a symlink out of the volume", async () => {
+  shell("mkdir outside linked; echo private >outside/file; ln -s $PWD/outside linked/directory");
+  const mount = { directory: join(root, "linked"), access: "ro" } as const;
+  const result = await runConfined({ argv: ["cat", "data/directory/file"], mount, signal });
+  expect(result.errorOutput).toContain("Too many levels of symbolic links");
+});

@@ -1,0 +1,32 @@
+/** The snapshots of a volume in a backup repository. */
+import type { InstantMs } from "../lib/clock.ts";
+
+export interface BackupSnapshot {
+  /** The ID that restic uses, as 64 hex digits. */
+  readonly id: string;
+  readonly time: InstantMs;
+  /** The total size of the files. Null if the snapshot does not record it. */
+  readonly sizeBytes: number | null;
+  /** The mode in which the snapshot was taken. */
+  readonly mode: string;
+}
+
+/** The progress of a running backup or restore. */
+export interface BackupProgress {
+  readonly bytesDone: number;
+  /** Zero while the total is unknown. */
+  readonly bytesTotal: number;
+}
+
+/**
+ * Selects from snapshots that are sorted by time. `at` is a snapshot's ID or its prefix, or the time
+ * at or before which the snapshot was taken. Null selects the newest snapshot.
+ */
+export function selectSnapshot(
+  snapshots: readonly BackupSnapshot[],
+  at: string | InstantMs | null,
+): BackupSnapshot | undefined {
+  if (typeof at === "string") return snapshots.find(({ id }) => id.startsWith(at));
+  // Times are displayed in whole seconds, and a displayed time must select its snapshot.
+  return snapshots.findLast(({ time }) => at === null || Math.floor(time / 1_000) * 1_000 <= at);
+}
