@@ -22,8 +22,8 @@ export interface SftpLocation {
   readonly knownHosts: string | null;
 }
 
-/** A larger secret would not fit into the environment of a process. */
-const secretBytesMax: number = 64 * 1024;
+/** The secret is sent to a node in one request, and is passed in the environment of a process. */
+const secretBytesMax: number = 16 * 1024;
 
 /** Other variables are refused, because some of them make restic run commands or read files. */
 const allowedVariables: readonly string[] = [
@@ -43,12 +43,13 @@ const credentialVariables = ["RESTIC_PASSWORD", "AWS_SECRET_ACCESS_KEY", "AWS_SE
 
 type Reject = (reason: string) => ShoalError;
 
-/** Throws ShoalError("invalid") if the content of the secret does not describe a repository. */
-export function parseBackupRepository(secretName: string, content: Uint8Array): BackupRepository {
+/** Parses the base64-encoded content of a secret. Throws ShoalError("invalid") if it is invalid. */
+export function parseBackupRepository(secretName: string, data: string): BackupRepository {
+  const content = Buffer.from(data, "base64");
   const reject: Reject = (reason) =>
     failure("invalid", `secret ${secretName} is not a valid backup secret: ${reason}`);
   if (content.length > secretBytesMax) throw reject(`it is larger than ${secretBytesMax} bytes`);
-  const all = parseVariables(new TextDecoder().decode(content), reject);
+  const all = parseVariables(content.toString(), reject);
   for (const name of ["RESTIC_REPOSITORY", "RESTIC_PASSWORD"]) {
     if (!all[name]) throw reject(`it does not set ${name}`);
   }
@@ -62,8 +63,8 @@ export function parseBackupRepository(secretName: string, content: Uint8Array): 
 }
 
 /** Returns true if a secret is meant to describe a repository, even if it is invalid. */
-export function namesBackupRepository(content: Uint8Array): boolean {
-  const text = new TextDecoder().decode(content.subarray(0, secretBytesMax));
+export function namesBackupRepository(data: string): boolean {
+  const text = Buffer.from(data.slice(0, 2 * secretBytesMax), "base64").toString();
   return /^[ \t]*(?:export[ \t]+)?RESTIC_REPOSITORY=/m.test(text);
 }
 

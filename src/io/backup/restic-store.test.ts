@@ -27,7 +27,7 @@ function shell(script: string, directory = root): string {
 
 function aRepository(path = "repo", repositoryPassword = password) {
   const text = `RESTIC_REPOSITORY=${root}/${path}\nRESTIC_PASSWORD=${repositoryPassword}`;
-  return parseBackupRepository("offsite", Buffer.from(text));
+  return parseBackupRepository("offsite", btoa(text));
 }
 
 function aRequest(volumeName: string, overrides: Partial<BackupRequest> = {}): BackupRequest {

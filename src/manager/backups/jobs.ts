@@ -1,0 +1,142 @@
+/** Creates the assignment for a backup job, and applies its progress and result to the row. */
+import { after, type InstantMs } from "../../lib/clock.ts";
+import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import type { Secret } from "../../model/secret.ts";
+import {
+  type BackupJob,
+  nextBackupTime,
+  readBackupPolicy,
+  type VolumeBackup,
+} from "../../model/volume-backup.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { Action, View } from "../../store/types.ts";
+import type {
+  AssignedBackup,
+  AssignedRestore,
+  BackupOutcome,
+  BackupReport,
+  RepositorySecret,
+} from "../../wire/backups.ts";
+import { reportedErrorLengthMax } from "../volumes/limits.ts";
+import { backupAttemptsMax, backupRetryMs } from "./limits.ts";
+
+export function findSecret(view: View, name: string): Secret | undefined {
+  for (const secret of view.table("secrets").by("name", name.toLowerCase())) return secret;
+  return undefined;
+}
+
+export function toRepositorySecret({ spec, contentOf }: Secret): RepositorySecret {
+  return { name: contentOf ?? spec.name, data: spec.data };
+}
+
+export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup | undefined {
+  const job = volume.backup?.job ?? null;
+  const secret = view.table("secrets").get(job?.secretId ?? "");
+  const [cluster] = view.table("clusters").all();
+  if (job?.copyId !== volume.copyId || secret === undefined || cluster === undefined) {
+    return undefined;
+  }
+  const { id, kind, mode, phase } = job;
+  return {
+    id,
+    kind,
+    mode,
+    phase,
+    secret: toRepositorySecret(secret),
+    swarmId: cluster.id,
+    retention: readBackupPolicy(volume.labels)?.retention ?? null,
+    // A repository that has vanished is usually on a disk that is not mounted.
+    createsRepository: volume.backup?.last?.secretId !== secret.id,
+    isStarted: job.progress !== null,
+  };
+}
+
+export function assignRestore(volume: ManagedVolume, view: View): AssignedRestore | undefined {
+  const source = volume.transfer?.restore;
+  const secret = view.table("secrets").get(source?.secretId ?? "");
+  if (source === undefined || secret === undefined) return undefined;
+  return { secret: toRepositorySecret(secret), snapshot: source.snapshot };
+}
+
+/** The fields of the report are not trusted, because any worker can send one. */
+export function storeBackupReport(
+  volume: ManagedVolume,
+  report: BackupReport,
+  nodeId: string,
+  now: InstantMs,
+): Action | null {
+  const { backup } = volume;
+  const job = backup?.job;
+  if (backup === undefined || job == null) return null;
+  if (job.id !== report.jobId || volume.nodeId !== nodeId) return null;
+  if (report.result != null) {
+    return updateRow("volumes", volume, { backup: finishJob(backup, job, report.result, now) });
+  }
+  const progress = {
+    bytesDone: toCount(report.progress?.bytesDone) ?? 0,
+    bytesTotal: toCount(report.progress?.bytesTotal) ?? 0,
+  };
+  const requestsStop = report.phase === "stopping" && job.phase === "running";
+  const changesPhase =
+    job.mode === "stop" && (requestsStop || (report.phase === "resumed" && job.phase !== "resumed"));
+  const phase = changesPhase ? { phase: report.phase, phaseStartedAt: now } : {};
+  if (!changesPhase && progress.bytesDone === job.progress?.bytesDone) return null;
+  return updateRow("volumes", volume, { backup: { ...backup, job: { ...job, ...phase, progress } } });
+}
+
+/** Ends a job with an error. Tasks that it has stopped start again. */
+export function failJob(
+  backup: VolumeBackup,
+  job: Pick<BackupJob, "id" | "kind" | "isScheduled">,
+  reason: string,
+  at: InstantMs,
+): VolumeBackup {
+  if (job.kind === "maintenance") return { ...backup, job: null, maintenance: { at, hasRun: true, error: reason } };
+  const count = (backup.failure?.count ?? 0) + 1;
+  const retryAt = job.isScheduled && count < backupAttemptsMax ? after(at, backupRetryMs) : null;
+  return { ...backup, job: null, failure: { jobId: job.id, reason, at, count, retryAt } };
+}
+
+/** Returns the time at which two scheduled backups after `from` have been missed. */
+export function computeOverdueTime(schedule: string, from: InstantMs): InstantMs | null {
+  return nextBackupTime(schedule, nextBackupTime(schedule, from));
+}
+
+function finishJob(
+  backup: VolumeBackup,
+  job: BackupJob,
+  result: BackupOutcome,
+  now: InstantMs,
+): VolumeBackup {
+  if (result.error !== null) return failJob(backup, job, toText(result.error), now);
+  if (job.kind === "maintenance") {
+    return { ...backup, job: null, maintenance: { at: now, hasRun: true, error: null } };
+  }
+  const snapshot = toSnapshot(result.snapshot, job);
+  if (snapshot === null) return failJob(backup, job, "the node reported no snapshot", now);
+  const warning = result.warning === null ? null : toText(result.warning);
+  return {
+    ...backup,
+    job: null,
+    failure: null,
+    overdueAt: computeOverdueTime(backup.schedule, now),
+    last: { jobId: job.id, secretId: job.secretId, snapshot, warning },
+  };
+}
+
+function toSnapshot(reported: BackupSnapshot | null, { mode }: BackupJob): BackupSnapshot | null {
+  const time = toCount(reported?.time);
+  const id = reported?.id;
+  if (time === null || Number.isNaN(new Date(time).getTime())) return null;
+  if (typeof id !== "string" || !/^[0-9a-f]{64}$/.test(id)) return null;
+  return { id, time: time as InstantMs, sizeBytes: toCount(reported?.sizeBytes), mode };
+}
+
+function toText(value: unknown): string {
+  return typeof value === "string" ? value.slice(0, reportedErrorLengthMax) : "unknown error";
+}
+
+function toCount(value: unknown): number | null {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= 0 ? value : null;
+}

@@ -1,0 +1,41 @@
+/** Describes the backups of a volume for `service explain` and `volume ls`. */
+import { featureLevels, hasLevel } from "../../model/feature-level.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { readBackupPolicy } from "../../model/volume-backup.ts";
+import type { View } from "../../store/types.ts";
+import { findSecret } from "./jobs.ts";
+
+/** Returns the reason why the volume's node cannot start a backup now, or null. */
+export function findBackupObstacle(volume: ManagedVolume, view: View): string | null {
+  if (volume.transfer !== null) return "the volume is being moved or restored";
+  if (volume.state !== "ready") return `the volume is ${volume.state}`;
+  const node = view.table("nodes").get(volume.nodeId ?? "");
+  if (node?.state !== "ready") return `node ${volume.nodeName} is ${node?.state ?? "removed"}`;
+  return hasLevel(node, featureLevels.storage)
+    ? null
+    : `node ${volume.nodeName} runs an earlier release`;
+}
+
+export function describeMissingSecret(name: string): string {
+  return `secret ${name} does not exist; create it with "docker secret create ${name} FILE"`;
+}
+
+/** Returns the problems of a volume's backups. */
+export function backupNotices({ name, labels, backup }: ManagedVolume, view: View): string[] {
+  const policy = readBackupPolicy(labels);
+  if (policy === null) return [];
+  const notices: string[] = [];
+  if (findSecret(view, policy.secretName) === undefined) {
+    notices.push(`volume ${name} is not backed up: ${describeMissingSecret(policy.secretName)}`);
+  }
+  if (backup?.failure != null) {
+    notices.push(`the last backup of volume ${name} failed: ${backup.failure.reason}`);
+  } else if (backup?.last?.warning != null) {
+    notices.push(`volume ${name} was backed up, but ${backup.last.warning}`);
+  }
+  if (backup?.maintenance.error != null) {
+    const subject = `pruning and checking the backups of volume ${name}`;
+    notices.push(`${subject} failed: ${backup.maintenance.error}`);
+  }
+  return notices;
+}

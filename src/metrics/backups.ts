@@ -1,0 +1,36 @@
+/** A manager's metrics for the backups of volumes. */
+import type { InstantMs } from "../lib/clock.ts";
+import type { VolumeBackup } from "../model/volume-backup.ts";
+import type { View } from "../store/types.ts";
+import { type Family, family, writeLabels } from "./text.ts";
+
+export function backupFamilies(view: View, now: InstantMs): readonly Family[] {
+  const volumes = [...view.table("volumes").all()].flatMap(({ name, backup }) =>
+    backup === undefined ? [] : [{ labels: writeLabels({ volume_name: name }), backup }],
+  );
+  const gauge = (name: string, help: string, read: (backup: VolumeBackup) => number) =>
+    family(
+      "gauge",
+      name,
+      help,
+      volumes.map(({ labels, backup }) => [labels, read(backup)]),
+    );
+  return [
+    gauge(
+      "shoal_volume_backup_last_success_timestamp_seconds",
+      "Time of the volume's last successful backup, or 0 if it has none.",
+      ({ last }) => (last?.snapshot.time ?? 0) / 1000,
+    ),
+    gauge(
+      "shoal_volume_backup_overdue",
+      "Whether two scheduled times have passed since the last successful backup.",
+      ({ overdueAt }) => Number(overdueAt !== null && overdueAt <= now),
+    ),
+    gauge(
+      "shoal_volume_backup_failed",
+      "Whether the last backup, removal of old snapshots, or prune and check has failed.",
+      ({ failure, last, maintenance }) =>
+        Number(failure !== null || last?.warning != null || maintenance.error !== null),
+    ),
+  ];
+}

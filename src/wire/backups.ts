@@ -1,0 +1,49 @@
+/** The parts of the volume messages that concern backups, and the request for a list of snapshots. */
+import type { BackupRetention } from "../model/backup-retention.ts";
+import type { BackupProgress, BackupSnapshot } from "../model/backup-snapshot.ts";
+import type { BackupJob } from "../model/volume-backup.ts";
+
+/** The secret that describes a repository. A node keeps it only in memory. */
+export interface RepositorySecret {
+  readonly name: string;
+  /** The content, base64-encoded. */
+  readonly data: string;
+}
+
+/** The job in the assignment of the node that has the volume. */
+export interface AssignedBackup extends Pick<BackupJob, "id" | "kind" | "mode" | "phase"> {
+  readonly secret: RepositorySecret;
+  readonly swarmId: string;
+  readonly retention: BackupRetention | null;
+  readonly createsRepository: boolean;
+  /** True if the node has reported progress. A daemon that does not know the job has restarted. */
+  readonly isStarted: boolean;
+}
+
+/** The source in the assignment of the node that restores a volume. */
+export interface AssignedRestore {
+  readonly secret: RepositorySecret;
+  readonly snapshot: BackupSnapshot;
+}
+
+/** The state of a job. Each report replaces the previous one. */
+export interface BackupReport {
+  readonly kind: "backup";
+  readonly jobId: string;
+  readonly phase: Exclude<BackupJob["phase"], "stopped">;
+  readonly progress: BackupProgress;
+  /** Null while the job runs. */
+  readonly result: BackupOutcome | null;
+}
+
+export interface BackupOutcome {
+  readonly error: string | null;
+  readonly snapshot: BackupSnapshot | null;
+  readonly warning: string | null;
+}
+
+/** A manager's request to a node. The response is a list of `BackupSnapshot`, oldest first. */
+export interface SnapshotsRequest {
+  readonly secret: RepositorySecret;
+  readonly volumeName: string;
+}
