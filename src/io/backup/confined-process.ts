@@ -46,6 +46,8 @@ export interface ConfinedCommand {
   /** Interrupts the program. The result then has a nonzero exit code. */
   readonly signal: AbortSignal;
   readonly onLine?: (line: string) => void;
+  /** Receives the end of the error output each time it grows. */
+  readonly onErrorOutput?: (text: string) => void;
   readonly onSpawn?: (pid: number) => void;
 }
 
@@ -71,6 +73,7 @@ export function runConfined(command: ConfinedCommand): Promise<ConfinedResult> {
   let errorOutput = "";
   child.stderr.setEncoding("utf8").on("data", (text: string) => {
     errorOutput = (errorOutput + text).slice(-errorOutputLengthMax);
+    command.onErrorOutput?.(errorOutput);
   });
   createInterface({ input: child.stdout }).on("line", (line) => onLine?.(line));
   let killTimer: NodeJS.Timeout | undefined;

@@ -3,6 +3,7 @@
  * almost every failure.
  */
 import { ShoalError } from "../../lib/errors.ts";
+import { type BackupRepository, redactCredentials } from "../../model/backup-repository.ts";
 
 export type ResticProblem = keyof typeof explanations | "other";
 
@@ -20,10 +21,10 @@ const detailLengthMax = 400;
 export class ResticError extends ShoalError {
   readonly problem: ResticProblem;
 
-  /** `output` must not contain credentials. */
-  constructor(command: string, exitCode: number, output: string) {
+  constructor(command: string, exitCode: number, output: string, repository: BackupRepository) {
     const problem = classify(exitCode, output);
-    const detail = `restic ${command}: ${summarize(output) || `exit code ${exitCode}`}`;
+    const summary = summarize(redactCredentials(repository, output));
+    const detail = `restic ${command}: ${summary || `exit code ${exitCode}`}`;
     super(
       problem === "missing" ? "not-found" : "failed-precondition",
       problem === "other" ? detail : `${explanations[problem]} (${detail})`,

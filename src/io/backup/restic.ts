@@ -6,7 +6,6 @@ import { setTimeout as delay } from "node:timers/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import {
   type BackupRepository,
-  redactCredentials,
   type SftpLocation,
 } from "../../model/backup-repository.ts";
 import type { BackupRetention } from "../../model/backup-retention.ts";
@@ -15,7 +14,7 @@ import { listDirectory } from "../files/own-files.ts";
 import { type ConfinedCommand, confinedRoot, dataName, runConfined } from "./confined-process.ts";
 import { hasResticProblem, ResticError } from "./restic-errors.ts";
 
-/** The timeout for listing snapshots. restic itself retries an unreachable server for 15 minutes. */
+/** The timeout for listing snapshots. */
 const listTimeoutMs = 45_000;
 /** How often, and at which interval, a command is retried while the repository is locked. */
 const lockRetriesMax = 4;
@@ -78,8 +77,21 @@ export class Restic {
   /** Lists the snapshots of a host that have `tag`, oldest first. It works in a locked repository. */
   async snapshots(host: string, tag: string, signal: AbortSignal): Promise<ResticSnapshot[]> {
     const args = ["snapshots", "--json", "--no-lock", `--host=${host}`, `--tag=${tag}`];
-    const limited = AbortSignal.any([signal, AbortSignal.timeout(listTimeoutMs)]);
-    const snapshots = await this.#readJson<ResticSnapshot[] | null>(args, limited);
+    const abort = new AbortController();
+    // restic 0.18 retries for 15 minutes, even if the bucket does not exist or the keys are wrong.
+    const onErrorOutput = (text: string) => {
+      const cause = [...text.matchAll(/Stat\(<config\/>\) returned error.*?: (.*)\n/g)][1]?.[1];
+      if (cause !== undefined) abort.abort(new Error(`unable to open config file: ${cause}`));
+    };
+    const limited = AbortSignal.any([signal, abort.signal]);
+    const timeout = new Error(`no response within ${listTimeoutMs / 1_000} seconds`);
+    const timer = setTimeout(() => abort.abort(timeout), listTimeoutMs);
+    let lastLine = "";
+    const onLine = (line: string) => (lastLine = line || lastLine);
+    await this.#run(args, { signal: limited, onLine, onErrorOutput }).finally(() =>
+      clearTimeout(timer),
+    );
+    const snapshots: ResticSnapshot[] | null = JSON.parse(lastLine);
     return (snapshots ?? []).sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
   }
 
@@ -166,12 +178,6 @@ export class Restic {
     }
   }
 
-  async #readJson<T>(args: readonly string[], signal: AbortSignal): Promise<T> {
-    let lastLine = "";
-    await this.#run(args, { signal, onLine: (line) => (lastLine = line || lastLine) });
-    return JSON.parse(lastLine);
-  }
-
   /** Runs a command that locks the repository, and retries it while another lock is in the way. */
   async #runWithLock(args: readonly string[], options: RunOptions): Promise<void> {
     const { signal } = options;
@@ -209,11 +215,9 @@ export class Restic {
       },
     });
     if (exitCode === 0) return;
-    const output = redactCredentials(repository, errorOutput);
     const { aborted, reason } = options.signal;
-    if (!aborted) throw new ResticError(args[0] ?? "", exitCode, output);
-    // The output often explains a timeout, for example with the errors that restic has retried.
-    throw new ResticError(args[0] ?? "", 1, `${errorMessage(reason)}\n${output}`);
+    const output = aborted ? errorMessage(reason) : errorOutput;
+    throw new ResticError(args[0] ?? "", exitCode, output, repository);
   }
 }
 

@@ -1,0 +1,29 @@
+# PostgreSQL with a nightly backup. Its volume follows the task when the node is drained.
+services:
+  db:
+    image: postgres:15
+    environment:
+      POSTGRES_PASSWORD_FILE: /run/secrets/postgres-password
+    secrets: [postgres-password]
+    volumes:
+      - db:/var/lib/postgresql/data
+    healthcheck:
+      test: [CMD, pg_isready, --host=127.0.0.1, --username=postgres]
+      interval: 2s
+      # Recovery after a restore replays the write-ahead log.
+      start_period: 5m
+    stop_signal: SIGINT
+    stop_grace_period: 1m
+
+volumes:
+  db:
+    labels:
+      shoal.volume: follow
+      shoal.backup: offsite
+      shoal.backup.schedule: "30 2 * * *"
+      shoal.backup.keep: 7d,4w,6m
+      shoal.backup.mode: pause
+
+secrets:
+  postgres-password:
+    external: true
