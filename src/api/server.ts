@@ -50,6 +50,7 @@ import { systemRoutes } from "./routes/system.ts";
 import { taskRoutes } from "./routes/tasks.ts";
 import { unsupportedRoutes } from "./routes/unsupported.ts";
 import { auditRoutes, quotaRoutes, userRoutes } from "./routes/users.ts";
+import { volumeBackupRoutes } from "./routes/volume-backups.ts";
 import { volumeRoutes } from "./routes/volumes.ts";
 import type { AcceptWebSocket } from "./upgrades.ts";
 import { apiVersion, parseApiVersion, productVersion, withoutVersion } from "./version.ts";
@@ -67,6 +68,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   serviceRoutes,
   placementRoutes,
   managedVolumeRoutes,
+  volumeBackupRoutes,
   taskRoutes,
   networkRoutes,
   imageRoutes,

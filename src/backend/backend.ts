@@ -21,6 +21,7 @@ import type {
 } from "./services.ts";
 import type { SwarmBackend } from "./swarm.ts";
 import type { DashboardBackend, SystemBackend } from "./system.ts";
+import type { VolumeBackupBackend } from "./volume-backups.ts";
 import type { VolumeBackend } from "./volumes.ts";
 
 /**
@@ -43,6 +44,7 @@ export interface Backend {
   readonly containers: ContainerBackend;
   readonly volumes: VolumeBackend;
   readonly managedVolumes: ManagedVolumeBackend;
+  readonly volumeBackups: VolumeBackupBackend;
   readonly plugins: PluginBackend;
   readonly taskContainers: TaskContainerLocator;
   readonly dashboard: DashboardBackend;

@@ -19,13 +19,14 @@ export function getVolume(cli: Cli, name: string): Promise<ManagedVolumeJson> {
 }
 
 /**
- * Prints the volume's notice whenever it changes, until `isDone` returns true. Ctrl-C stops the
+ * Prints the volume's notice, or the text from `describe`, whenever it changes, until `isDone` returns true. Ctrl-C stops the
  * wait with an error, but does not cancel the operation.
  */
 export async function watchVolume(
   cli: Cli,
   name: string,
   isDone: (volume: ManagedVolumeJson) => boolean,
+  describe: (volume: ManagedVolumeJson) => string = ({ Notice }) => Notice,
 ): Promise<ManagedVolumeJson> {
   let lastNotice = "";
   let respondedAt = cli.now();
@@ -39,10 +40,9 @@ export async function watchVolume(
     if (volume !== null) {
       respondedAt = cli.now();
       if (isDone(volume)) return volume;
-      if (volume.Notice !== "" && volume.Notice !== lastNotice) {
-        printLine(cli, escapeLine(volume.Notice));
-      }
-      lastNotice = volume.Notice;
+      const notice = describe(volume);
+      if (notice !== "" && notice !== lastNotice) printLine(cli, escapeLine(notice));
+      lastNotice = notice;
     }
     if (await pauseOrAbort(pollIntervalMs, cli.signal)) {
       const advice = `"shoal volume ls" shows its progress`;

@@ -28,6 +28,7 @@ import type { Random } from "../lib/random.ts";
 import { AutoJoin } from "../membership/auto-join.ts";
 import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
+import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import { AccessControl } from "./access/access-backend.ts";
 import { AuditLog } from "./access/audit-log.ts";
@@ -183,6 +184,7 @@ async function openNode(
     engine: serveManager,
     volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
+    snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
     beforeLeave: () => networks.leaveCluster(),
     onFatal,
   });

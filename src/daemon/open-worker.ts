@@ -2,6 +2,7 @@
  * Creates this node's worker agent on top of the engine and the node's networks. A new agent is
  * opened for each swarm that the node joins.
  */
+
 import type { Duplex } from "node:stream";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
@@ -14,12 +15,19 @@ import { openWorkerDb } from "../io/worker-db/worker-db.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import { Semaphore } from "../lib/semaphore.ts";
 import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts";
+import { parseBackupRepository } from "../model/backup-repository.ts";
+import type { BackupSnapshot } from "../model/backup-snapshot.ts";
 import type { Network } from "../model/network.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
+import type { SnapshotsRequest } from "../wire/backups.ts";
 import { clusterPaths } from "../wire/session.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor } from "../worker/engine-executor.ts";
+
+/** The maximum number of restic processes that list snapshots concurrently. */
+const listingsMax = 4;
 
 export interface WorkerOpener {
   /**
@@ -33,6 +41,8 @@ export interface WorkerOpener {
   refreshDescription(): void;
   /** Serves a connection from a node that copies a managed volume. */
   serveVolumeCopy(connection: Duplex, peerNodeId: string): void;
+  /** Lists the snapshots of a volume in a backup repository. */
+  listSnapshots(request: SnapshotsRequest): Promise<readonly BackupSnapshot[]>;
 }
 
 /** Nothing runs until the agent returned by openAgent() is started. */
@@ -58,7 +68,14 @@ export function createWorkerOpener(dependencies: {
     clock,
     log: log.child({ part: "volumes" }),
   });
+  const listings = new Semaphore(listingsMax);
   return {
+    listSnapshots: ({ secret, volumeName }) =>
+      listings.run(() => {
+        const repository = parseBackupRepository(secret.name, secret.data);
+        const { signal } = new AbortController();
+        return volumeHost.backups.store.snapshots(repository, volumeName, signal);
+      }),
     serveVolumeCopy: (connection, peerNodeId) =>
       volumeHost.serve(connection, peerNodeId, (name) => agent?.volumes.holder(name)),
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],

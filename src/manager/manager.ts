@@ -26,6 +26,7 @@ import { allocatorController } from "./allocator/allocator.ts";
 import { networkRemovalController } from "./allocator/network-removal.ts";
 import { nodeAddressController } from "./allocator/node-addresses.ts";
 import { handleAttachmentRequest } from "./attachments.ts";
+import { backupController } from "./backups/controller.ts";
 import type { CertificateAuthority, Identity } from "./ca/authority.ts";
 import { rootRotationController } from "./ca/root-rotation.ts";
 import type { Controller } from "./controller.ts";
@@ -105,6 +106,7 @@ class ClusterManager implements Manager {
       networkRemovalController,
       volumeDeclarationController,
       volumeController,
+      backupController,
       placementController,
       rebalanceController,
       createRolesController(() => raftMembers(this.raft)),

@@ -25,6 +25,7 @@ export function createClusterHandlers(options: {
   readonly engine: ClusterHandlers["engine"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
+  readonly snapshots: ClusterHandlers["snapshots"];
 }): Omit<ClusterHandlers, "access"> {
   function requireManager(): Manager {
     const manager = options.openedManager()?.manager;
@@ -77,6 +78,7 @@ export function createClusterHandlers(options: {
     engine: options.engine,
     volumeCopy: options.volumeCopy,
     networkCheck: options.networkCheck,
+    snapshots: options.snapshots,
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {
       const { raft, store } = requireManager();
       await raft.linearize();

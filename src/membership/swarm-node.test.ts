@@ -80,6 +80,7 @@ function open(dataRoot: string): SwarmNode {
     blobs: async () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
+    snapshots: async () => [],
     engine: () => {},
     onFatal: (error) => {
       throw error;

@@ -55,6 +55,7 @@ export interface SwarmNodeOptions
   readonly engine: ClusterHandlers["engine"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
+  readonly snapshots: ClusterHandlers["snapshots"];
   /**
    * Releases the swarm resources of standalone containers while the managers are still reachable.
    */
@@ -138,6 +139,7 @@ class DefaultSwarmNode implements SwarmNode {
         engine: options.engine,
         volumeCopy: options.volumeCopy,
         networkCheck: options.networkCheck,
+        snapshots: options.snapshots,
       }),
       changes: this.#changes,
       saves: new SerialQueue(),

@@ -11,6 +11,7 @@ import type { Service } from "../model/service.ts";
 import { taskStates } from "../model/task-state.ts";
 import type { RaftStatus } from "../raft/types.ts";
 import type { Change, TableName, View } from "../store/types.ts";
+import { backupFamilies } from "./backups.ts";
 import { type Family, family, gauge, histograms, writeLabels } from "./text.ts";
 
 export interface ManagerMetrics {
@@ -79,6 +80,7 @@ export function* managerFamilies(
     ...(yield* taskFamilies(view, metrics.now)),
     ...serviceFamilies(view, metrics.counts),
     yield* networkFamily(view),
+    ...backupFamilies(view, metrics.now),
     histograms(
       "swarm_dispatcher_scheduling_delay_seconds",
       "Time from a task's creation until it is running.",

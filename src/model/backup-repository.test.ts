@@ -6,7 +6,11 @@ const parse = (...lines: string[]) => parseBackupRepository("offsite", btoa(line
 const password = "RESTIC_PASSWORD=hunter2";
 
 test("a secret may have comments, exports, quotes and Windows line endings", () => {
-  const repository = parse("# note\r", "export RESTIC_REPOSITORY=/srv/a\r", "RESTIC_PASSWORD='a #$b'");
+  const repository = parse(
+    "# note\r",
+    "export RESTIC_REPOSITORY=/srv/a\r",
+    "RESTIC_PASSWORD='a #$b'",
+  );
   expect(repository).toEqual({
     location: { kind: "directory", path: "/srv/a" },
     variables: { RESTIC_REPOSITORY: "/srv/a", RESTIC_PASSWORD: "a #$b" },

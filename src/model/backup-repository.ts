@@ -2,6 +2,7 @@
  * Parses the secret that describes a restic repository. Error messages never contain its values.
  */
 import { failure, type ShoalError } from "../lib/errors.ts";
+import type { LabelParser } from "./label-parsers.ts";
 
 export interface BackupRepository {
   readonly location:
@@ -40,6 +41,11 @@ const allowedVariables: readonly string[] = [
   "SSH_KNOWN_HOSTS",
 ];
 const credentialVariables = ["RESTIC_PASSWORD", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
+
+export const backupSecretName: LabelParser<string> = {
+  expected: "the name of a secret that sets RESTIC_REPOSITORY and RESTIC_PASSWORD",
+  parse: (text) => (/^[a-zA-Z0-9][\w.-]{0,63}$/.test(text) ? text : undefined),
+};
 
 type Reject = (reason: string) => ShoalError;
 

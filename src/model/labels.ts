@@ -2,7 +2,10 @@
  * The table of all `shoal.*` labels. To add a label, add a row here and a row to docs/labels.md,
  * and read it with `readLabel`. In every key, `_` and `-` are interchangeable.
  */
+
 import { failure, type ShoalError } from "../lib/errors.ts";
+import { backupSecretName } from "./backup-repository.ts";
+import { type BackupRetention, backupRetention } from "./backup-retention.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import * as parse from "./label-parsers.ts";
 import type { Labels } from "./stored.ts";
@@ -43,6 +46,10 @@ const { secrets, stagedFailover } = featureLevels;
 interface LabelValues {
   affinity: readonly string[] | null;
   antiAffinity: readonly string[] | null;
+  backup: string | null;
+  backupKeep: BackupRetention | null;
+  backupMode: "pause" | "stop" | "live";
+  backupSchedule: string;
   build: string | null;
   dataWait: number | null;
   dependsOn: string | null;
@@ -79,6 +86,34 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.serviceNames,
     fallback: null,
     level: secrets,
+  }),
+  backup: label({
+    key: "shoal.backup",
+    targets: ["volume"],
+    parser: backupSecretName,
+    fallback: null,
+    level: featureLevels.storage,
+  }),
+  backupKeep: label({
+    key: "shoal.backup.keep",
+    targets: ["volume"],
+    parser: backupRetention,
+    fallback: null,
+    level: featureLevels.storage,
+  }),
+  backupMode: label({
+    key: "shoal.backup.mode",
+    targets: ["volume"],
+    parser: parse.oneOf("pause", "stop", "live"),
+    fallback: "pause",
+    level: featureLevels.storage,
+  }),
+  backupSchedule: label({
+    key: "shoal.backup.schedule",
+    targets: ["volume"],
+    parser: parse.text,
+    fallback: "30 2 * * *",
+    level: featureLevels.storage,
   }),
   build: label({
     key: "shoal.build",

@@ -2,8 +2,10 @@
  * A managed volume is a local volume whose location the managers record. Each copy of its data has
  * an ID, and only the copy that the row names may be mounted by a task.
  */
+
 import type { InstantMs } from "../lib/clock.ts";
 import type { Labels, Stored } from "./stored.ts";
+import { isStoppedForBackup, type RestoreSource, type VolumeBackup } from "./volume-backup.ts";
 
 export type ManagedVolumeState =
   /** The nodes are asked whether they already have a volume of this name. */
@@ -40,8 +42,9 @@ export interface OldCopy extends VolumeCopy {
  */
 export interface Transfer extends VolumeCopy {
   readonly id: string;
-  /** A move copies from the current node, and a promotion takes the standby copy. */
-  readonly kind: "move" | "promote";
+  /** A move copies from the current node, a promotion takes the standby copy, and a restore reads a snapshot. */
+  readonly kind: "move" | "promote" | "restore";
+  readonly restore?: RestoreSource;
   /**
    * In `copying`, tasks keep running while the target fills its copy. In `stopping`, the tasks stop.
    * In `last-pass`, which only a move has, the target copies the remaining changes.
@@ -108,6 +111,8 @@ export interface ManagedVolume extends Stored {
   readonly failures: readonly TransferFailure[];
   readonly oldCopies: readonly OldCopy[];
   readonly standby: Standby | null;
+  /** Absent unless the volume has the label `shoal.backup`. */
+  readonly backup?: VolumeBackup | undefined;
 }
 
 /** The copy of a managed volume that a task was placed on. */
@@ -139,6 +144,11 @@ export function newManagedVolume(
 /** Returns true if a transfer requires that no task uses the volume. */
 export function isClosedForTransfer({ transfer }: ManagedVolume): boolean {
   return transfer !== null && transfer.phase !== "copying";
+}
+
+/** Returns true if a transfer or a backup requires that no task uses the volume. */
+export function isClosed(volume: ManagedVolume): boolean {
+  return isClosedForTransfer(volume) || isStoppedForBackup(volume);
 }
 
 /** Returns the IDs of the nodes that have a copy of the volume or are receiving one. */

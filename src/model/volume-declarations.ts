@@ -1,5 +1,7 @@
 /** Finds and validates the managed volumes that the mounts of a service declare with labels. */
+
 import { failure, ShoalError } from "../lib/errors.ts";
+import { validateBackupLabels } from "./backup-policy.ts";
 import { expandVolumeName, type TemplateTask } from "./expand.ts";
 import {
   findLabel,
@@ -75,6 +77,7 @@ export function validateManagedVolume(
 ): void {
   if (!hasManagedLabel(labels)) return;
   validateLabelValues("volume", labels);
+  validateBackupLabels(labels);
   if (!["", "local", "default"].includes(driver)) {
     throw refusal(labels, `the volume uses the driver ${driver}, which stores the data itself`);
   }

@@ -21,6 +21,31 @@ export interface ManagedVolumeJson extends NodeReferenceJson {
   readonly Transfer: (NodeReferenceJson & { readonly ID: string; readonly Phase: string }) | null;
   readonly Failures: readonly { readonly TransferID: string; readonly Reason: string }[];
   readonly Standby: (NodeReferenceJson & { readonly TakenAt: string }) | null;
+  readonly Backup: VolumeBackupJson | null;
+}
+
+export interface SnapshotJson {
+  readonly ID: string;
+  readonly Time: string;
+  readonly Size: number | null;
+  readonly Mode: string;
+}
+
+export interface VolumeBackupJson {
+  readonly QueuedJobID: string | null;
+  readonly Job: {
+    readonly ID: string;
+    readonly Kind: "backup" | "maintenance";
+    readonly Phase: string;
+    readonly BytesDone: number;
+    readonly BytesTotal: number;
+  } | null;
+  readonly Last: {
+    readonly JobID: string;
+    readonly Snapshot: SnapshotJson;
+    readonly Warning: string;
+  } | null;
+  readonly Failure: { readonly JobID: string; readonly Reason: string } | null;
 }
 
 export interface StartedTransferJson {

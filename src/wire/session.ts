@@ -336,6 +336,8 @@ export const clusterPaths = {
    * NetworkCheckReply.
    */
   networkCheck: "/shoal/v1/network-check",
+  /** POST a SnapshotsRequest (see backups.ts) to any node, with a manager's certificate. */
+  snapshots: "/shoal/v1/snapshots",
   /**
    * POST an AttachmentRequest with any node's certificate, for that node's standalone containers.
    */

@@ -2,9 +2,11 @@
  * The messages about managed volumes. The leader sends each node the complete list of its
  * assignments, and the node reports the result of each. Both are idempotent.
  */
+
 import type { ManagedVolumeState, Transfer, TransferProgress } from "../model/managed-volume.ts";
 import type { Labels } from "../model/stored.ts";
 import type { ContainerSpec } from "../model/task.ts";
+import type { AssignedBackup, AssignedRestore, BackupReport } from "./backups.ts";
 
 interface NamedVolume {
   readonly volumeId: string;
@@ -33,6 +35,7 @@ export interface HolderAssignment extends NamedCopy {
   readonly isSealed: boolean;
   /** The nodes that may read the volume, each for one transfer or standby run. */
   readonly readers: readonly { readonly nodeId: string; readonly jobId: string }[];
+  readonly backup?: AssignedBackup | undefined;
 }
 /** The node fills the copy that will become the valid one. */
 export interface TargetAssignment extends NamedCopy {
@@ -43,6 +46,8 @@ export interface TargetAssignment extends NamedCopy {
   /** True for the last pass of a move. */
   readonly isFinal: boolean;
   readonly source: CopySource | null;
+  /** The source of a restore. It is absent if its secret has been removed. */
+  readonly restore?: AssignedRestore | undefined;
   readonly images: readonly Pick<ContainerSpec, "image" | "registryAuth">[];
 }
 /** The node updates a standby copy. */
@@ -103,6 +108,7 @@ export type AssignmentReport = { readonly volumeId: string } & (
       readonly error: string | null;
     }
   | { readonly kind: "set-aside"; readonly copyId: string }
+  | BackupReport
 );
 
 export type VolumeReport =

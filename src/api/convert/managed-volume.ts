@@ -1,7 +1,9 @@
 /** Converts a managed volume to the JSON of the /shoal/v1/volumes routes. */
+
 import type { ManagedVolumeView } from "../../backend/managed-volumes.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { formatTime } from "./time.ts";
+import { writeVolumeBackup } from "./volume-backup.ts";
 
 export function writeManagedVolume(described: ManagedVolumeView): object {
   const { volume, state, notice, services, nodeNames } = described;
@@ -35,6 +37,7 @@ export function writeManagedVolume(described: ManagedVolumeView): object {
       Reason: reason,
       At: formatTime(at),
     })),
+    Backup: writeVolumeBackup(volume),
     Standby:
       standby?.complete == null
         ? null

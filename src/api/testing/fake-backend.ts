@@ -12,7 +12,7 @@ import { fakeBuilds } from "./fake-builds.ts";
 import { fakeCluster } from "./fake-cluster.ts";
 import { fakeControl, fakeExecs, fakeFiles } from "./fake-containers.ts";
 import { fakeImages } from "./fake-images.ts";
-import { fakeManagedVolumes } from "./fake-managed-volumes.ts";
+import { fakeManagedVolumes, fakeVolumeBackups } from "./fake-managed-volumes.ts";
 import { fakePlugins } from "./fake-plugins.ts";
 import { fakeRegistry } from "./fake-registry.ts";
 import { type FakeState, ids, now } from "./fake-state.ts";
@@ -39,6 +39,7 @@ export function fakeBackend(state: FakeState): Backend {
     plugins: fakePlugins(record),
     ...fakeAccessControl(),
     managedVolumes: fakeManagedVolumes,
+    volumeBackups: fakeVolumeBackups,
     dashboard: {
       createSignInLink: async () => "http://192.0.2.1:8080/#link",
       signOutAll: async () => {},

@@ -1,5 +1,7 @@
 /** A backend without managed volumes, for API tests. */
+
 import type { ManagedVolumeBackend } from "../../backend/managed-volumes.ts";
+import type { VolumeBackupBackend } from "../../backend/volume-backups.ts";
 import { failure } from "../../lib/errors.ts";
 
 const notFound = (name: string) =>
@@ -13,4 +15,10 @@ export const fakeManagedVolumes: ManagedVolumeBackend = {
   cancel: notFound,
   adopt: notFound,
   forget: notFound,
+};
+
+export const fakeVolumeBackups: VolumeBackupBackend = {
+  backUp: notFound,
+  snapshots: notFound,
+  restore: notFound,
 };

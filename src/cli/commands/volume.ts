@@ -1,4 +1,5 @@
 /** `shoal volume` lists, moves and recovers the volumes that the managers track. */
+
 import { failure } from "../../lib/errors.ts";
 import type { ManagedVolumeJson, StartedTransferJson } from "../../specs/volume-types.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
@@ -11,6 +12,7 @@ import { humanDuration, humanSize, naturalOrder, timeAgo } from "../output/units
 import { getVolume, volumePath, waitForTransfer, watchVolume } from "../volume-transfer.ts";
 import { inspectFormatFlag, listFormatFlag, quietFlag } from "./common-flags.ts";
 import { forEach } from "./each.ts";
+import { backup, describeLastBackup, restore, snapshots } from "./volume-backup.ts";
 
 const detachFlag: FlagSpec = {
   name: "detach",
@@ -129,12 +131,15 @@ const forget: CommandSpec = {
 
 export const volumeCommands: readonly CommandSpec[] = [
   adopt,
+  backup,
   cancel,
   forget,
   inspect,
   ls,
   move,
   promote,
+  restore,
+  snapshots,
 ];
 
 function post<T>(cli: Cli, name: string, operation: string, node?: string): Promise<T> {
@@ -159,9 +164,10 @@ function layout(nowMs: number): ListLayout<ManagedVolumeJson> {
         value: ({ Standby }) =>
           Standby === null ? "" : `${Standby.Node}, ${timeAgo(Standby.TakenAt, nowMs)}`,
       },
+      LastBackup: { header: "LAST BACKUP", value: (volume) => describeLastBackup(volume, nowMs) },
       Notice: { header: "NOTICE", value: ({ Notice }) => Notice },
     },
-    table: ["Name", "Mode", "Node", "State", "Size", "Services", "Standby"],
+    table: ["Name", "Mode", "Node", "State", "Size", "Services", "Standby", "LastBackup"],
     quiet: "Name",
   };
 }

@@ -32,6 +32,7 @@ import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
 import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
 import { createStoreAccess, type RequestHooks } from "./store-access.ts";
+import { createVolumeBackupBackend } from "./volume-backups.ts";
 
 /**
  * How long `node rm` waits for a demotion in progress before it reports that the node is still a
@@ -60,6 +61,7 @@ export function createClusterBackend(
   | "services"
   | "placement"
   | "managedVolumes"
+  | "volumeBackups"
   | "tasks"
   | "networks"
   | "secrets"
@@ -184,6 +186,7 @@ export function createClusterBackend(
     services,
     placement,
     managedVolumes: createManagedVolumeBackend({ clock, random, change, read }),
+    volumeBackups: createVolumeBackupBackend({ swarm, clock, random, change, view }),
     tasks,
     networks,
     ...secretAndConfigBackends,

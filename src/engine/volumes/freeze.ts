@@ -211,7 +211,8 @@ class ActiveFreeze implements VolumeFreeze {
   }
 }
 
-function canWrite({ mounts }: Container, volumeName: string): boolean {
+/** Returns true if the container mounts the volume with write access. */
+export function canWrite({ mounts }: Container, volumeName: string): boolean {
   return mounts.some(
     ({ kind, source, readOnly }) => kind === "volume" && source === volumeName && !readOnly,
   );

@@ -4,10 +4,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import {
-  type BackupRepository,
-  type SftpLocation,
-} from "../../model/backup-repository.ts";
+import type { BackupRepository, SftpLocation } from "../../model/backup-repository.ts";
 import type { BackupRetention } from "../../model/backup-retention.ts";
 import type { BackupProgress } from "../../model/backup-snapshot.ts";
 import { listDirectory } from "../files/own-files.ts";

@@ -16,6 +16,8 @@ import {
 import { WebSocket } from "ws";
 import { type ErrorCode, errorMessage, failure } from "../../lib/errors.ts";
 import type { Identity } from "../../manager/ca/authority.ts";
+import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
+import type { SnapshotsRequest } from "../../wire/backups.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { connectTimeoutMs, messageBytesMax, requestTimeoutMs } from "../../wire/limits.ts";
 import type { NodeRights, NodeRightsReply } from "../../wire/node-rights.ts";
@@ -37,6 +39,8 @@ import { createWebSocketChannel } from "./ws-channel.ts";
 
 /** The idle time after which TCP keepalive probes start on a connection to a node's API. */
 const keepAliveMs = 5_000;
+/** It is longer than the time that a node gives restic for listing snapshots. */
+const snapshotsTimeoutMs = 60_000;
 
 /**
  * Keeps blob connections open. A node that is waiting for a blob polls several peers each second,
@@ -173,6 +177,25 @@ export async function requestNetworkCheck(
   return (await requestJson(options, request, `asking ${address}`)) as NetworkCheckReply;
 }
 
+/** Requests a list of snapshots from node `nodeId`, which receives the repository's secret. */
+export async function requestSnapshots(
+  address: string,
+  identity: TlsIdentity,
+  nodeId: string,
+  request: SnapshotsRequest,
+  operation: string,
+): Promise<readonly BackupSnapshot[]> {
+  const options = {
+    ...clientOptions(identity, null),
+    ...splitAddress(address),
+    checkServerIdentity: requireNodeCertificate(nodeId),
+    path: clusterPaths.snapshots,
+    method: "POST",
+    timeout: snapshotsTimeoutMs,
+  };
+  return (await requestJson(options, request, operation)) as readonly BackupSnapshot[];
+}
+
 /** Opens a session with the manager at `address`. `timeoutFactor` scales the handshake timeout. */
 export async function openSession(
   address: string,
@@ -244,10 +267,7 @@ export async function openEngineConnection(
   return await new Promise((resolve, reject) => {
     const outgoing = request({
       ...clientOptions(identity, null),
-      checkServerIdentity: (_host: string, certificate: PeerCertificate) =>
-        parsePeerIdentity(certificate)?.nodeId === nodeId
-          ? undefined
-          : failure("unavailable", "another node has this address now"),
+      checkServerIdentity: requireNodeCertificate(nodeId),
       host,
       port,
       path,
@@ -397,6 +417,14 @@ function getSecureContext(identity: TlsIdentity): SecureContext {
   const context = contexts.get(identity) ?? createSecureContext({ ca, cert, key });
   contexts.set(identity, context);
   return context;
+}
+
+/** Returns a check that rejects every server except the node `nodeId`. */
+function requireNodeCertificate(nodeId: string) {
+  return (_host: string, certificate: PeerCertificate): Error | undefined =>
+    parsePeerIdentity(certificate)?.nodeId === nodeId
+      ? undefined
+      : failure("unavailable", "another node has this address now");
 }
 
 /** Rejects a server whose certificate belongs to this cluster but not to a manager. */

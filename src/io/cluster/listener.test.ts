@@ -92,6 +92,7 @@ beforeAll(async () => {
       isLastKnownKey: () => false,
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      snapshots: async () => [],
       engine: () => {},
       relay: (socket) => socket.close(),
       nodeRights: async () => ({}),

@@ -47,6 +47,8 @@ export interface ClusterHandlers {
   attachments(body: unknown, peer: Identity): Promise<unknown>;
   /** Tests this node's connectivity to other nodes on behalf of a manager. */
   networkCheck(body: unknown): Promise<unknown>;
+  /** Lists the snapshots in a backup repository on behalf of a manager. */
+  snapshots(body: unknown): Promise<unknown>;
   /** Accepts the session of a node's agent. */
   session(socket: WebSocket, peer: Identity, address: string): void;
   /** Accepts the connection over which a follower relays its nodes' sessions. */
@@ -89,6 +91,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.renew]: "node",
   [clusterPaths.attachments]: "node",
   [clusterPaths.networkCheck]: "manager",
+  [clusterPaths.snapshots]: "manager",
   [clusterPaths.session]: "node",
   [clusterPaths.raft]: "raft",
   [clusterPaths.relay]: "manager",
@@ -309,6 +312,9 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.networkCheck) {
       return reply(response, 200, await handlers.networkCheck(await readBody(request)));
+    }
+    if (path === clusterPaths.snapshots) {
+      return reply(response, 200, await handlers.snapshots(await readBody(request)));
     }
     if (path === clusterPaths.logs) return await this.#writeLogs(response, query);
     throw failure(

@@ -186,6 +186,7 @@ async function open(
       isLastKnownKey: () => false,
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      snapshots: async () => [],
       engine: () => {},
       relay: () => {},
       nodeRights: async () => ({}),

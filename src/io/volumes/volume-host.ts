@@ -1,6 +1,9 @@
 /** Implements the VolumeHost with the engine's volumes, a store of copies, and rsync over the cluster port. */
+
+import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import type { Engine } from "../../engine/engine.ts";
+import { canWrite } from "../../engine/volumes/freeze.ts";
 import type { TaskImages } from "../../image/format/task-images.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -15,7 +18,10 @@ import type {
   StandbyAssignment,
   TargetAssignment,
 } from "../../wire/volumes.ts";
+import type { BackupHost } from "../../worker/backup/backup-jobs.ts";
 import type { VolumeHost, VolumeInventory } from "../../worker/volumes/volume-host.ts";
+import { createResticStore } from "../backup/restic-store.ts";
+import { restoreInto } from "../backup/restore.ts";
 import { createVolumeStore } from "../containers/volume-store.ts";
 import { diskUsage } from "./child-process.ts";
 import { type CopySession, checkSpace, copyPass, frozenPass } from "./copy-client.ts";
@@ -29,7 +35,7 @@ const livePassesMax = 3;
 const shortPassMs = 2_000;
 
 export interface DiskVolumeHostOptions {
-  readonly engine: Pick<Engine, "volumes" | "freezer" | "events">;
+  readonly engine: Pick<Engine, "volumes" | "freezer" | "events" | "list">;
   readonly images: TaskImages;
   readonly dataRoot: string;
   readonly execRoot: string;
@@ -39,6 +45,7 @@ export interface DiskVolumeHostOptions {
 }
 
 export class DiskVolumeHost implements VolumeHost {
+  readonly backups: BackupHost;
   readonly #options: DiskVolumeHostOptions;
   readonly #copies: CopyStore;
   readonly #local: LocalVolumes;
@@ -49,6 +56,18 @@ export class DiskVolumeHost implements VolumeHost {
     this.#copies = new CopyStore(dataRoot);
     const disk = { store: createVolumeStore(dataRoot), copies: this.#copies };
     this.#local = new LocalVolumes({ volumes: engine.volumes, ...disk, clock, log });
+    this.backups = {
+      store: createResticStore(join(dataRoot, "restic")),
+      freezer: engine.freezer,
+      findDirectory: async ({ name, copyId }) => {
+        await this.verify(name, copyId);
+        return engine.volumes.get(name).mountpoint;
+      },
+      listWriters: async (name) =>
+        (await engine.list())
+          .filter((container) => container.state === "running" && canWrite(container, name))
+          .map((container) => container.name),
+    };
   }
 
   /** Serves a connection from a node that copies a volume. */
@@ -101,6 +120,12 @@ export class DiskVolumeHost implements VolumeHost {
     if (kind === "promote") {
       if (await this.#copies.isComplete(copyId)) return;
       throw failure("not-found", "the standby copy has vanished from its node");
+    }
+    if (kind === "restore") {
+      const directory = join(await this.#copies.open(copyId), "_data");
+      const onBytes = (bytes: number) => onProgress({ pass: 1, bytes });
+      await restoreInto(this.backups.store, assignment.restore, directory, onBytes, signal);
+      return await this.#complete(assignment);
     }
     if (source === null) throw failure("not-found", "the source node has left the swarm");
     const session = await this.#openSession(assignment, transferId, source, signal);

@@ -12,6 +12,11 @@ import { ownsLabels } from "./visibility.ts";
 const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   affinity: "free",
   antiAffinity: checkAntiAffinity,
+  // A backup secret names a directory of the node, or a server to which the node connects.
+  backup: "admin",
+  backupKeep: "admin",
+  backupMode: "admin",
+  backupSchedule: "admin",
   build: "admin",
   dataWait: "free",
   dependsOn: "free",

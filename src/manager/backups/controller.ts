@@ -6,13 +6,11 @@ import { after, type InstantMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
+import { type BackupPolicy, nextBackupTime, readBackupPolicy } from "../../model/backup-policy.ts";
 import { isClosedForTransfer, type ManagedVolume } from "../../model/managed-volume.ts";
 import {
   type BackupJob,
-  type BackupPolicy,
   isStoppedForBackup,
-  nextBackupTime,
-  readBackupPolicy,
   type VolumeBackup,
 } from "../../model/volume-backup.ts";
 import { updateRow } from "../../store/actions.ts";

@@ -1,14 +1,10 @@
 /** Creates the assignment for a backup job, and applies its progress and result to the row. */
 import { after, type InstantMs } from "../../lib/clock.ts";
+import { nextBackupTime, readBackupPolicy } from "../../model/backup-policy.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Secret } from "../../model/secret.ts";
-import {
-  type BackupJob,
-  nextBackupTime,
-  readBackupPolicy,
-  type VolumeBackup,
-} from "../../model/volume-backup.ts";
+import type { BackupJob, VolumeBackup } from "../../model/volume-backup.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type {
@@ -79,10 +75,13 @@ export function storeBackupReport(
   };
   const requestsStop = report.phase === "stopping" && job.phase === "running";
   const changesPhase =
-    job.mode === "stop" && (requestsStop || (report.phase === "resumed" && job.phase !== "resumed"));
+    job.mode === "stop" &&
+    (requestsStop || (report.phase === "resumed" && job.phase !== "resumed"));
   const phase = changesPhase ? { phase: report.phase, phaseStartedAt: now } : {};
   if (!changesPhase && progress.bytesDone === job.progress?.bytesDone) return null;
-  return updateRow("volumes", volume, { backup: { ...backup, job: { ...job, ...phase, progress } } });
+  return updateRow("volumes", volume, {
+    backup: { ...backup, job: { ...job, ...phase, progress } },
+  });
 }
 
 /** Ends a job with an error. Tasks that it has stopped start again. */
@@ -92,7 +91,8 @@ export function failJob(
   reason: string,
   at: InstantMs,
 ): VolumeBackup {
-  if (job.kind === "maintenance") return { ...backup, job: null, maintenance: { at, hasRun: true, error: reason } };
+  if (job.kind === "maintenance")
+    return { ...backup, job: null, maintenance: { at, hasRun: true, error: reason } };
   const count = (backup.failure?.count ?? 0) + 1;
   const retryAt = job.isScheduled && count < backupAttemptsMax ? after(at, backupRetryMs) : null;
   return { ...backup, job: null, failure: { jobId: job.id, reason, at, count, retryAt } };

@@ -2,6 +2,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { readBackupPolicy } from "../../model/backup-policy.ts";
 import { namesBackupRepository, parseBackupRepository } from "../../model/backup-repository.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
@@ -9,14 +10,20 @@ import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume
 import type { Node } from "../../model/node.ts";
 import type { Secret } from "../../model/secret.ts";
 import { isVolumeName } from "../../model/volume.ts";
-import { type RestoreSource, readBackupPolicy } from "../../model/volume-backup.ts";
+import type { RestoreSource } from "../../model/volume-backup.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { lookUp } from "../control/lookup.ts";
 import { requireNoTransfer } from "../control/volumes.ts";
 import { requireLevel } from "../feature-levels.ts";
 import { managedVolumesMax } from "../volumes/limits.ts";
-import { findVolume, nodeName, requireVolume, servicesUsing, taskVolumes } from "../volumes/lookup.ts";
+import {
+  findVolume,
+  nodeName,
+  requireVolume,
+  servicesUsing,
+  taskVolumes,
+} from "../volumes/lookup.ts";
 import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volumes/targets.ts";
 import { newTransfer } from "../volumes/transfers.ts";
 import { withSchedule } from "./controller.ts";
@@ -96,7 +103,7 @@ export function chooseListingNode(
 /** Returns the node that receives a restored volume. Throws if the volume cannot be restored there. */
 export function chooseRestoreNode(
   view: View,
-  name: string,
+  { name, sourceName }: { readonly name: string; readonly sourceName: string },
   reference: string | null,
   now: InstantMs,
 ): Node {
@@ -108,14 +115,16 @@ export function chooseRestoreNode(
     volume === undefined
       ? { volumes: [], tasks: [] }
       : findGroup(volume, findVolumeUsers(view), view);
-  const holder = view.table("nodes").get(volume?.nodeId ?? "");
+  // A new volume is created next to its source, whose node can reach the repository.
+  const holder = view.table("nodes").get((volume ?? findVolume(view, sourceName))?.nodeId ?? "");
   const isHolderUsable = holder?.state === "ready" && holder.spec.availability === "active";
   // A task that also mounts a volume that was restored earlier can run only on that volume's node.
   const linked = findLinkedVolume(volume, view);
   const nodeId =
     reference !== null
       ? lookUp(view, "nodes", reference).id
-      : (linked?.nodeId ?? (isHolderUsable ? holder.id : chooseTarget(group, () => true, view, now)));
+      : (linked?.nodeId ??
+        (isHolderUsable ? holder.id : chooseTarget(group, () => true, view, now)));
   if (nodeId === null) throw refusal("restore", name, "no node can run its tasks");
   const problem =
     linked !== undefined && linked.nodeId !== nodeId
@@ -134,7 +143,7 @@ export function startRestore(
   random: Random,
 ): { readonly group: ActionGroup; readonly transferId: string } {
   const { name } = target;
-  const { id: nodeId } = chooseRestoreNode(view, name, target.nodeId, now);
+  const { id: nodeId } = chooseRestoreNode(view, { name, sourceName: name }, target.nodeId, now);
   const volume = findVolume(view, name);
   const tasks = volume === undefined ? [] : (findVolumeUsers(view).get(volume.id) ?? []);
   const fields = { id: random.id(), kind: "restore", nodeId, copyId: random.id() } as const;

@@ -1,7 +1,8 @@
 /** Describes the backups of a volume for `service explain` and `volume ls`. */
+
+import { readBackupPolicy } from "../../model/backup-policy.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
-import { readBackupPolicy } from "../../model/volume-backup.ts";
 import type { View } from "../../store/types.ts";
 import { findSecret } from "./jobs.ts";
 

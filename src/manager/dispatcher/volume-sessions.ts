@@ -27,6 +27,7 @@ const reportKinds: readonly unknown[] = [
   "target",
   "standby",
   "set-aside",
+  "backup",
 ];
 
 export interface VolumeSessionsOptions {

@@ -1,5 +1,5 @@
 /** Determines which services must be reconciled after a change. */
-import { isClosedForTransfer, type ManagedVolume } from "../../model/managed-volume.ts";
+import { isClosed, type ManagedVolume } from "../../model/managed-volume.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import { isSticky } from "../../model/placement-labels.ts";
 import type { ServiceMode } from "../../model/service.ts";
@@ -121,7 +121,7 @@ function* servicesAffectedByVolume(
 ): Iterable<string> {
   if (before?.nodeId == null) return;
   const isSameCopy = after?.copyId === before.copyId;
-  if (isSameCopy && isClosedForTransfer(after) === isClosedForTransfer(before)) return;
+  if (isSameCopy && isClosed(after) === isClosed(before)) return;
   for (const { serviceId, spec } of view.table("tasks").by("node", before.nodeId)) {
     if (spec.container.mounts.length === 0) continue;
     if (view.table("services").get(serviceId)?.spec.mode.kind === mode) yield serviceId;

@@ -1,7 +1,9 @@
 /** Computes the volume assignments of a node from the rows. */
+
 import type { ManagedVolume, Transfer } from "../../model/managed-volume.ts";
 import type { View } from "../../store/types.ts";
 import type { CopySource, OldAssignment, VolumeAssignment } from "../../wire/volumes.ts";
+import { assignBackup, assignRestore } from "../backups/jobs.ts";
 
 export function volumeAssignments(view: View, nodeId: string): readonly VolumeAssignment[] {
   const volumes = view.table("volumes");
@@ -9,7 +11,7 @@ export function volumeAssignments(view: View, nodeId: string): readonly VolumeAs
     ({ id: volumeId, name }): VolumeAssignment => ({ role: "probe", volumeId, name }),
   );
   const own = [...volumes.by("node", nodeId)].flatMap((volume) => [
-    ...holderAssignments(volume, nodeId),
+    ...holderAssignments(volume, nodeId, view),
     ...targetAssignments(volume, nodeId, view),
     ...standbyAssignments(volume, nodeId, view),
     ...oldAssignments(volume, nodeId),
@@ -17,7 +19,11 @@ export function volumeAssignments(view: View, nodeId: string): readonly VolumeAs
   return [...probes, ...own];
 }
 
-function holderAssignments(volume: ManagedVolume, nodeId: string): readonly VolumeAssignment[] {
+function holderAssignments(
+  volume: ManagedVolume,
+  nodeId: string,
+  view: View,
+): readonly VolumeAssignment[] {
   if (volume.nodeId !== nodeId) return [];
   const { id: volumeId, name, copyId, state, labels, transfer, standby } = volume;
   const readers = [];
@@ -25,8 +31,9 @@ function holderAssignments(volume: ManagedVolume, nodeId: string): readonly Volu
   if (standby?.runId != null && standby.spare !== null) {
     readers.push({ nodeId: standby.spare.nodeId, jobId: standby.runId });
   }
-  const isSealed = transfer?.phase === "last-pass";
-  return [{ role: "holder", volumeId, name, copyId, state, labels, isSealed, readers }];
+  const isSealed = transfer?.phase === "last-pass" || volume.backup?.job?.phase === "stopped";
+  const backup = assignBackup(volume, view);
+  return [{ role: "holder", volumeId, name, copyId, state, labels, isSealed, readers, backup }];
 }
 
 function targetAssignments(
@@ -41,7 +48,8 @@ function targetAssignments(
   const isFinal = phase === "last-pass";
   const source = kind === "move" ? findSource(volume, view) : null;
   const images = isFinal ? [] : listImages(transfer, view);
-  const job = { transferId, kind, labels, isFinal, source, images };
+  const restore = assignRestore(volume, view);
+  const job = { transferId, kind, labels, isFinal, source, images, restore };
   return [{ role: "target", volumeId, name, copyId, ...job }];
 }
 

@@ -1,11 +1,7 @@
 /** Relates tasks and services to the managed volumes that they mount. */
 import { failure } from "../../lib/errors.ts";
 import type { TemplateTask } from "../../model/expand.ts";
-import {
-  isClosedForTransfer,
-  type ManagedVolume,
-  type VolumeBinding,
-} from "../../model/managed-volume.ts";
+import { isClosed, type ManagedVolume, type VolumeBinding } from "../../model/managed-volume.ts";
 import type { Service } from "../../model/service.ts";
 import type { Mount, Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -59,7 +55,7 @@ export function mustReleaseVolume(task: Task, view: View): boolean {
   if (task.volumes?.some(isStale) === true) return true;
   return taskVolumes(task, view).some((volume) =>
     volume.nodeId === task.nodeId
-      ? isClosedForTransfer(volume)
+      ? isClosed(volume)
       : // A task that started before the volume was managed has no binding.
         volume.oldCopies.some(({ nodeId }) => nodeId === task.nodeId),
   );

@@ -1,9 +1,11 @@
 /** Converts the volume reports of nodes into row updates. A report about an outdated assignment is ignored. */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type { AssignmentReport, ProbeResult } from "../../wire/volumes.ts";
+import { storeBackupReport } from "../backups/jobs.ts";
 import { reportedErrorLengthMax } from "./limits.ts";
 import { nodeName, servicesUsing } from "./lookup.ts";
 
@@ -33,6 +35,8 @@ export function storeReport(
       return storeTarget(volume, report, nodeId);
     case "standby":
       return storeStandby(volume, report, nodeId, now);
+    case "backup":
+      return storeBackupReport(volume, report, nodeId, now);
     case "set-aside": {
       const oldCopies = volume.oldCopies.filter(
         (copy) => copy.nodeId !== nodeId || copy.copyId !== report.copyId,

@@ -1,8 +1,11 @@
 /** Describes the state of a managed volume for `service explain`, `volume ls` and `node drain`. */
+
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import { isClosedForTransfer, type ManagedVolume } from "../../model/managed-volume.ts";
+import { isStoppedForBackup } from "../../model/volume-backup.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
+import { backupNotices } from "../backups/status.ts";
 import { nodeName } from "./lookup.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
@@ -36,6 +39,7 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
   if (isBelowLevel(node, featureLevels.storage)) {
     return `volume ${name} is on ${holder}, which runs an earlier release; upgrade that node`;
   }
+  if (isStoppedForBackup(volume)) return `the tasks of volume ${name} are stopped for a backup`;
   if (state === "missing") {
     return `volume ${name} is missing on ${holder}: ${problem}; ${recoveryAdvice(volume)}`;
   }
@@ -58,6 +62,7 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   if (standby?.error != null) {
     notices.push(`the standby copy of volume ${name} was not updated: ${standby.error}`);
   }
+  notices.push(...backupNotices(volume, view));
   return notices.filter((text) => text !== null).join("; ") || null;
 }
 
@@ -76,12 +81,17 @@ function describeTransfer({ name, transfer, sizeBytes }: ManagedVolume, view: Vi
   const subject = {
     move: `volume ${name} is moving to ${target}`,
     promote: `volume ${name} is switching to its standby copy on ${target}`,
+    restore: `volume ${name} is being restored on ${target}`,
   }[transfer.kind];
   if (transfer.phase === "stopping") return `${subject}: stopping its tasks`;
   if (transfer.phase === "last-pass") return `${subject}: copying the last changes`;
   if (transfer.isPhaseDone) return `${subject}: waiting for other tasks of its services to start`;
   if (transfer.progress === null) return `${subject}: preparing`;
   const { pass, bytes } = transfer.progress;
+  if (transfer.restore !== undefined) {
+    const { sizeBytes: totalBytes } = transfer.restore.snapshot;
+    return `${subject}: ${formatMebibytes(bytes)} of ${formatMebibytes(totalBytes ?? bytes)}`;
+  }
   const total = pass === 1 && sizeBytes !== null ? ` of about ${formatMebibytes(sizeBytes)}` : "";
   return `${subject}: copying, pass ${pass}, ${formatMebibytes(bytes)}${total}`;
 }

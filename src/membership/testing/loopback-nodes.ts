@@ -97,6 +97,7 @@ export class LoopbackNodes {
       blobs: async () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      snapshots: async () => [],
       engine: () => {},
       onFatal: (error) => {
         throw error;

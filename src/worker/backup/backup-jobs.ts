@@ -13,13 +13,17 @@ const pauseMsMax = 30_000;
 /** The minimum time between two progress reports, each of which is a write to the Raft log. */
 const progressIntervalMs = 2_000;
 
-export interface BackupJobsOptions {
+/** The parts of a node that a backup job uses. */
+export interface BackupHost {
   readonly store: BackupStore;
   readonly freezer: Pick<VolumeFreezer, "freeze">;
   /** Returns the directory of the volume's copy. Throws if the node does not have that copy. */
   readonly findDirectory: (holder: BackupHolder) => Promise<string>;
   /** Returns the names of the running containers that can write to the volume. */
   readonly listWriters: (volumeName: string) => Promise<readonly string[]>;
+}
+
+export interface BackupJobsOptions extends BackupHost {
   readonly report: (volumeId: string, report: BackupReport) => void;
   readonly clock: Clock;
   readonly log: Log;
@@ -61,6 +65,11 @@ export class BackupJobs {
     }
   }
 
+  /** Repeats the reports, because a new leader may not have received them. */
+  sessionStarted(): void {
+    for (const job of this.#jobs.values()) job.repeatReport();
+  }
+
   async stop(): Promise<void> {
     this.apply([]);
     await this.#canceled;
@@ -96,9 +105,11 @@ class RunningJob {
       });
   }
 
-  /** Also repeats the report, because a new leader may not have received it. */
   update({ phase }: AssignedBackup): void {
     if (phase === "stopped") this.#onTasksStopped();
+  }
+
+  repeatReport(): void {
     this.#send({});
   }
 
@@ -112,7 +123,9 @@ class RunningJob {
     const { store, freezer, findDirectory } = this.#options;
     const { signal } = this.#abort;
     const { name } = this.#holder;
-    if (job.isStarted) throw failure("unavailable", "the daemon restarted while the job was running");
+    if (job.isStarted)
+      throw failure("unavailable", "the daemon restarted while the job was running");
+    this.repeatReport();
     const repository = parseBackupRepository(job.secret.name, job.secret.data);
     if (job.kind === "maintenance") {
       await store.maintain(repository, signal);

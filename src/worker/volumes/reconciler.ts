@@ -1,4 +1,5 @@
 /** Runs one job for each volume assignment of this node, and reports the results to the leader. */
+
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -12,6 +13,7 @@ import type {
   VolumeAssignment,
   VolumeReport,
 } from "../../wire/volumes.ts";
+import { BackupJobs } from "../backup/backup-jobs.ts";
 import type { VolumeHost } from "./volume-host.ts";
 
 /** The delay before a failed operation on the local disk is repeated. */
@@ -50,10 +52,20 @@ export class VolumeReconciler {
   readonly #cleanUps = new Semaphore(1);
   #cancelCleanUp: () => void = () => {};
   readonly #unsubscribe: () => void;
+  readonly #backups: BackupJobs | undefined;
   #isStopped = false;
 
   constructor(options: VolumeReconcilerOptions) {
+    const { host, clock, log, send } = options;
     this.#options = options;
+    this.#backups =
+      host.backups &&
+      new BackupJobs({
+        ...host.backups,
+        report: (volumeId, report) => send({ ...report, volumeId }),
+        clock,
+        log,
+      });
     this.#unsubscribe = options.host.onChange((action, name) => {
       if (action === "create") this.#announce();
       else this.#reportRemoval(name);
@@ -67,12 +79,18 @@ export class VolumeReconciler {
 
   sessionStarted(): void {
     for (const { report } of this.#jobs.values()) if (report !== null) this.#options.send(report);
+    this.#backups?.sessionStarted();
     this.#announce();
   }
 
   /** Replaces the assignments. A job whose assignment has changed is aborted and started again. */
-  assign(assignments: readonly VolumeAssignment[]): void {
+  assign(received: readonly VolumeAssignment[]): void {
     if (this.#isStopped) return;
+    this.#backups?.apply(received.filter((item) => item.role === "holder"));
+    // A change of the backup job must not restart the job that holds the volume.
+    const assignments = received.map((item) =>
+      item.role === "holder" ? { ...item, backup: undefined } : item,
+    );
     const wanted = new Map(assignments.map((assignment) => [jobKey(assignment), assignment]));
     this.#holders = new Map(
       assignments.flatMap((item) => (item.role === "holder" ? [[item.name, item]] : [])),
@@ -127,7 +145,7 @@ export class VolumeReconciler {
     this.#unsubscribe();
     this.#cancelCleanUp();
     for (const [key, job] of this.#jobs) this.#endJob(key, job);
-    await Promise.all(this.#ending.values());
+    await Promise.all([...this.#ending.values(), this.#backups?.stop()]);
   }
 
   #startJob(key: string, assignment: VolumeAssignment): void {

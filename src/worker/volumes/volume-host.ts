@@ -2,6 +2,7 @@
  * The interface to a node's disk for managed volumes. io/volumes implements it with directories and
  * rsync, and the simulator implements it in memory. Every operation is idempotent.
  */
+
 import type { TransferProgress } from "../../model/managed-volume.ts";
 import type { VolumeDeclaration } from "../../model/volume-declarations.ts";
 import type {
@@ -11,6 +12,7 @@ import type {
   StandbyAssignment,
   TargetAssignment,
 } from "../../wire/volumes.ts";
+import type { BackupHost } from "../backup/backup-jobs.ts";
 
 export interface VolumeInventory {
   /** True if the disk has a copy of any managed volume. */
@@ -20,6 +22,8 @@ export interface VolumeInventory {
 }
 
 export interface VolumeHost {
+  /** Absent in a simulated node. */
+  readonly backups?: BackupHost;
   inventory(): Promise<VolumeInventory>;
   /** Calls `listener` when a user creates or removes a volume. Returns a function that unsubscribes. */
   onChange(listener: (action: "create" | "remove", name: string) => void): () => void;

@@ -102,6 +102,7 @@ async function listen(store: PeerStore): Promise<string> {
     isLastKnownKey: () => false,
     volumeCopy: () => {},
     networkCheck: async () => ({}),
+    snapshots: async () => [],
     engine: () => {},
     relay: () => {},
     nodeRights: async () => ({}),

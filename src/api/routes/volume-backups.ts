@@ -1,0 +1,49 @@
+/** Routes for the backups of managed volumes. These are Shoal extensions to the Docker API. */
+import type { FastifyRequest } from "fastify";
+import type { RepositoryQuery, RestoreQuery } from "../../backend/volume-backups.ts";
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import { parseTimestamp } from "../convert/time.ts";
+import { writeSnapshot } from "../convert/volume-backup.ts";
+import { sendJson } from "../reply.ts";
+import { getQuery, pathParameter } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
+import type { RouteTable } from "../route-table.ts";
+import { writeStartedTransfer } from "./managed-volumes.ts";
+
+/** Even a listing uses a secret and makes a node connect to a server. */
+const administer = { action: "administer", resource: "volume" } as const;
+const getBackups = (request: FastifyRequest) => getBackend(request).volumeBackups;
+
+export function volumeBackupRoutes(routes: RouteTable): void {
+  routes.post("/shoal/v1/volumes/:name/backup", administer, async (request, reply) =>
+    sendJson(reply, { JobID: await getBackups(request).backUp(pathParameter(request, "name")) }),
+  );
+  routes.get("/shoal/v1/volumes/:name/snapshots", administer, async (request, reply) => {
+    const name = pathParameter(request, "name");
+    const snapshots = await getBackups(request).snapshots(name, readRepositoryQuery(request));
+    return sendJson(reply, snapshots.map(writeSnapshot));
+  });
+  routes.post("/shoal/v1/volumes/:name/restore", administer, async (request, reply) => {
+    const as = getQuery(request).get("as") || null;
+    const query = { ...readRepositoryQuery(request), at: readSnapshotSelector(request), as };
+    const started = await getBackups(request).restore(pathParameter(request, "name"), query);
+    const snapshot = writeSnapshot(started.snapshot);
+    return sendJson(reply, { ...writeStartedTransfer(started), Snapshot: snapshot });
+  });
+}
+
+function readRepositoryQuery(request: FastifyRequest): RepositoryQuery {
+  const query = getQuery(request);
+  return { secret: query.get("secret") || null, node: query.get("node") || null };
+}
+
+function readSnapshotSelector(request: FastifyRequest): RestoreQuery["at"] {
+  const query = getQuery(request);
+  const id = query.get("snapshot");
+  const untilNs = parseTimestamp("until", query.get("until"));
+  if (id === "") return untilNs === null ? null : (Number(untilNs / 1_000_000n) as InstantMs);
+  if (untilNs !== null) throw failure("invalid", "specify either snapshot or until, not both");
+  if (/^[0-9a-f]{8,64}$/.test(id)) return id;
+  throw failure("invalid", `invalid snapshot ID ${id}: expected 8 to 64 hexadecimal digits`);
+}

@@ -1,0 +1,173 @@
+/** `shoal volume backup`, `snapshots` and `restore`. */
+import { failure } from "../../lib/errors.ts";
+import { parseTimestamp } from "../../specs/values.ts";
+import type {
+  ManagedVolumeJson,
+  SnapshotJson,
+  StartedTransferJson,
+} from "../../specs/volume-types.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
+import type { CommandSpec } from "../command.ts";
+import type { FlagSpec } from "../flag.ts";
+import { escapeLine } from "../output/escape.ts";
+import { type ListLayout, renderList } from "../output/list.ts";
+import { humanSize, timeAgo } from "../output/units.ts";
+import { volumePath, waitForTransfer, watchVolume } from "../volume-transfer.ts";
+import { listFormatFlag, quietFlag } from "./common-flags.ts";
+
+/** The number of digits with which restic abbreviates the ID of a snapshot. */
+const shortIdDigits = 8;
+
+const detachFlag: FlagSpec = {
+  name: "detach",
+  short: "d",
+  kind: "bool",
+  help: "Exit immediately instead of waiting for the result",
+};
+const secretFlag: FlagSpec = {
+  name: "secret",
+  kind: "string",
+  help: "Secret that describes the repository (default: the one in the label shoal.backup)",
+};
+
+export const backup: CommandSpec = {
+  name: "backup",
+  usage: "[OPTIONS] VOLUME",
+  summary: "Back up a volume now",
+  arguments: [1, 1],
+  flags: [detachFlag],
+  run: async ({ cli, args: [name = ""], flags }) => {
+    const { JobID: jobId } = await cli
+      .engine()
+      .unversionedJson<{ JobID: string }>("POST", volumePath(name, "backup"));
+    if (flags.isEnabled("detach")) printLine(cli, name);
+    else await waitForBackup(cli, name, jobId);
+    return 0;
+  },
+};
+
+export const snapshots: CommandSpec = {
+  name: "snapshots",
+  usage: "[OPTIONS] VOLUME",
+  summary: "List the backups of a volume",
+  arguments: [1, 1],
+  flags: [
+    listFormatFlag,
+    { name: "node", kind: "string", help: "Node that reads the repository" },
+    quietFlag("Only display snapshot IDs"),
+    secretFlag,
+  ],
+  run: async ({ cli, args: [name = ""], flags }) => {
+    const query = { node: flags.text("node") ?? "", secret: flags.text("secret") ?? "" };
+    const list = await cli
+      .engine()
+      .unversionedJson<SnapshotJson[]>("GET", volumePath(name, "snapshots"), { query });
+    const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
+    cli.out.write(renderList(layout(cli.now()), list, format));
+    return 0;
+  },
+};
+
+export const restore: CommandSpec = {
+  name: "restore",
+  usage: "[OPTIONS] VOLUME",
+  summary: "Restore a volume from a backup; its current data is kept under another name",
+  arguments: [1, 1],
+  flags: [
+    { name: "as", kind: "string", help: "Restore into the volume with this name" },
+    {
+      name: "at",
+      kind: "string",
+      help: 'Snapshot ID, or the latest time of the snapshot (e.g. "2026-01-02T13:23:37Z" or "2h")',
+    },
+    detachFlag,
+    { name: "node", kind: "string", help: "Node that receives the volume" },
+    secretFlag,
+  ],
+  run: async ({ cli, args: [source = ""], flags }) => {
+    for (const flag of ["as", "at", "node", "secret"]) {
+      if (flags.text(flag) === "") throw failure("invalid", `--${flag} must not be empty`);
+    }
+    const name = flags.text("as") ?? source;
+    const query = {
+      ...toSnapshotQuery(flags.text("at"), cli.now()),
+      as: name,
+      node: flags.text("node") ?? "",
+      secret: flags.text("secret") ?? "",
+    };
+    const started = await cli
+      .engine()
+      .unversionedJson<StartedTransferJson & { Snapshot: SnapshotJson }>(
+        "POST",
+        volumePath(source, "restore"),
+        { query },
+      );
+    printLine(cli, `restoring ${describeSnapshot(started.Snapshot)}`);
+    if (flags.isEnabled("detach")) return 0;
+    const { Node: node } = await waitForTransfer(cli, name, started);
+    printLine(cli, escapeLine(`volume ${name} is restored on ${node}`));
+    return 0;
+  },
+};
+
+/** Returns the text for the column LAST BACKUP of `shoal volume ls`. */
+export function describeLastBackup({ Backup }: ManagedVolumeJson, nowMs: number): string {
+  if (Backup === null) return "";
+  const age = Backup.Last === null ? "never" : timeAgo(Backup.Last.Snapshot.Time, nowMs);
+  if (Backup.Job?.Kind === "backup") return `${age} (running)`;
+  return Backup.Failure === null ? age : `${age} (failing)`;
+}
+
+/** Unix seconds have 10 digits, so they are not mistaken for an abbreviated ID. */
+function toSnapshotQuery(at: string | null, nowMs: number): Record<string, string> {
+  if (at === null || at === "latest") return {};
+  if (/^[0-9a-f]{8,64}$/.test(at) && !/^\d{9,11}$/.test(at)) return { snapshot: at };
+  return { until: parseTimestamp(at.replace(" ", "T"), nowMs) };
+}
+
+async function waitForBackup(cli: Cli, name: string, jobId: string): Promise<void> {
+  const isDone = ({ Backup }: ManagedVolumeJson) =>
+    Backup?.QueuedJobID !== jobId && Backup?.Job?.ID !== jobId;
+  const { Backup: state } = await watchVolume(cli, name, isDone, (volume) =>
+    describeProgress(volume, jobId),
+  );
+  if (state?.Last?.JobID !== jobId) {
+    const reason = state?.Failure?.JobID === jobId ? state.Failure.Reason : "it was canceled";
+    throw failure("failed-precondition", escapeLine(`backing up volume ${name} failed: ${reason}`));
+  }
+  printLine(cli, `created ${describeSnapshot(state.Last.Snapshot)}`);
+  if (state.Last.Warning !== "") warn(cli, escapeLine(state.Last.Warning));
+}
+
+function describeProgress({ Name, Backup }: ManagedVolumeJson, jobId: string): string {
+  const job = Backup?.Job;
+  // The leader starts a queued job within moments, unless the repository is in use.
+  if (job?.ID !== jobId) return `the backup of volume ${Name} is queued`;
+  const subject = `backing up volume ${Name}`;
+  if (job.Phase === "stopping") return `${subject}: stopping its tasks`;
+  if (job.BytesTotal === 0) return subject;
+  return `${subject}: ${humanSize(job.BytesDone)} of ${humanSize(job.BytesTotal)}`;
+}
+
+function describeSnapshot({ ID, Time, Size }: SnapshotJson): string {
+  const size = Size === null ? "" : ` (${humanSize(Size)})`;
+  return `snapshot ${ID.slice(0, shortIdDigits)} of ${toWholeSeconds(Time)}${size}`;
+}
+
+function toWholeSeconds(time: string): string {
+  return time.replace(/\.\d+/, "");
+}
+
+function layout(nowMs: number): ListLayout<SnapshotJson> {
+  return {
+    columns: {
+      ID: { header: "ID", value: ({ ID }) => ID.slice(0, shortIdDigits) },
+      Time: { header: "TIME", value: ({ Time }) => toWholeSeconds(Time) },
+      Created: { header: "CREATED", value: ({ Time }) => timeAgo(Time, nowMs) },
+      Size: { header: "SIZE", value: ({ Size }) => (Size === null ? "" : humanSize(Size)) },
+      Mode: { header: "MODE", value: ({ Mode }) => Mode },
+    },
+    table: ["ID", "Time", "Created", "Size", "Mode"],
+    quiet: "ID",
+  };
+}

@@ -1,0 +1,68 @@
+/** The backup policy that the labels of a volume define. */
+import { after, type InstantMs } from "../lib/clock.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
+import type { BackupRetention } from "./backup-retention.ts";
+import { invalidLabel, labelText, readLabel, shoalLabels } from "./labels.ts";
+import { nextDueTime, parseSchedule, type Schedule, scheduleLabel } from "./schedule.ts";
+import type { Labels } from "./stored.ts";
+import type { BackupMode } from "./volume-backup.ts";
+
+export interface BackupPolicy {
+  readonly secretName: string;
+  /** A cron expression in UTC, or `off`. */
+  readonly schedule: string;
+  readonly retention: BackupRetention | null;
+  readonly mode: BackupMode;
+}
+
+/** Every valid schedule is due within this time, including one for February 29. */
+const scheduleHorizonMs: number = 5 * 366 * 24 * 3_600_000;
+
+/** Returns null if the labels do not enable backups. */
+export function readBackupPolicy(labels: Labels): BackupPolicy | null {
+  const secretName = readLabel(shoalLabels.backup, labels);
+  if (secretName === null) return null;
+  return {
+    secretName,
+    schedule: readLabel(shoalLabels.backupSchedule, labels),
+    retention: readLabel(shoalLabels.backupKeep, labels),
+    mode: readLabel(shoalLabels.backupMode, labels),
+  };
+}
+
+/** Throws ShoalError("invalid") if the schedule is invalid, or if a label would have no effect. */
+export function validateBackupLabels(labels: Labels): void {
+  const { backupSchedule, backupKeep, backupMode } = shoalLabels;
+  const policy = readBackupPolicy(labels);
+  if (policy === null) {
+    for (const definition of [backupSchedule, backupKeep, backupMode]) {
+      const text = labelText(definition, labels);
+      if (text === undefined) continue;
+      throw invalidLabel(definition.key, text, "it requires the label shoal.backup=SECRET");
+    }
+  } else if (policy.schedule !== "off") {
+    const epoch = 0 as InstantMs;
+    const schedule = parseBackupSchedule(policy.schedule);
+    if (nextDueTime(schedule, epoch, after(epoch, scheduleHorizonMs)) !== null) return;
+    throw invalidLabel(backupSchedule.key, policy.schedule, "this date never occurs");
+  }
+}
+
+/** Returns the first scheduled time after `from`, or null if the schedule is off or invalid. */
+export function nextBackupTime(schedule: string, from: InstantMs | null): InstantMs | null {
+  if (from === null) return null;
+  try {
+    return nextDueTime(parseBackupSchedule(schedule), from, after(from, scheduleHorizonMs));
+  } catch {
+    return null;
+  }
+}
+
+function parseBackupSchedule(text: string): Schedule {
+  try {
+    return parseSchedule({ [scheduleLabel]: text }) as Schedule;
+  } catch (error) {
+    const { key } = shoalLabels.backupSchedule;
+    throw failure("invalid", errorMessage(error).replace(scheduleLabel, key), error);
+  }
+}
