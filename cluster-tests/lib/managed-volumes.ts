@@ -1,0 +1,61 @@
+/** Drives managed volumes in a test swarm through the `shoal` command. */
+import { join } from "node:path";
+import type { ManagedVolumeJson } from "../../src/specs/volume-types.ts";
+import { type Outcome, programs, run, until } from "./command.ts";
+import type { Swarm } from "./swarm.ts";
+
+export class ManagedVolumes {
+  readonly #swarm: Swarm;
+  /** The manager that receives the requests. */
+  manager: string;
+
+  constructor(swarm: Swarm) {
+    this.#swarm = swarm;
+    this.manager = swarm.managers[0] ?? "";
+  }
+
+  run(...args: string[]): Promise<Outcome> {
+    const env = this.#swarm.dockerEnvironment(this.manager);
+    return run(join(programs, "shoal"), args, { env, timeoutMs: 600_000 });
+  }
+
+  /** Runs a `shoal` command that must succeed, and returns its trimmed output. */
+  async shoal(...args: string[]): Promise<string> {
+    const { code, out, err } = await this.run(...args);
+    if (code !== 0) throw new Error(`shoal ${args.join(" ")}: exit ${code}\n${out}${err}`);
+    return out.trim();
+  }
+
+  get(name: string): Promise<ManagedVolumeJson> {
+    return this.#swarm.api(this.manager, `/shoal/v1/volumes/${name}`);
+  }
+
+  /** Waits until the volume meets a condition, and returns it. */
+  until(
+    name: string,
+    condition: (volume: ManagedVolumeJson) => boolean,
+    timeoutMs = 60_000,
+  ): Promise<ManagedVolumeJson> {
+    const check = async () => {
+      const volume = await this.get(name);
+      if (!condition(volume)) throw new Error(JSON.stringify(volume));
+      return volume;
+    };
+    return until(`volume ${name} to meet ${condition}`, check, timeoutMs);
+  }
+
+  /** Returns the directory that contains a machine's volumes. */
+  directory(machine: string): string {
+    return join(this.#swarm.storage, "machines", machine, "data", "volumes");
+  }
+
+  dataDirectory(machine: string, name: string): string {
+    return join(this.directory(machine), name, "_data");
+  }
+}
+
+/** Returns the `--mount` flag for a managed volume at /data. */
+export function managedMount(name: string, ...labels: readonly string[]): readonly string[] {
+  const options = labels.map((label) => `,volume-label=${label}`).join("");
+  return ["--mount", `source=${name},target=/data${options}`];
+}
