@@ -120,11 +120,12 @@ test.for(cases)("$fault in the phase $phase", { timeout: 180_000 }, async ({ pha
     await swarm.docker(target, "rm", "-f", `${name}-blocker`);
   }
   const ended = await volumes.until(name, ({ Transfer }) => Transfer === null);
-  // After the switch there is no way back. Before it, only the loss of the leader is harmless.
-  const holder = phase === "activating" || fault === "leader dies" ? target : source;
+  // After the switch there is no way back. Before it, a move survives only these faults.
+  const isHarmless = fault === "leader dies" || fault === "source is full";
+  const holder = phase === "activating" || isHarmless ? target : source;
   expect(ended.Node, ended.Notice).toBe(holder);
   if (holder === source) {
-    const reason = fault.endsWith("full") ? /no space left|check its disk/i : /is down|connect/;
+    const reason = fault.endsWith("full") ? /no space left/i : /is down|connect/;
     expect(await volumes.shoal("service", "explain", name)).toMatch(reason);
   }
   if (fault.endsWith("dies")) await swarm.machine("start", victim);

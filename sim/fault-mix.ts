@@ -61,6 +61,8 @@ export interface FaultMix {
   readonly volumes?: boolean;
   /** If true, exclusive services run under additional faults that outlast their leases. */
   readonly exclusive?: boolean;
+  /** If true, managed volumes are moved and promoted. */
+  readonly managedVolumes?: boolean;
 }
 
 const defaultFaults: readonly Fault[] = [

@@ -12,7 +12,6 @@ import type { NodeDescription } from "../src/model/node.ts";
 import type { PeerId } from "../src/raft/types.ts";
 import { clusterPaths, type ToAgent, type ToManager } from "../src/wire/session.ts";
 import { type Agent, type AgentMembership, createAgent } from "../src/worker/agent.ts";
-import { noVolumes } from "../src/worker/testing/no-volumes.ts";
 import type { BackendChecker } from "./checkers/backends.ts";
 import type { SafetyChecker } from "./checkers/safety.ts";
 import { createDisk, type SimDisk } from "./disk.ts";
@@ -21,6 +20,7 @@ import { openManager, type SimManager } from "./manager-host.ts";
 import type { SimNetwork } from "./network.ts";
 import { createSimNetworks } from "./networks.ts";
 import type { SimRandom } from "./random.ts";
+import { SimVolumeDisk } from "./volumes/disk.ts";
 import { SimWorkerDb } from "./worker-db.ts";
 import type { Process, World } from "./world.ts";
 
@@ -53,6 +53,7 @@ export class Machine {
   readonly clusterAddress: string;
   readonly disk: SimDisk;
   readonly executor: SimMachineExecutor;
+  readonly volumeDisk: SimVolumeDisk;
   #powered = true;
   readonly #options: MachineOptions;
   readonly #db: SimWorkerDb;
@@ -81,6 +82,7 @@ export class Machine {
       safety.saved(disk, change),
     );
     this.executor = new SimMachineExecutor(world, random.fork("executor"), host);
+    this.volumeDisk = new SimVolumeDisk(world, random.fork("volumes"));
     this.#db = new SimWorkerDb(world, random.fork("db"), host);
   }
 
@@ -241,7 +243,7 @@ export class Machine {
   async #startAgent(process: Process): Promise<void> {
     const { world, network, random, host, nodeId, backends } = this.#options;
     const agent = createAgent({
-      volumeHost: noVolumes,
+      volumeHost: this.volumeDisk.open(process),
       nodeId,
       clusterAddress: () => this.clusterAddress,
       managers: this.#savedMembership?.managers ?? [],

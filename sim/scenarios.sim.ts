@@ -7,6 +7,7 @@ const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "leader-crash": ({ faults }) => faults.crashes,
   "task-exits": ({ faults }) => faults.clockJumps,
   silence: ({ resumedTasks, placementsOnDataNode }) => resumedTasks + placementsOnDataNode,
+  volumes: ({ completedMoves }) => completedMoves,
   exclusive: ({ expiredLeases }) => expiredLeases,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,

@@ -4,6 +4,7 @@
  */
 import { ExclusiveChecker } from "./checkers/exclusive.ts";
 import { waitForConvergence } from "./checkers/liveness.ts";
+import { VolumeChecker } from "./checkers/volumes.ts";
 import { Cluster } from "./cluster.ts";
 import { LeaseFaults } from "./exclusive/faults.ts";
 import { ExclusiveWorkload } from "./exclusive/workload.ts";
@@ -11,6 +12,7 @@ import { generateMix } from "./fault-mix.ts";
 import { type FaultCounts, Nemesis } from "./nemesis.ts";
 import { createRandom } from "./random.ts";
 import type { Scenario } from "./scenarios/scenario.ts";
+import { VolumeWorkload } from "./volumes/workload.ts";
 import { Workload } from "./workload.ts";
 import { Violation } from "./world.ts";
 
@@ -39,6 +41,8 @@ export interface RunResult {
   readonly placementsOnDataNode: number;
   /** The number of tasks that were stopped because their lease expired. */
   readonly expiredLeases: number;
+  /** The number of managed volumes that were switched to another node by a move. */
+  readonly completedMoves: number;
   /** The time that the cluster took to converge, in ms. */
   readonly convergedMs: number;
 }
@@ -63,6 +67,7 @@ export async function runSeed(
   const nemesis = new Nemesis(cluster);
   const workload = new Workload(cluster);
   const exclusive = new ExclusiveChecker(cluster);
+  const volumes = cluster.mix.managedVolumes === true ? new VolumeChecker(cluster) : null;
   const startedAt = world.now();
   let violation: string | null = null;
   let convergedMs = 0;
@@ -79,10 +84,11 @@ export async function runSeed(
       new ExclusiveWorkload(cluster).start(world.after(cluster.mix.faultMs));
       new LeaseFaults(cluster).start(world.after(cluster.mix.faultMs));
     }
+    if (volumes !== null) new VolumeWorkload(cluster).start(world.after(cluster.mix.faultMs));
     await cluster.advance(cluster.mix.faultMs);
     nemesis.heal();
     await workload.settle();
-    convergedMs = await waitForConvergence(cluster);
+    convergedMs = await waitForConvergence(cluster, () => volumes?.findUnsettled() ?? null);
     if (cluster.mix.losesMinority && nemesis.loseMinority() > 0) {
       convergedMs = Math.max(convergedMs, await waitForConvergence(cluster));
     }
@@ -112,6 +118,7 @@ export async function runSeed(
     preemptedTasks: cluster.rows.priorities.preemptionCount,
     resumedTasks: cluster.rows.stops.resumedCount,
     placementsOnDataNode: cluster.rows.data.placementsOnDataNode,
+    completedMoves: volumes?.completedMoves ?? 0,
     expiredLeases: exclusive.expiredLeases,
     convergedMs,
   };

@@ -47,7 +47,8 @@ export class DataChecker {
       const { before, after: task } = change;
       if (task.slot === 0 || task.spec.container.mounts.length === 0) continue;
       if (before === null) this.#createdAt.set(task.id, this.#world.now());
-      if (task.nodeId === null) continue;
+      // The volume checker covers managed volumes.
+      if (task.nodeId === null || task.volumes !== undefined) continue;
       const key = `${task.serviceId}/${task.slot}`;
       if (task.status.state === "running" && !isTerminal(task.desired)) {
         this.#dataLocations.set(key, { nodeId: task.nodeId, candidates: new Set() });

@@ -21,7 +21,10 @@ const quietMs = 12_000;
  * Waits until the cluster has converged and is idle, and returns how long that took, in ms. On
  * timeout, reports the unmet condition as a violation.
  */
-export async function waitForConvergence(cluster: Cluster): Promise<number> {
+export async function waitForConvergence(
+  cluster: Cluster,
+  findOtherProblem: () => string | null = () => null,
+): Promise<number> {
   const { world } = cluster;
   const start = world.now();
   let quietSince = world.now();
@@ -29,7 +32,7 @@ export async function waitForConvergence(cluster: Cluster): Promise<number> {
   let problem = "";
   while (world.now() - start < convergeMsMax) {
     await cluster.advance(500);
-    problem = findProblem(cluster) ?? "";
+    problem = findProblem(cluster) ?? findOtherProblem() ?? "";
     const latestIndex = cluster.safety.highestAppliedIndex;
     if (problem !== "" || latestIndex !== index) quietSince = world.now();
     index = latestIndex;

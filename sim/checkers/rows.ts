@@ -32,6 +32,7 @@ export class RowChecker {
   readonly #vnis = new Map<number, string>();
   /** Returns the host on which the task's process is running, or null if it is not running. */
   findRunningHost: (taskId: string) => string | null = () => null;
+  onChange: (change: Change) => void = () => {};
 
   constructor(world: World) {
     this.#world = world;
@@ -61,6 +62,7 @@ export class RowChecker {
       }
     }
     for (const change of changes) {
+      this.onChange(change);
       if (change.table === "tasks") this.#checkTask(index, change.before, change.after);
       if (change.table === "networks" && change.after !== null)
         this.#checkNetwork(index, change.after);

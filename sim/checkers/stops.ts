@@ -51,6 +51,10 @@ export class StopChecker {
       if (change.table === "nodes" && change.after !== null)
         this.#recordNode(change.before, change.after);
       if (change.table === "services") this.#recordService(change.before, change.after);
+      if (change.table === "volumes" && change.after?.transfer?.phase === "stopping") {
+        const { copyId } = change.after;
+        this.#allowStops(({ volumes = [] }) => volumes.some((bound) => bound.copyId === copyId));
+      }
     }
     const tasks = changes.filter((change) => change.table === "tasks");
     // A replacement may have been running when the stop was decided, and have ended in the same entry.

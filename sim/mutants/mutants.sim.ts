@@ -10,6 +10,7 @@ import { exclusiveMutants, exclusiveViolation } from "./exclusive-mutants.ts";
 import { type Mutant, mutants } from "./mutants.ts";
 import { silenceMutants } from "./silence-mutants.ts";
 import { formatMarkdown, summarize } from "./table.ts";
+import { volumeMutants, volumeViolation } from "./volume-mutants.ts";
 
 /**
  * Mutants that are caught in the first seeds, one each for votes, commits, log conflicts, reads and
@@ -31,6 +32,7 @@ const exclusiveSample = exclusiveMutants.slice(
   0,
   process.env["ALL_MUTANTS"] === "1" ? undefined : 2,
 );
+const volumeSample = volumeMutants.slice(0, process.env["ALL_MUTANTS"] === "1" ? undefined : 2);
 const exclusiveSeedsMax = 150;
 
 let base = "";
@@ -44,7 +46,7 @@ afterAll(() => removeCopy(base));
 test("every mutant matches the source and has a unique name", () => {
   expect(mutants.length).toBeGreaterThanOrEqual(24);
   expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length);
-  for (const mutant of [...mutants, ...exclusiveMutants])
+  for (const mutant of [...mutants, ...exclusiveMutants, ...volumeMutants])
     expect(() => applyMutant(mutant, original.sources.get(mutant.file))).not.toThrow();
 });
 
@@ -119,6 +121,16 @@ test.each(exclusiveSample)("$name is caught", { timeout: silenceLimitMs }, async
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringMatching(exclusiveViolation),
+  });
+});
+
+test.each(volumeSample)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
+  const folder = join(base, mutant.name);
+  createMutatedCopy(original, mutant, folder);
+  const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "volumes");
+  expect(verdict).toMatchObject({
+    kind: "caught",
+    message: expect.stringMatching(volumeViolation),
   });
 });
 

@@ -296,6 +296,7 @@ class WorkerAgent implements Agent {
     for (const item of await executor.list()) {
       const task = this.#assignments.tasks.get(item.taskId);
       if (task === undefined) continue;
+      if (item.state !== "created") this.volumes.noteStarted(task.id);
       if (item.state === "exited") {
         // A power failure can lose the saved status of a task that the managers know to be running.
         const { state = "assigned" } = this.#reports.get(task.id) ?? {};

@@ -179,7 +179,7 @@ export class TaskRunner {
             const { task, files } = this.#options.resolveContent(this.#task);
             // Report a missing secret now, before the task that this one replaces is stopped.
             files();
-            if (task.volumes !== undefined) await this.#options.volumes.checkTask(task.volumes);
+            if (task.volumes !== undefined) await this.#options.volumes.checkTask(task);
             await executor.prepare(task, signal);
             signal.throwIfAborted();
             await networks.prepare(this.#task);
@@ -237,7 +237,7 @@ export class TaskRunner {
   ): Promise<Pick<TaskStatus, "containerId" | "pid" | "ports">> {
     const { executor, networks, resolveContent } = this.#options;
     const { task, files } = resolveContent(this.#task);
-    if (task.volumes !== undefined) await this.#options.volumes.checkTask(task.volumes);
+    if (task.volumes !== undefined) await this.#options.volumes.checkTask(task);
     const networking = await networks.connect(task);
     signal.throwIfAborted();
     const { containerId, hasEnded } = await executor.create(task, networking, files);

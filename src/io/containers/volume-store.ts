@@ -27,9 +27,11 @@ const removalName = "volume.removing";
  * Matches the files next to `_data` that belong to a volume. `opts.json` holds the options of a
  * volume from dockerd.
  */
-const metadataFile = /^(?:volume\.json(?:\.tmp-\d+)?|filling(?:-\d+)?|opts\.json)$/;
+const metadataFile = /^(?:volume\.json(?:\.tmp-\d+)?|filling(?:-\d+)?|opts\.json|sealed)$/;
 /** In data root format 2, a removal renamed the whole directory with this prefix. */
 const removedPrefix = ".removed-";
+/** The presence of this file seals a volume. */
+export const sealName = "sealed";
 /** The directory for the copies of managed volumes. No volume can have this name. */
 export const copiesDirectoryName = ".copies";
 
@@ -50,7 +52,8 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
         Volume,
         "containerId"
       >;
-      return { containerId: null, ...record, ...location };
+      const seal = entries.includes(sealName) && { isSealed: true };
+      return { containerId: null, ...record, ...location, ...seal };
     }
     if (!entries.includes("_data") || entries.includes(removalName)) return null;
     return await readVolumeWithoutRecord(directory, location);
@@ -98,7 +101,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
         await chmod(directory, 0o701);
       try {
         await rm(join(directory, removalName), { force: true });
-        await writeChecked(join(directory, recordName), volume);
+        await writeChecked(join(directory, recordName), { ...volume, isSealed: undefined });
       } catch (error) {
         if (firstCreated !== undefined) await removeIfEmpty(volume.mountpoint);
         if (firstCreated !== undefined) await removeIfEmpty(directory);

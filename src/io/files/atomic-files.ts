@@ -50,6 +50,13 @@ export async function withDirectory<T>(
   }
 }
 
+/** Durably creates or removes an empty file. It needs no data block, so it also works on a full disk. */
+export async function setMarker(path: string, isSet: boolean): Promise<void> {
+  if (isSet) await (await open(path, "a", 0o600)).close();
+  else await rm(path, { force: true });
+  await syncDirectory(dirname(path));
+}
+
 /** Makes renames and removals in `directory` durable. */
 export async function syncDirectory(directory: string): Promise<void> {
   const handle = await open(directory, "r");

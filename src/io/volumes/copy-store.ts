@@ -3,14 +3,14 @@
  * ones. Each is a directory DATA_ROOT/volumes/.copies/COPY_ID with the layout of a volume, so that
  * one rename makes it the volume.
  */
-import { chmod, mkdir, rename, rm } from "node:fs/promises";
+import { chmod, mkdir, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Volume } from "../../model/volume.ts";
 import { copiesDirectoryName } from "../containers/volume-store.ts";
-import { syncDirectory } from "../files/atomic-files.ts";
-import { readChecked, writeChecked } from "../files/checked-json.ts";
+import { setMarker, syncDirectory } from "../files/atomic-files.ts";
+import { writeChecked } from "../files/checked-json.ts";
 import { listDirectory, pathExists } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";
 
@@ -20,19 +20,16 @@ export const copyRetentionMs: number = 24 * 60 * 60_000;
 const copyIdPattern = /^[0-9a-z]{25}$/;
 /** The files next to `_data` that exist only while the directory is a copy. */
 export const copyFiles = {
-  /** It exists only if the copy is complete. */
-  record: "copy.json",
+  /**
+   * An empty file that exists only if the copy is complete. Its mtime is when the copy was first
+   * found without an assignment, or 0.
+   */
+  complete: "complete",
   /** The source's files as of the last complete pass. */
   listing: "listing",
   nextListing: "listing.next",
   changes: "changes",
 } as const;
-
-interface CopyRecord {
-  readonly name: string;
-  /** When the copy was first found without an assignment. */
-  readonly unassignedAt?: InstantMs;
-}
 
 export class CopyStore {
   readonly #volumesDirectory: string;
@@ -57,8 +54,7 @@ export class CopyStore {
     const directory = this.directory(copyId);
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
     await mkdir(join(directory, "_data"), { recursive: true });
-    await rm(join(directory, copyFiles.record), { force: true });
-    await syncDirectory(directory);
+    await setMarker(join(directory, copyFiles.complete), false);
     return directory;
   }
 
@@ -70,12 +66,12 @@ export class CopyStore {
     const directory = this.directory(copyId);
     await chmod(directory, 0o701);
     await writeChecked(join(directory, "volume.json"), { ...volume, copyId });
-    await writeChecked(join(directory, copyFiles.record), { name: volume.name });
+    await markComplete(directory);
     await syncDirectory(this.#root);
   }
 
   isComplete(copyId: string): Promise<boolean> {
-    return pathExists(join(this.directory(copyId), copyFiles.record));
+    return pathExists(join(this.directory(copyId), copyFiles.complete));
   }
 
   /** Makes a complete copy the volume `name`, whose directory must not exist. */
@@ -85,7 +81,9 @@ export class CopyStore {
   }
 
   /** Removes the files that an activated copy no longer needs. */
-  async removeCopyFiles(name: string): Promise<void> {
+  async finishActivation(name: string): Promise<void> {
+    // The volume may later have to leave a full disk, on which no directory can be created.
+    await mkdir(this.#root, { recursive: true, mode: 0o700 }).catch(() => {});
     for (const file of Object.values(copyFiles)) {
       await rm(join(this.#volumesDirectory, name, file), { force: true });
     }
@@ -95,7 +93,7 @@ export class CopyStore {
   async retire(name: string, copyId: string): Promise<void> {
     const source = join(this.#volumesDirectory, name);
     await mkdir(this.#root, { recursive: true, mode: 0o700 });
-    await writeChecked(join(source, copyFiles.record), { name });
+    await markComplete(source);
     await rename(source, this.directory(copyId));
     await syncDirectory(this.#volumesDirectory);
   }
@@ -103,17 +101,20 @@ export class CopyStore {
   /** Removes an unassigned copy if it is incomplete or has expired. Returns true if it was removed. */
   async expire(copyId: string, now: InstantMs): Promise<boolean> {
     const directory = this.directory(copyId);
-    const recordPath = join(directory, copyFiles.record);
-    const record = (await readChecked(recordPath)) as CopyRecord | null;
-    if (record !== null) {
-      const { unassignedAt } = record;
-      if (unassignedAt === undefined) {
-        await writeChecked(recordPath, { ...record, unassignedAt: now });
-      }
-      if (now - (unassignedAt ?? now) < copyRetentionMs) return false;
-      await rm(recordPath);
+    const marker = join(directory, copyFiles.complete);
+    if (await pathExists(marker)) {
+      const { mtimeMs: unassignedAt } = await stat(marker);
+      if (unassignedAt === 0) await utimes(marker, new Date(now), new Date(now));
+      if (now - (unassignedAt || now) < copyRetentionMs) return false;
+      await setMarker(marker, false);
     }
     await removeTree(directory);
     return true;
   }
+}
+
+async function markComplete(directory: string): Promise<void> {
+  const marker = join(directory, copyFiles.complete);
+  await setMarker(marker, true);
+  await utimes(marker, 0, 0);
 }

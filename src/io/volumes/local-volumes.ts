@@ -9,7 +9,8 @@ import type { Log } from "../../lib/log.ts";
 import type { Container } from "../../model/container.ts";
 import { isVolumeName, type Volume } from "../../model/volume.ts";
 import type { HolderAssignment, OldAssignment, ProbeResult } from "../../wire/volumes.ts";
-import { syncDirectory } from "../files/atomic-files.ts";
+import { sealName } from "../containers/volume-store.ts";
+import { setMarker, syncDirectory } from "../files/atomic-files.ts";
 import { mountsBelow } from "../files/mount.ts";
 import { pathExists } from "../files/own-files.ts";
 import type { CopyStore } from "./copy-store.ts";
@@ -43,14 +44,14 @@ export class LocalVolumes {
     return this.#withVolume(name, async (volume, users) => {
       if (volume?.copyId === copyId) {
         await requireData(volume);
-        if ((volume.isSealed === true) !== isSealed) await store.save({ ...volume, isSealed });
-        return await copies.removeCopyFiles(name);
+        await setSealed(volume, isSealed);
+        return await copies.finishActivation(name);
       }
       if (state === "activating") {
         if (!(await copies.isComplete(copyId))) throw problem("the new copy has vanished");
         if (volume !== undefined) await this.#clearName(volume, users);
         await copies.activate(copyId, name);
-        return await copies.removeCopyFiles(name);
+        return await copies.finishActivation(name);
       }
       if (volume === undefined) {
         if (state !== "creating") throw problem(`${store.getMountpoint(name)} does not exist`);
@@ -66,7 +67,8 @@ export class LocalVolumes {
         await this.#clearName(volume, users);
         throw problem("its previous copy was just renamed");
       }
-      await store.save({ ...volume, containerId: null, copyId, isSealed });
+      await store.save({ ...volume, containerId: null, copyId });
+      await setSealed(volume, isSealed);
     });
   }
 
@@ -110,12 +112,10 @@ export class LocalVolumes {
   }
 
   setAside({ name, copyId, action }: OldAssignment): Promise<void> {
-    const { store, copies, log } = this.#options;
+    const { copies, log } = this.#options;
     return this.#withVolume(name, async (volume, users) => {
       if (volume?.copyId !== copyId) return;
-      if (volume.isSealed !== true && (action === "seal" || users.length > 0)) {
-        await store.save({ ...volume, isSealed: true });
-      }
+      await setSealed(volume, true);
       if (action === "seal") return;
       if (action === "rename") return await this.#clearName(volume, users);
       refuseIfUsed(users);
@@ -132,7 +132,8 @@ export class LocalVolumes {
       if (volume === undefined || !isMarked(volume) || isAssigned(volume.copyId ?? "")) return;
       // Saving the record would create an empty directory.
       if (!(await pathExists(volume.mountpoint))) return;
-      await this.#options.store.save({ ...volume, copyId: null, isSealed: false });
+      await setSealed(volume, false);
+      await this.#options.store.save({ ...volume, copyId: null });
     });
   }
 
@@ -154,7 +155,8 @@ export class LocalVolumes {
       await rename(directory, join(dirname(directory), name));
       await syncDirectory(dirname(directory));
       const location = { name, mountpoint: store.getMountpoint(name) };
-      await store.save({ ...volume, ...location, labels: {}, copyId: null, isSealed: false });
+      await setSealed({ ...volume, ...location }, false);
+      await store.save({ ...volume, ...location, labels: {}, copyId: null });
     });
     log.warn({ volume: volume.name, keptAs: name }, "a replaced copy of a volume was renamed");
   }
@@ -183,6 +185,11 @@ export function isMarked({ copyId }: Volume): boolean {
 
 export function isPlainDirectory(volume: Volume): boolean {
   return Object.keys(volume.options).length === 0;
+}
+
+async function setSealed(volume: Volume, isSealed: boolean): Promise<void> {
+  if ((volume.isSealed === true) === isSealed) return;
+  await setMarker(join(dirname(volume.mountpoint), sealName), isSealed);
 }
 
 async function requireData({ mountpoint }: Volume): Promise<void> {

@@ -4,7 +4,8 @@ import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
-import type { TransferProgress, VolumeBinding } from "../../model/managed-volume.ts";
+import type { TransferProgress } from "../../model/managed-volume.ts";
+import type { AssignedTask } from "../../wire/session.ts";
 import type {
   AssignmentReport,
   HolderAssignment,
@@ -48,6 +49,7 @@ export class VolumeReconciler {
   /** The copies whose last job has been aborted, but may still be writing. */
   readonly #ending = new Map<string, Promise<void>>();
   #holders: ReadonlyMap<string, HolderAssignment> = new Map();
+  readonly #startedTaskIds = new Set<string>();
   readonly #measurements = new Semaphore(1);
   readonly #cleanUps = new Semaphore(1);
   #cancelCleanUp: () => void = () => {};
@@ -108,11 +110,17 @@ export class VolumeReconciler {
     if (isFirstList || hasUnassignedCopy) this.#cleanUp();
   }
 
+  /** Records a task whose process started before this daemon did. Its state is reported without a check. */
+  noteStarted(taskId: string): void {
+    this.#startedTaskIds.add(taskId);
+  }
+
   /**
    * Rejects with "unavailable" unless the managers have confirmed that this node has the valid copy
    * of each volume. A task therefore never starts on an old copy or on an empty directory.
    */
-  async checkTask(bindings: readonly VolumeBinding[]): Promise<void> {
+  async checkTask({ id, volumes: bindings = [] }: AssignedTask): Promise<void> {
+    if (this.#startedTaskIds.has(id)) return;
     for (const { name, copyId } of bindings) {
       const holder = this.#holders.get(name);
       if (holder?.copyId !== copyId || holder.isSealed) {
