@@ -51,6 +51,7 @@ const constants: Readonly<Record<string, string>> = {
   "Name of a service or network": "model/validate.ts#nameLengthMax",
   "Name of a secret or config": "model/validate-secret.ts#nameLengthMax",
   "Join tokens that were created": "manager/control/join-tokens.ts#tokensMax",
+  "Secret of a backup repository": "model/backup-repository.ts#secretBytesMax",
   "Writes in progress on a manager": "manager/limits.ts#proposalsMax",
 
   "Host name": "model/validate.ts#hostnameBytesMax",

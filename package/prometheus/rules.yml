@@ -49,6 +49,19 @@ groups:
         annotations:
           summary: "The update of {{ $labels.service_name }} stands still after a failure"
           description: Roll it back, or update again with what was wrong put right.
+      - alert: VolumeBackupOverdue
+        expr: shoal_volume_backup_overdue == 1 and on (instance) swarm_manager_leader == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Volume {{ $labels.volume_name }} has missed two scheduled backups"
+          description: "For the reason, run shoal volume inspect {{ $labels.volume_name }}"
+      - alert: VolumeBackupFails
+        expr: shoal_volume_backup_failed == 1 and on (instance) swarm_manager_leader == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "A backup of volume {{ $labels.volume_name }}, or the check of its repository, has failed"
+          description: "For the reason, run shoal volume inspect {{ $labels.volume_name }}"
       - alert: ContainersUnhealthy
         expr: shoal_containers_unhealthy > 0
         for: 5m
