@@ -184,11 +184,12 @@ test("a task without a lease is replaced only after its node is fenced", testOpt
   const name = await startWriter(services, "wait", follower);
   expect((await shoal(leader, "node", "fence", follower)).err).toContain("it is ready");
 
-  await swarm.machine("kill", follower);
+  await swarm.machine("fault", follower, "partition");
   const advice = `run "shoal node fence ${follower}"`;
   await services.until(name, advice, (rows) => rows[0]?.Status.Err?.includes(advice) || null);
   expect(await services.docker("service", "ps", "--no-trunc", name)).toContain(advice);
   expect((await shoal(leader, "service", "explain", name)).out).toContain(advice);
+  await swarm.machine("kill", follower);
   const [original = "", ...others] = await readWriters(name);
   expect(others).toEqual([]);
 
