@@ -12,7 +12,8 @@ import { aFakeState } from "./testing/fake-state.ts";
  */
 const adminRoutes: readonly RegExp[] = [
   /^\w+ \/(swarm|images|build|plugins)(\/|$)/,
-  /^\w+ \/shoal\/v1\/(swarm|nodes|placement|users|volumes|backups?)(\/|$)/,
+  /^\w+ \/shoal\/v1\/(swarm|nodes|placement|users|backups?)(\/|$)/,
+  /^\w+ \/shoal\/v1\/volumes\/:name\/./,
   /^(POST|DELETE) \/(nodes|shoal\/v1\/quotas)\//,
   /^POST \/(containers|networks|volumes)\/prune$/,
   /^POST \/containers\/(create|:id\/(start|stop|restart|kill|pause|unpause|rename|update))$/,

@@ -8,6 +8,7 @@ const mapFields = /^(labels|sysctls|options|driveroptions|driveropts)$/i;
  * equals an empty one, because clients add and drop empty fields when they send a spec back.
  */
 export function findChangedPaths(before: unknown, after: unknown, path = ""): string[] {
+  if (before === after) return [];
   const isMap = mapFields.test(path.slice(path.lastIndexOf(".") + 1));
   if (isMap || (!isRecord(before) && !isRecord(after))) {
     return isSameValue(before, after, isMap) ? [] : [path];

@@ -3,7 +3,9 @@
  * visible rows and checks every write. This layer adds the node's own objects, reduces the rows for
  * viewers, and checks a spec before its validation could reveal anything about other stacks.
  */
+
 import type { Backend } from "../../backend/backend.ts";
+import type { ManagedVolumeBackend, ManagedVolumeView } from "../../backend/managed-volumes.ts";
 import type { NetworkBackend } from "../../backend/networks.ts";
 import type { SecretBackend } from "../../backend/secrets.ts";
 import type { ServiceBackend, TaskBackend } from "../../backend/services.ts";
@@ -18,7 +20,7 @@ import {
   requireOwnObject,
 } from "../../manager/access/check.ts";
 import { redactTask, redactText } from "../../manager/access/redact.ts";
-import { restrictView } from "../../manager/access/visibility.ts";
+import { isVisible, restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
@@ -50,6 +52,7 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
     networks: restrictNetworks(backend.networks, scope),
     secrets: restrictFiles(backend.secrets, "secret", scope),
     configs: restrictFiles(backend.configs, "config", scope),
+    managedVolumes: restrictManagedVolumes(backend.managedVolumes, scope),
     ...restrictNodeObjects(backend, user, view),
   };
 }
@@ -160,6 +163,28 @@ function restrictFiles(
       const { id, spec } = find(reference);
       requireOwnObject(user, "remove", noun, spec);
       await redactErrors(scope, files.remove(id));
+    },
+  };
+}
+
+function restrictManagedVolumes(
+  volumes: ManagedVolumeBackend,
+  { user, view }: Scope,
+): ManagedVolumeBackend {
+  const redact = (text: string) => redactText(text, user, view());
+  const present = ({ volume, notice, ...rest }: ManagedVolumeView): ManagedVolumeView => {
+    const failures = volume.failures.map((entry) => ({ ...entry, reason: redact(entry.reason) }));
+    return { ...rest, volume: { ...volume, failures }, notice: notice && redact(notice) };
+  };
+  return {
+    ...volumes,
+    list: async () => (await volumes.list()).map(present),
+    async get(name) {
+      const [row] = view().table("volumes").by("name", name);
+      if (row === undefined || !isVisible(user, view(), "volumes", row)) {
+        throw notFoundError(user, `volume ${name} not found`, row !== undefined);
+      }
+      return present(await volumes.get(name));
     },
   };
 }

@@ -1,11 +1,18 @@
 import { describe, expect, test } from "vitest";
 import { allLabels } from "../../model/labels.ts";
+import { newManagedVolume } from "../../model/managed-volume.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aNetwork, aService, aTask, instant } from "../../model/testing/rows.ts";
 import { stackLabel, type UserSpec } from "../../model/user.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import { lookUp } from "../control/lookup.ts";
-import { checkActions, checkNetwork, checkTaskAccess, prepareServiceSpec } from "./check.ts";
+import {
+  checkActions,
+  checkNetwork,
+  checkService,
+  checkTaskAccess,
+  prepareServiceSpec,
+} from "./check.ts";
 import { checkLabels } from "./label-rules.ts";
 import {
   allowedSpec,
@@ -69,6 +76,7 @@ test.each<[string, ServiceSpec]>([
   ["a network sysctl", withContainer({ sysctls: { "net.core.somaxconn": "1024" } })],
   ["a negative priority", withLabel("shoal.priority", "-5")],
   ["anti-affinity within the stack", withLabel("shoal.anti-affinity", "shop_db")],
+  ["a managed volume", withVolume("shop_data", { labels: { "shoal.volume": "follow" } })],
   ["an exclusive service", withLabel("shoal.exclusive", "wait")],
 ])("a deployer may use %s", (_name, spec) => {
   expect(create(ana, spec)).not.toThrow();
@@ -98,6 +106,47 @@ test("an operator cannot change anything except the scale, and a viewer cannot s
   expect(change(operator, allowedSpec, withContainer({ env: ["A=1"] }))).toThrow("role deployer");
   expect(change(operator, allowedSpec, withLabel("a", ""))).toThrow("role deployer");
   expect(change({ ...ana, role: "viewer" }, allowedSpec, allowedSpec)).toThrow("role operator");
+});
+
+test.each([
+  ["repeat", "shop_data", { "shoal.volume": "pinned", "shoal.backup": "offsite" }, null],
+  ["omit", "shop_data", {}, null],
+  ["drop", "shop_data", { "shoal.volume": "follow" }, "change or remove the label shoal.backup"],
+  [
+    "drop",
+    "shop_d{{.Task.Slot}}",
+    { "shoal.volume": "follow" },
+    "or remove the label shoal.backup",
+  ],
+  ["change", "shop_data", { "shoal.volume": "follow", "shoal.backup": "other" }, "role admin"],
+  ["copy", "shop_other", { "shoal.volume": "follow", "shoal.backup": "offsite" }, "role admin"],
+  ["replace", "common", { "shoal.volume": "follow" }, "not in the user's stacks"],
+])(
+  "a mount may or may not %s the labels that an admin gave volume %s",
+  (_verb, name, labels, message) => {
+    const fields = { copyId: "c", state: "ready" } as const;
+    const backedUp = { [stackLabel]: "shop", "shoal.volume": "follow", "shoal.backup": "offsite" };
+    const view = createSwarmView(
+      insertRow(
+        "volumes",
+        newManagedVolume({ ...fields, id: "v1", name: "shop_data", labels: backedUp }),
+      ),
+      insertRow("volumes", newManagedVolume({ ...fields, id: "v2", name: "common", labels: {} })),
+    );
+    const user = { ...ana, shares: ["volume:common"] };
+    const check = () => checkService(user, view, null, withVolume(name, { labels }));
+    if (message === null) expect(check).not.toThrow();
+    else expect(check).toThrow(message);
+  },
+);
+
+test("a deployer cannot write the secret that holds the destination of backups", () => {
+  const labels = { "shoal.backup": "shop_offsite" };
+  const volume = newManagedVolume({ id: "v", name: "data", labels, copyId: "c", state: "ready" });
+  const view = createSwarmView(insertRow("volumes", volume));
+  const spec = { name: "shop_offsite", labels: allowedSpec.labels, data: "", templating: null };
+  const action = insertRow("secrets", { id: "s", spec });
+  expect(() => checkActions(ana, view, [action])).toThrow("destination of backups");
 });
 
 test("a table without a rule is reserved for admins", () => {

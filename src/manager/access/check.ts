@@ -2,6 +2,7 @@
  * The access check for users who are limited to some stacks. It runs on the actions that are about
  * to be committed, so it sees exactly the rows that a request would write.
  */
+
 import { ShoalError } from "../../lib/errors.ts";
 import { findChangedPaths } from "../../model/changed-paths.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
@@ -26,6 +27,7 @@ import { requireOwnName } from "./names.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
 import { getTaskLabels, ownsLabels, restrictView } from "./visibility.ts";
+import { checkBackupSecret } from "./volume-labels.ts";
 
 interface NamedSpec {
   readonly name: string;
@@ -106,7 +108,9 @@ export function checkFile(
   spec: SecretSpec,
 ): void {
   requireRole(user, "deployer", `change a ${noun}`);
-  checkFields(fileRules, spec, checkOwnership(user, view, noun, before, spec));
+  const context = checkOwnership(user, view, noun, before, spec);
+  checkFields(fileRules, spec, context);
+  if (noun === "secret") checkBackupSecret(context);
 }
 
 export function checkNewVolume(user: UserSpec, view: View, driver: string, spec: VolumeSpec): void {

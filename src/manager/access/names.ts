@@ -41,22 +41,32 @@ export function requireOwnName(
  * Checks the name of a volume in a mount. The name may be a template, so the text before the first
  * variable part must already determine the stack.
  */
-export function checkVolumeName(source: string, { user, view, stack, name }: RuleContext): void {
+export function checkVolumeName(source: string, context: RuleContext): void {
+  const { user, view, stack, name } = context;
   if (isShared(user, "volume", source)) return;
-  const expanded = source
-    .replace(/^\{\{\s*\.Service\.Name\s*\}\}/, () => name)
-    .replace(/^\{\{\s*index \.Service\.Labels "com\.docker\.stack\.namespace"\s*\}\}/, () => stack);
-  const [prefix = ""] = expanded.split("{{");
+  const { prefix, isTemplate } = parseVolumeName(source, context);
   const isOwn =
     prefix.includes("_") &&
     ownsStack(user, prefix.split("_")[0]) &&
-    !isReservedName(view, prefix, prefix !== expanded);
+    !isReservedName(view, prefix, isTemplate);
   if (isOwn) return;
   throw deny(
     user,
     "share volume",
     `mount volume ${source} in ${name}: the name must begin with ${stack}_ and must not belong to another stack, or an admin must share the volume with \`shoal user update ${user.name} --share-add volume:NAME\``,
   );
+}
+
+/** Returns the part of a volume's name that is the same for all tasks of the service. */
+export function parseVolumeName(
+  source: string,
+  { name, stack }: RuleContext,
+): { readonly prefix: string; readonly isTemplate: boolean } {
+  const expanded = source
+    .replace(/^\{\{\s*\.Service\.Name\s*\}\}/, () => name)
+    .replace(/^\{\{\s*index \.Service\.Labels "com\.docker\.stack\.namespace"\s*\}\}/, () => stack);
+  const [prefix = ""] = expanded.split("{{");
+  return { prefix, isTemplate: prefix !== expanded };
 }
 
 /**

@@ -1,4 +1,5 @@
 /** The allow lists for the specs that a user who is limited to some stacks may write. */
+
 import { parseCidr } from "../../lib/ipv4.ts";
 import { encryptedOption } from "../../model/encryption.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
@@ -28,6 +29,7 @@ import {
   requireGrant,
 } from "./rule.ts";
 import { isVisible, ownsLabels } from "./visibility.ts";
+import { checkVolumeLabels } from "./volume-labels.ts";
 
 /** Containers have these by default, so adding one back after `cap_drop: ALL` needs no grant. */
 const defaultCapabilities: readonly string[] =
@@ -47,7 +49,8 @@ const subnetPrefixLengthMin = 16;
 const volumeOptionRules: FieldRules<VolumeOptions> = {
   noCopy: "free",
   subpath: "free",
-  labels: checkLabels,
+  // `checkMount` checks these together with the volume's name.
+  labels: "free",
   driver: ({ name, options }, context) => {
     if (["", "local"].includes(name) && Object.keys(options).length === 0) return;
     requireGrant(context, "volume-options", "use a volume driver or its options");
@@ -200,7 +203,7 @@ export const fileRules: FieldRules<SecretSpec> = {
 
 export const volumeRules: FieldRules<VolumeSpec & { readonly driver: string }> = {
   name: "free",
-  labels: checkLabels,
+  labels: (labels, context) => checkVolumeLabels(context.name, labels, context),
   driver: (driver, context) => {
     if (["", "local"].includes(driver)) return;
     requireGrant(context, "volume-options", `use the volume driver ${driver}`);
@@ -226,6 +229,7 @@ function checkMount(mount: Mount, context: RuleContext): void {
     default:
       requireAdmin(context, `use a mount of type ${kind satisfies never}`);
   }
+  checkVolumeLabels(kind === "volume" ? (source ?? "") : "", mount.volume?.labels ?? {}, context);
   checkFields(mountRules, mount, context);
 }
 

@@ -16,6 +16,12 @@ const rules: { readonly [T in TableName]?: VisibilityRule<T> } = {
     spec.ingress || ownsLabels(user, spec.labels) || isShared(user, "network", spec.name),
   secrets: (user, row) => isFileVisible(user, "secret", row),
   configs: (user, row) => isFileVisible(user, "config", row),
+  volumes: (user, { name, labels, labelSource }, view) => {
+    const source = view.table("services").get(labelSource?.serviceId ?? "");
+    const namedStack = /^([^_]+)_/.exec(name)?.[1];
+    const stack = getStack(labels) ?? (source ? getStack(source.spec.labels) : namedStack);
+    return ownsStack(user, stack) || isShared(user, "volume", name);
+  },
   quotas: (user, { stack }) => ownsStack(user, stack),
 };
 

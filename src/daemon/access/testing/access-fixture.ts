@@ -2,6 +2,7 @@
  * Serves the API with a real store, control operations and access control. Raft, the node's
  * containers and TLS are faked: a header names the user of each request.
  */
+
 import { once } from "node:events";
 import { Agent, createServer, type IncomingMessage, request } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -23,6 +24,7 @@ import { createTestProposer, type TestProposer } from "../../../manager/testing/
 import { createTestRandom } from "../../../manager/testing/random.ts";
 import type { SwarmNode } from "../../../membership/swarm-node.ts";
 import type { AuditEntry } from "../../../model/audit.ts";
+import { newManagedVolume } from "../../../model/managed-volume.ts";
 import { aCluster, aNetwork, aNode, aStatus, aTask } from "../../../model/testing/rows.ts";
 import { roles, stackLabel } from "../../../model/user.ts";
 import { insertRow } from "../../../store/actions.ts";
@@ -222,6 +224,8 @@ async function createStacks(
       labels,
       args: [marker],
     });
+    const volume = { id: `${stack}volume`, name: Name, labels: Labels, copyId: "c" };
+    proposer.commit([insertRow("volumes", newManagedVolume({ ...volume, state: "unplaced" }))]);
     state.volumes.push(aVolume(Name, { labels: Labels }));
     for (const action of ["start", `exec_start: ${marker}`]) {
       const attributes = { ...labels, name: Name };

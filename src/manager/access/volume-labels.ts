@@ -1,0 +1,70 @@
+/** Checks the labels that a user gives a volume. They replace the labels of a managed volume. */
+import { labelText, shoalLabels } from "../../model/labels.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import type { Labels } from "../../model/stored.ts";
+import { deny } from "../../model/user.ts";
+import { hasManagedLabel } from "../../model/volume-declarations.ts";
+import { checkLabels } from "./label-rules.ts";
+import { parseVolumeName } from "./names.ts";
+import { type RuleContext, requireAdmin } from "./rule.ts";
+import { isVisible } from "./visibility.ts";
+
+/**
+ * Only an admin can add, change or remove backup labels. A user may repeat them unchanged, so that
+ * a backup does not keep the user from deploying the service.
+ */
+export function checkVolumeLabels(source: string, labels: Labels, context: RuleContext): void {
+  const { user, view } = context;
+  const relabeled = findRelabeledVolumes(source, labels, context);
+  for (const volume of relabeled) {
+    // A shared volume is visible, but belongs to another stack.
+    if (!isVisible({ ...user, shares: [] }, view, "volumes", volume)) {
+      throw deny(
+        user,
+        "stack",
+        `change the labels of volume ${source}, which is not in the user's stacks`,
+      );
+    }
+    const key = Object.keys({ ...volume.labels, ...labels }).find(
+      (candidate) => isBackupLabel(candidate) && volume.labels[candidate] !== labels[candidate],
+    );
+    if (key !== undefined)
+      requireAdmin(context, `change or remove the label ${key} of volume ${volume.name}`);
+  }
+  // A template could also expand to a new volume, for which no admin has set the labels.
+  const isKnown = relabeled.length > 0 && !parseVolumeName(source, context).isTemplate;
+  const entries = Object.entries(labels).filter(([key]) => !(isKnown && isBackupLabel(key)));
+  checkLabels(Object.fromEntries(entries), context);
+}
+
+/** Rejects a change to a secret that tells the nodes where to write a volume's backups. */
+export function checkBackupSecret(context: RuleContext): void {
+  for (const { labels } of context.view.table("volumes").all()) {
+    if (labelText(shoalLabels.backup, labels)?.toLowerCase() !== context.name.toLowerCase())
+      continue;
+    requireAdmin(context, "change the destination of backups");
+  }
+}
+
+/** Returns the managed volumes whose labels this mount would replace (manager/volumes/declare.ts). */
+function findRelabeledVolumes(
+  source: string,
+  labels: Labels,
+  context: RuleContext,
+): ManagedVolume[] {
+  const { view, name } = context;
+  const { prefix, isTemplate } = parseVolumeName(source, context);
+  if (prefix === "") return [];
+  const [service] = view.table("services").by("name", name.toLowerCase());
+  const candidates = isTemplate
+    ? [...view.table("volumes").all()].filter((volume) => volume.name.startsWith(prefix))
+    : [...view.table("volumes").by("name", prefix)];
+  return candidates.filter(
+    ({ labelSource }) =>
+      hasManagedLabel(labels) || (service !== undefined && labelSource?.serviceId === service.id),
+  );
+}
+
+function isBackupLabel(key: string): boolean {
+  return key.startsWith("shoal.backup");
+}
