@@ -19,7 +19,7 @@ const repository = { RESTIC_REPOSITORY: join(swarm.storage, "repo"), RESTIC_PASS
 function createArguments(name: string, labels: readonly string[]): string[] {
   const mount = [`source=${name}`, "target=/data", ...labels.map((text) => `volume-label=${text}`)];
   const script = "trap 'echo clean >/data/exit; exit' TERM; while sleep 0.1; do :; done";
-  const options = ["-d", "--name", name, "--mount", mount.join(",")];
+  const options = ["-d", "--no-resolve-image", "--name", name, "--mount", mount.join(",")];
   return ["service", "create", ...options, "busybox", "sh", "-c", script];
 }
 

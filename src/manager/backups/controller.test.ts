@@ -1,0 +1,146 @@
+import { expect, test } from "vitest";
+import { after, type InstantMs } from "../../lib/clock.ts";
+import { backupFamilies } from "../../metrics/backups.ts";
+import { featureLevels } from "../../model/feature-level.ts";
+import { newManagedVolume } from "../../model/managed-volume.ts";
+import { insertRow, updateRow } from "../../store/actions.ts";
+import { createStore } from "../../store/store.ts";
+import type { ActionGroup } from "../../store/types.ts";
+import type { BackupOutcome } from "../../wire/backups.ts";
+import { createTestClock } from "../testing/clock.ts";
+import { createTestProposer } from "../testing/proposer.ts";
+import { createTestRandom } from "../testing/random.ts";
+import { testCluster, testDescription, testNode } from "../testing/rows.ts";
+import { requireVolume } from "../volumes/lookup.ts";
+import { volumeNotice } from "../volumes/status.ts";
+import { backupController } from "./controller.ts";
+import { assignBackup, storeBackupReport } from "./jobs.ts";
+import { requestBackup } from "./requests.ts";
+
+const minuteMs = 60_000;
+const dayMs = 24 * 60 * minuteMs;
+
+/** Creates volumes on node n1 that are backed up every day at 02:30. The time is midnight. */
+function setUp(...names: string[]) {
+  const store = createStore();
+  const proposer = createTestProposer(store, createTestClock());
+  const random = createTestRandom(1);
+  let now = Date.parse("2027-01-01T00:00Z") as InstantMs;
+  const description = testDescription({ featureLevel: featureLevels.storage });
+  const data = btoa("RESTIC_REPOSITORY=/srv/backups\nRESTIC_PASSWORD=x");
+  const labels = { "shoal.backup": "offsite" };
+  const location = { state: "ready", nodeId: "n1", nodeName: "n1" } as const;
+  const advance = (ms: number) => {
+    now = after(now, ms);
+    const decide = () => backupController.reconcile("backups", store.view(), now, random).groups;
+    for (let groups = decide(); groups.length > 0; groups = decide()) {
+      for (const group of groups) proposer.commit(group);
+    }
+  };
+  const commit = (group: ActionGroup) => {
+    if (group.length > 0) proposer.commit(group);
+    advance(0);
+  };
+  commit([
+    insertRow("clusters", testCluster()),
+    insertRow("nodes", testNode("n1", { description })),
+    insertRow("secrets", {
+      id: "s1",
+      spec: { name: "offsite", labels: {}, data, templating: null },
+    }),
+    ...names.map((name) =>
+      insertRow("volumes", newManagedVolume({ id: name, name, labels, copyId: name, ...location })),
+    ),
+  ]);
+  const volume = (name: string) => requireVolume(store.view(), name);
+  const job = (name: string) => assignBackup(volume(name), store.view());
+  return {
+    advance,
+    job,
+    notice: (name: string) => volumeNotice(volume(name), store.view()),
+    request: (name: string) => commit(requestBackup(store.view(), name, now, random).group),
+    isOverdue: () => backupFamilies(store.view(), now)[1]?.samples[0]?.value === 1,
+    finish(name: string, error: string | null = null, nodeId = "n1") {
+      const snapshot = { id: "a".repeat(64), time: now, sizeBytes: 1, mode: "pause" };
+      const result: BackupOutcome = { error, snapshot, warning: null };
+      const progress = { bytesDone: 0, bytesTotal: 0 };
+      const state = { jobId: job(name)?.id ?? "", phase: "running", progress, result } as const;
+      const action = storeBackupReport(volume(name), { kind: "backup", ...state }, nodeId, now);
+      commit(action === null ? [] : [action]);
+    },
+    setNodeState(state: "ready" | "down") {
+      commit(
+        [...store.view().table("nodes").all()].map((row) => updateRow("nodes", row, { state })),
+      );
+    },
+  };
+}
+
+test("volumes that share a repository are backed up one after another, on schedule", () => {
+  const { advance, job, finish } = setUp("a", "b");
+  advance(149 * minuteMs);
+  expect(job("a")).toBeUndefined();
+  advance(minuteMs);
+  expect([job("a")?.createsRepository, job("b")]).toEqual([true, undefined]);
+  finish("a", null, "another-node");
+  expect(job("b")).toBeUndefined();
+  finish("a");
+  finish("b");
+  advance(dayMs);
+  expect(job("a")).toMatchObject({ kind: "backup", createsRepository: false });
+});
+
+test("a scheduled backup is tried three times, and is overdue at the second scheduled time", () => {
+  const { advance, job, finish, notice, isOverdue } = setUp("a");
+  advance(150 * minuteMs);
+  for (let attempt = 1; attempt <= 3; attempt++) {
+    expect(job("a")).toBeDefined();
+    finish("a", "wrong password");
+    advance(10 * minuteMs);
+  }
+  expect([job("a"), isOverdue()]).toEqual([undefined, false]);
+  expect(notice("a")).toBe("the last backup of volume a failed: wrong password");
+  advance(dayMs);
+  expect(isOverdue()).toBe(true);
+  finish("a");
+  expect([notice("a"), isOverdue()]).toEqual([null, false]);
+});
+
+test("a request during a backup starts another one afterwards", () => {
+  const { request, job, finish } = setUp("a");
+  request("a");
+  const first = job("a")?.id;
+  request("a");
+  finish("a");
+  expect(job("a")?.id).toEqual(expect.not.stringMatching(first ?? ""));
+  finish("a");
+  expect(job("a")).toBeUndefined();
+});
+
+test("a job fails when its node goes down, and a missed backup runs when the node returns", () => {
+  const { request, advance, job, notice, setNodeState } = setUp("a");
+  request("a");
+  setNodeState("down");
+  expect(notice("a")).toContain("failed: node n1 went down");
+  advance(3 * dayMs);
+  expect(job("a")).toBeUndefined();
+  setNodeState("ready");
+  expect(job("a")?.kind).toBe("backup");
+});
+
+test("a repository is pruned and checked once a week, and a failure is reported", () => {
+  const { advance, job, finish, notice } = setUp("a", "b");
+  const maintainedOnDays: number[] = [];
+  for (let day = 1; day <= 15; day++) {
+    advance(dayMs);
+    for (let name = "a"; job("a") ?? job("b"); name = name === "a" ? "b" : "a") {
+      const isMaintenance = job(name)?.kind === "maintenance";
+      if (isMaintenance) maintainedOnDays.push(day);
+      finish(name, isMaintenance && day === 14 ? "a pack is damaged" : null);
+    }
+    if (day === 14) expect(notice("a")).toContain("failed: a pack is damaged");
+  }
+  // After the failure, the other volume tries too, and both try again after their next backup.
+  expect(maintainedOnDays).toEqual([7, 14, 14, 15, 15]);
+  expect(notice("a")).toBeNull();
+});
