@@ -1,10 +1,13 @@
 /**
  * A timed demo of the main use case: a web application on five nodes serves requests while it is
- * updated and while nodes fail.
+ * updated and while nodes fail. A database then follows its task to another node.
  */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { checkout, must, until } from "./lib/command.ts";
 import { holdings, leaked } from "./lib/leaks.ts";
+import { ManagedVolumes, managedMount } from "./lib/managed-volumes.ts";
+import { Services } from "./lib/services.ts";
 import { busyboxTar, Swarm } from "./lib/swarm.ts";
 import { page, Visitors } from "./lib/visitors.ts";
 
@@ -84,6 +87,35 @@ async function story(swarm: Swarm): Promise<void> {
   } finally {
     await visitors.leave();
   }
+  await followingDatabase(swarm);
+}
+
+/** Runs the host's SQLite as a service, and drains its node. */
+async function followingDatabase(swarm: Swarm): Promise<void> {
+  const services = new Services(swarm);
+  const volumes = new ManagedVolumes(swarm);
+  const binds = ["/usr", "/lib", "/lib64"]
+    .filter((path) => existsSync(path))
+    .flatMap((path) => ["--mount", `type=bind,source=${path},target=${path},readonly`]);
+  const insert = `/usr/bin/sqlite3 -cmd '.timeout 5000' /data/orders.db "create table if not exists orders(id integer primary key);
+    select 'the database has ' || count(*) || ' orders' from orders;
+    insert into orders select null from generate_series(1, 1000)" && exec sleep 1d`;
+  await services.docker(
+    ...["service", "create", "-d", "--name", "db", "--stop-signal", "KILL", ...binds],
+    ...[...managedMount("orders", "shoal.volume=follow"), "shop:1", "sh", "-c", insert],
+  );
+  await services.printed("db", /has 0 orders/);
+  const { Node: source } = await volumes.until("orders", ({ Size }) => Size !== null);
+  await until("the orders to be written", async () => {
+    const count = "select count(*) from orders";
+    const database = join(volumes.dataDirectory(source, "orders"), "orders.db");
+    return (await must("sqlite3", ["-readonly", database, count])) === "1000" || null;
+  });
+  step(`a SQLite database on ${source} has 1000 orders, in a volume with shoal.volume=follow`);
+  await volumes.shoal("node", "drain", "--wait", source);
+  await services.printed("db", /has 1000 orders/);
+  step(`${source} is drained: the database has followed its task, with all 1000 orders`);
+  print(await volumes.shoal("volume", "ls"));
 }
 
 /**
