@@ -21,11 +21,13 @@ export const featureLevels = {
   storage: 5,
   /** Users, quotas, task sockets, network policy and stored registry logins. */
   accessControl: 6,
+  /** Revisions, canaries, health checks by the node and more log drivers. */
+  delivery: 7,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.accessControl;
+export const currentLevel: FeatureLevel = featureLevels.delivery;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {
