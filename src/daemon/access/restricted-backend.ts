@@ -19,7 +19,7 @@ import {
   prepareServiceSpec,
   requireOwnObject,
 } from "../../manager/access/check.ts";
-import { redactTask, redactText } from "../../manager/access/redact.ts";
+import { redactTask, redactText, redactVolume } from "../../manager/access/redact.ts";
 import { isVisible, restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
@@ -171,11 +171,10 @@ function restrictManagedVolumes(
   volumes: ManagedVolumeBackend,
   { user, view }: Scope,
 ): ManagedVolumeBackend {
-  const redact = (text: string) => redactText(text, user, view());
-  const present = ({ volume, notice, ...rest }: ManagedVolumeView): ManagedVolumeView => {
-    const failures = volume.failures.map((entry) => ({ ...entry, reason: redact(entry.reason) }));
-    return { ...rest, volume: { ...volume, failures }, notice: notice && redact(notice) };
-  };
+  const present = (described: ManagedVolumeView): ManagedVolumeView => ({
+    ...described,
+    ...redactVolume(described, user, view()),
+  });
   return {
     ...volumes,
     list: async () => (await volumes.list()).map(present),

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { allLabels } from "../../model/labels.ts";
 import { newManagedVolume } from "../../model/managed-volume.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import { aNetwork, aService, aTask, instant } from "../../model/testing/rows.ts";
+import { aMount, aNetwork, aService, aTask, instant } from "../../model/testing/rows.ts";
 import { stackLabel, type UserSpec } from "../../model/user.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import { lookUp } from "../control/lookup.ts";
@@ -147,6 +147,17 @@ test("a deployer cannot write the secret that holds the destination of backups",
   const spec = { name: "shop_offsite", labels: allowedSpec.labels, data: "", templating: null };
   const action = insertRow("secrets", { id: "s", spec });
   expect(() => checkActions(ana, view, [action])).toThrow("destination of backups");
+});
+
+test("an operator can scale a job, and can restart a service whose mounts the Docker CLI reorders", () => {
+  const job = (totalCompletions: number): ServiceSpec => ({
+    ...allowedSpec,
+    mode: { kind: "replicated-job", maxConcurrent: 1, totalCompletions },
+  });
+  expect(change(operator, job(1), job(2))).not.toThrow();
+  const mounts = [aMount({ target: "/b" }), aMount({ target: "/a" })];
+  const reordered = withContainer({ mounts: mounts.toReversed() });
+  expect(change(operator, withContainer({ mounts }), reordered)).not.toThrow();
 });
 
 test("a table without a rule is reserved for admins", () => {

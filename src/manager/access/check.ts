@@ -35,7 +35,12 @@ interface NamedSpec {
 }
 
 /** The fields that scaling and restarting change. */
-const operationalPaths: readonly string[] = ["mode.replicas", "task.forceUpdate"];
+const operationalPaths: readonly string[] = [
+  "mode.replicas",
+  "mode.totalCompletions",
+  "mode.maxConcurrent",
+  "task.forceUpdate",
+];
 /** The base64 encoding of `{}`, which the Docker CLI sends when it has no credentials. */
 const noRegistryAuth = "e30=";
 
@@ -184,7 +189,15 @@ function checkOwnership(
 }
 
 function isOperationalChange(before: ServiceSpec, after: ServiceSpec): boolean {
-  return findChangedPaths(before, after).every((path) => operationalPaths.includes(path));
+  const paths = findChangedPaths(withSortedMounts(before), withSortedMounts(after));
+  return paths.every((path) => operationalPaths.includes(path));
+}
+
+/** `docker service update` reorders the mounts, even if it only restarts the service. */
+function withSortedMounts(spec: ServiceSpec): ServiceSpec {
+  const { container } = spec.task;
+  const mounts = container.mounts.toSorted((a, b) => (a.target < b.target ? -1 : 1));
+  return { ...spec, task: { ...spec.task, container: { ...container, mounts } } };
 }
 
 function findNetworkId(reference: string, context: RuleContext): string {

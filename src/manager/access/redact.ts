@@ -1,4 +1,5 @@
 /** Removes the names of other stacks' objects from the messages that a user receives. */
+import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
 import type { UserSpec } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
@@ -41,5 +42,45 @@ export function redactTask(task: Task, user: UserSpec, view: View): Task {
     ...task,
     status: { ...status, error },
     ...(madeRoomFor !== undefined && { madeRoomFor: { ...madeRoomFor, name: "another task" } }),
+  };
+}
+
+interface VolumeStatus {
+  readonly volume: ManagedVolume;
+  readonly notice: string | null;
+}
+
+/** Also hides the errors of backups, which can quote the repository's location from its secret. */
+export function redactVolume(
+  { volume, notice }: VolumeStatus,
+  user: UserSpec,
+  view: View,
+): VolumeStatus {
+  const hiddenError = "the details of this error require the role admin";
+  const { backup } = volume;
+  const backupErrors = [backup?.failure?.reason, backup?.maintenance.error, backup?.last?.warning];
+  const redact = (text: string): string =>
+    redactText(
+      backupErrors.reduce<string>(
+        (rest, error) => (error ? rest.replaceAll(error, hiddenError) : rest),
+        text,
+      ),
+      user,
+      view,
+    );
+  return {
+    notice: notice && redact(notice),
+    volume: {
+      ...volume,
+      failures: volume.failures.map((entry) => ({ ...entry, reason: redact(entry.reason) })),
+      ...(backup && {
+        backup: {
+          ...backup,
+          last: backup.last && { ...backup.last, warning: backup.last.warning && hiddenError },
+          failure: backup.failure && { ...backup.failure, reason: hiddenError },
+          maintenance: { ...backup.maintenance, error: backup.maintenance.error && hiddenError },
+        },
+      }),
+    },
   };
 }
