@@ -110,6 +110,9 @@ describe.runIf(isLong)("with --long", () => {
     await createService("typo", "shoal.backup=other");
     const explain = async () => (await shoal.run("service", "explain", "typo")).out;
     expect(await explain()).toContain("secret other does not exist");
+    await shoal.createSecret("other", { ...repository, RESTIC_PASSWORD_FILE: "/password" });
+    expect(await explain()).toContain("sets RESTIC_PASSWORD_FILE, which is not supported");
+    await swarm.docker(manager, "secret", "rm", "other");
     await shoal.createSecret("other", { ...repository, RESTIC_PASSWORD: "wrong" });
     expect(await shoal.run("volume", "backup", "typo")).toMatchObject({
       code: 1,
@@ -134,16 +137,37 @@ describe.runIf(isLong)("with --long", () => {
       const path = `/containers/${container}/json`;
       return (await swarm.api<{ State: { Paused: boolean } }>(manager, path)).State;
     };
+    const daemonPids = await pidsOf(swarm.storage, manager, "shoald");
     await shoal.volume("backup", "--detach", "db");
     await until("the pause", async () => (await inspectState()).Paused || null);
-    kill(await pidsOf(swarm.storage, manager, "shoald"));
+    kill(daemonPids);
     await swarm.answers(manager);
+    expect((await inspectState()).Paused).toBe(true);
     await until("the resume", async () => !(await inspectState()).Paused || null, 60_000);
     expect(await findContainer("db")).toBe(container);
     expect((await shoal.inspect("db")).Notice).toContain("the daemon restarted");
     expect(await shoal.volume("snapshots", "-q", "db")).toBe(snapshots);
     await shoal.volume("backup", "db");
     expect((await shoal.inspect("db")).Notice).toBe("");
+  });
+
+  test("a restore that could not replace the volume stops no task", async () => {
+    const container = await findContainer("db");
+    await swarm.docker(
+      manager,
+      "run",
+      "-d",
+      "--name=tool",
+      "-v",
+      "db:/v",
+      "busybox",
+      "sleep",
+      "1d",
+    );
+    const { err } = await shoal.run("volume", "restore", "db");
+    expect(err).toContain("container tool uses the volume");
+    expect(await findContainer("db")).toBe(container);
+    await swarm.docker(manager, "rm", "-f", "tool");
   });
 
   test("the password is in no file of the node", async () => {

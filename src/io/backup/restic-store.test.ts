@@ -2,19 +2,23 @@
  * Runs the real restic against repositories in a temporary directory. SHOAL_TEST_RESTIC selects
  * another restic program.
  */
-import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, describe, expect, test, vi } from "vitest";
 import type { VolumeFreeze } from "../../engine/volumes/freeze.ts";
 import { parseBackupRepository } from "../../model/backup-repository.ts";
 import type { BackupRequest } from "../../worker/backup/backup-store.ts";
 import { runConfined } from "./confined-process.ts";
 import { createResticStore } from "./restic-store.ts";
 
+// Every restic command spends half a second of CPU time on deriving its key.
+vi.setConfig({ testTimeout: 180_000 });
+
 const program = process.env["SHOAL_TEST_RESTIC"] ?? "restic";
-const root = mkdtempSync(join(process.env["SHOAL_TEST_DIRECTORY"] ?? tmpdir(), "shoal-restic-"));
+const root = mkdtempSync(join(tmpdir(), "shoal-restic-"));
 afterAll(() => rmSync(root, { recursive: true }));
 const { signal } = new AbortController();
 const store = createResticStore(join(root, "work"), program);
@@ -102,4 +106,35 @@ test("a program cannot follow a symlink out of the volume", async () => {
   const mount = { directory: join(root, "linked"), access: "ro" } as const;
   const result = await runConfined({ argv: ["cat", "data/directory/file"], mount, signal });
   expect(result.errorOutput).toContain("Too many levels of symbolic links");
+});
+
+describe.runIf(process.env["SHOAL_LONG_TESTS"] === "1")("with --long", () => {
+  test("a write through mmap between the two passes is backed up", async () => {
+    // The page stays dirty, so the last write does not change the file's times.
+    const script = `import mmap, select
+file = open("file", "r+b"); page = mmap.mmap(file.fileno(), 0)
+while not select.select([0], [], [], 0.01)[0]: page[0:3] = b"old"
+page[0:3] = b"new"`;
+    const request = aRequest("mapped");
+    writeFileSync(join(request.directory, "file"), "old");
+    const writer = spawn("python3", ["-c", script], { cwd: request.directory });
+    const quiesce = async (): Promise<VolumeFreeze> => {
+      writer.stdin.end();
+      await once(writer, "exit");
+      return { signal, release: async () => ({ held: true }) };
+    };
+    const { snapshot } = await store.backup({ ...request, quiesce }, signal);
+    expect(shell(`${program} dump --no-cache ${snapshot.id} /data/file`)).toBe("new");
+  });
+
+  test("a backup that lacks a file fails and leaves no snapshot", async () => {
+    const limited = join(root, "limited-restic");
+    const command = `setpriv --bounding-set=-dac_override,-dac_read_search ${program} "$@"`;
+    writeFileSync(limited, `#!/bin/sh\nexec ${command}\n`, { mode: 0o755 });
+    const request = aRequest("partial");
+    writeFileSync(join(request.directory, "unreadable"), "text", { mode: 0 });
+    const backup = createResticStore(join(root, "work"), limited).backup(request, signal);
+    await expect(backup).rejects.toThrow(/lacks files.*unreadable/);
+    expect(listAll().filter((line) => line.startsWith("partial"))).toEqual([]);
+  });
 });

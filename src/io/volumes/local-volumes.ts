@@ -111,6 +111,14 @@ export class LocalVolumes {
     });
   }
 
+  /** Rejects if a new copy could not take the volume's place even after its tasks have stopped. */
+  checkReplaceable(name: string): Promise<void> {
+    return this.#withVolume(name, async (volume, users) => {
+      refuseIfUsed(users.filter(({ host }) => host !== undefined));
+      if (volume !== undefined) await refuseIfLinked(volume);
+    });
+  }
+
   setAside({ name, copyId, action }: OldAssignment): Promise<void> {
     const { copies, log } = this.#options;
     return this.#withVolume(name, async (volume, users) => {

@@ -122,9 +122,11 @@ export class DiskVolumeHost implements VolumeHost {
       throw failure("not-found", "the standby copy has vanished from its node");
     }
     if (kind === "restore") {
+      await this.#local.checkReplaceable(name);
       const directory = join(await this.#copies.open(copyId), "_data");
       const onBytes = (bytes: number) => onProgress({ pass: 1, bytes });
       await restoreInto(this.backups.store, assignment.restore, directory, onBytes, signal);
+      await this.#local.checkReplaceable(name);
       return await this.#complete(assignment);
     }
     if (source === null) throw failure("not-found", "the source node has left the swarm");

@@ -21,7 +21,7 @@ import { isInFuture } from "../orchestrator/slots.ts";
 import { tasksOnVolume } from "../volumes/lookup.ts";
 import { computeOverdueTime, failJob, findSecret } from "./jobs.ts";
 import { jobMsMax, maintenanceIntervalMs, maintenanceRetryMs, stoppedMsMax } from "./limits.ts";
-import { describeMissingSecret, findBackupObstacle } from "./status.ts";
+import { describeMissingSecret, findBackupObstacle, findSecretProblem } from "./status.ts";
 
 const controllerKey = "backups";
 
@@ -122,7 +122,8 @@ function startJob(
   const isWanted = isScheduled || requestId !== null;
   const secret = findSecret(view, secretName);
   if (!isWanted && !needsMaintenance(volume, backup, secret?.id, context)) return backup;
-  const obstacle = findBackupObstacle(volume, view);
+  if (secret !== undefined && busySecretIds.has(secret.id)) return backup;
+  const obstacle = findBackupObstacle(volume, view) ?? findSecretProblem(view, secretName);
   // A scheduled backup stays due until it can run, but a user's request fails.
   if (obstacle !== null || secret === undefined) {
     if (requestId === null) return backup;
@@ -130,7 +131,6 @@ function startJob(
     const reason = obstacle ?? describeMissingSecret(secretName);
     return failJob({ ...backup, requestId: null }, request, reason, now);
   }
-  if (busySecretIds.has(secret.id)) return backup;
   busySecretIds.add(secret.id);
   const job: BackupJob = {
     id: requestId ?? random.id(),
@@ -157,7 +157,7 @@ function needsMaintenance(
 ): boolean {
   if (last === null || last.secretId !== secretId) return false;
   if (maintenance.error !== null) {
-    // The next successful backup is followed by another attempt.
+    // A later successful backup shows that the repository is reachable again.
     return last.snapshot.time > after(maintenance.at, maintenanceRetryMs);
   }
   const latest = Math.max(maintenance.at, maintainedAt.get(`${secretId}/${nodeId}`) ?? 0);

@@ -3,7 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { readBackupPolicy } from "../../model/backup-policy.ts";
-import { namesBackupRepository, parseBackupRepository } from "../../model/backup-repository.ts";
+import { namesBackupRepository } from "../../model/backup-repository.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
@@ -28,7 +28,7 @@ import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volu
 import { newTransfer } from "../volumes/transfers.ts";
 import { withSchedule } from "./controller.ts";
 import { findSecret } from "./jobs.ts";
-import { describeMissingSecret, findBackupObstacle } from "./status.ts";
+import { describeMissingSecret, findBackupObstacle, validateBackupSecret } from "./status.ts";
 
 /**
  * Queues a backup. It never joins one that is already running, because that one may lack the
@@ -59,10 +59,7 @@ export function requestBackup(
 export function chooseSecret(view: View, name: string, reference: string | null): Secret {
   const secret =
     reference === null ? findDefaultSecret(view, name) : lookUp(view, "secrets", reference);
-  if (secret.spec.templating !== null) {
-    throw failure("invalid", `secret ${secret.spec.name} is a template, which backups cannot use`);
-  }
-  parseBackupRepository(secret.spec.name, secret.spec.data);
+  validateBackupSecret(secret);
   return secret;
 }
 

@@ -1,8 +1,11 @@
 /** Describes the backups of a volume for `service explain` and `volume ls`. */
 
+import { errorMessage, failure } from "../../lib/errors.ts";
 import { readBackupPolicy } from "../../model/backup-policy.ts";
+import { parseBackupRepository } from "../../model/backup-repository.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
+import type { Secret } from "../../model/secret.ts";
 import type { View } from "../../store/types.ts";
 import { findSecret } from "./jobs.ts";
 
@@ -21,14 +24,33 @@ export function describeMissingSecret(name: string): string {
   return `secret ${name} does not exist; create it with "docker secret create ${name} FILE"`;
 }
 
+/** Throws ShoalError("invalid") unless the secret describes a repository. */
+export function validateBackupSecret({ spec }: Secret): void {
+  if (spec.templating !== null) {
+    throw failure("invalid", `secret ${spec.name} is a template, which backups cannot use`);
+  }
+  parseBackupRepository(spec.name, spec.data);
+}
+
+/** Returns the reason why backups cannot use the secret with this name, or null. */
+export function findSecretProblem(view: View, name: string): string | null {
+  const secret = findSecret(view, name);
+  if (secret === undefined) return describeMissingSecret(name);
+  try {
+    validateBackupSecret(secret);
+    return null;
+  } catch (error) {
+    return errorMessage(error);
+  }
+}
+
 /** Returns the problems of a volume's backups. */
 export function backupNotices({ name, labels, backup }: ManagedVolume, view: View): string[] {
   const policy = readBackupPolicy(labels);
   if (policy === null) return [];
   const notices: string[] = [];
-  if (findSecret(view, policy.secretName) === undefined) {
-    notices.push(`volume ${name} is not backed up: ${describeMissingSecret(policy.secretName)}`);
-  }
+  const secretProblem = findSecretProblem(view, policy.secretName);
+  if (secretProblem !== null) notices.push(`volume ${name} is not backed up: ${secretProblem}`);
   if (backup?.failure != null) {
     notices.push(`the last backup of volume ${name} failed: ${backup.failure.reason}`);
   } else if (backup?.last?.warning != null) {
