@@ -153,6 +153,7 @@ export class Feed {
       networks: networkRows,
       secrets: secretRows,
       configs: configRows,
+      volumes: await this.#backend.managedVolumes.list(),
     };
   }
 }

@@ -3,8 +3,10 @@
  * overviews.
  */
 
+import type { ManagedVolumeView } from "../backend/managed-volumes.ts";
 import type { ManagerStatus } from "../backend/nodes.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
+import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
 import type { Secret } from "../model/secret.ts";
@@ -21,6 +23,7 @@ import {
   overviewKinds,
   type ServiceRow,
   type TaskRow,
+  type VolumeRow,
 } from "./page/overview.ts";
 
 export interface ClusterRows {
@@ -32,6 +35,7 @@ export interface ClusterRows {
   readonly networks: readonly Network[];
   readonly secrets: readonly Secret[];
   readonly configs: readonly Secret[];
+  readonly volumes: readonly ManagedVolumeView[];
 }
 
 /** The server's representation of an overview, with one map per kind, keyed by ID. */
@@ -61,6 +65,7 @@ export class OverviewWriter {
       networks: yield* this.#rowsById(rows.networks, networkRow),
       secrets: yield* this.#rowsById(rows.secrets, fileRow),
       configs: yield* this.#rowsById(rows.configs, fileRow),
+      volumes: byId(yield* mapInSteps(rows.volumes, volumeRow)),
     };
   }
 
@@ -209,6 +214,20 @@ function networkRow({ id, spec, subnet }: Network): NetworkRow {
 
 function fileRow({ id, spec, meta }: Secret): FileRow {
   return { id, name: spec.name, updatedAt: meta.updatedAt };
+}
+
+function volumeRow({ volume, state, notice, services }: ManagedVolumeView): VolumeRow {
+  return {
+    id: volume.id,
+    name: volume.name,
+    mode: readLabel(shoalLabels.volume, volume.labels),
+    node: volume.nodeName,
+    state,
+    notice: notice ?? "",
+    sizeBytes: volume.sizeBytes,
+    services,
+    lastBackupAt: volume.backup?.last?.snapshot.time ?? null,
+  };
 }
 
 function byId<Row extends { readonly id: string }>(rows: readonly Row[]): ReadonlyMap<string, Row> {

@@ -4,6 +4,7 @@ import { Component, type ComponentChild, h } from "preact";
 import {
   compareNames,
   formatAge,
+  formatSize,
   gibibytes,
   percent,
   plural,
@@ -150,7 +151,15 @@ export function networksView(overview: Overview): ComponentChild {
 /** Lists the names of volumes, secrets and configs, with the services that use them. */
 export function storageView(state: ClusterState, overview: Overview): ComponentChild {
   const services = Object.values(overview.services);
-  const volumes = [...new Set(services.flatMap((service) => service.volumes))].sort();
+  const managed = Object.values(overview.volumes).sort(byName);
+  const isManaged = (source: string, { name }: ServiceRow) =>
+    managed.some((volume) =>
+      source.includes("{{") ? volume.services.includes(name) : volume.name === source,
+    );
+  const unmanaged = services.flatMap((service) =>
+    service.volumes.filter((source) => !isManaged(source, service)),
+  );
+  const volumes = [...new Set(unmanaged)].sort();
   const nodesWithVolume = (volume: string) => {
     const tasks = services
       .filter((service) => service.volumes.includes(volume))
@@ -179,7 +188,23 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
   ];
   return h("div", { class: "parts" }, [
     section(
-      "Service volumes",
+      "Managed volumes",
+      ["Name", "Mode", "Node", "Size", "Used by", "Last backup", "State"],
+      managed.map((volume) => ({
+        key: volume.id,
+        cells: [
+          volume.name,
+          volume.mode,
+          volume.node,
+          volume.sizeBytes === null ? "" : formatSize(volume.sizeBytes),
+          serviceLinks(overview, ({ name }) => volume.services.includes(name)),
+          volume.lastBackupAt === null ? "none" : `${formatAge(volume.lastBackupAt)} ago`,
+          volume.notice || volume.state,
+        ],
+      })),
+    ),
+    section(
+      "Other service volumes",
       ["Name", "Used by", "Nodes"],
       volumes.map((name) => ({
         key: name,

@@ -73,6 +73,19 @@ export interface FileRow {
   readonly name: string;
   readonly updatedAt: number;
 }
+/** A volume that the managers track. */
+export interface VolumeRow {
+  readonly id: string;
+  readonly name: string;
+  readonly mode: string;
+  readonly node: string;
+  readonly state: string;
+  /** What an operator should know about the volume, or an empty string. */
+  readonly notice: string;
+  readonly sizeBytes: number | null;
+  readonly services: readonly string[];
+  readonly lastBackupAt: number | null;
+}
 export type Rows<Row> = Readonly<Record<string, Row>>;
 /** The rows of each kind, keyed by ID. */
 export interface Overview {
@@ -83,6 +96,7 @@ export interface Overview {
   readonly networks: Rows<NetworkRow>;
   readonly secrets: Rows<FileRow>;
   readonly configs: Rows<FileRow>;
+  readonly volumes: Rows<VolumeRow>;
 }
 /** The rows that were added or changed. Null marks a removed row. */
 export type OverviewChange = {
@@ -96,6 +110,7 @@ export const overviewKinds: readonly (keyof Overview)[] = [
   "networks",
   "secrets",
   "configs",
+  "volumes",
 ];
 
 /**
