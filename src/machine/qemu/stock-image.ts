@@ -21,6 +21,8 @@ const packages = [
   ...["openssh-server", "cloud-init", "ca-certificates", "curl", "iproute2", "kmod", "procps"],
   // Guests cannot download packages, so the image includes the firewalls. All of them are disabled.
   ...["nftables", "ufw"],
+  // The dependencies of Shoal's package.
+  ...["restic", "rsync"],
 ];
 
 /**
