@@ -8,7 +8,6 @@ const constants: Readonly<Record<string, string>> = {
   "Connections to the cluster port": "io/connections/connection-limit.ts#clusterConnectionsMax",
   "Connections to API sockets": "io/connections/connection-limit.ts#unixApiConnectionsMax",
   "Connections to the TCP API": "io/connections/connection-limit.ts#tcpApiConnectionsMax",
-  "Connections of users": "io/connections/connection-limit.ts#tcpApiConnectionsMax",
   "Connections to the registry": "io/connections/connection-limit.ts#registryConnectionsMax",
   "Connections to the dashboard": "io/connections/connection-limit.ts#dashboardConnectionsMax",
   "Connections to the metrics endpoint": "io/connections/connection-limit.ts#metricsConnectionsMax",

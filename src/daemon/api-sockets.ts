@@ -29,11 +29,11 @@ const probeTimeoutMs = 1_000;
 export async function openApiSockets(
   api: ApiServer,
   config: Pick<Config, "hosts" | "tls" | "socketGroup">,
+  tcpLimit: ConnectionLimit,
   log: Log,
 ): Promise<() => Promise<void>> {
   // All sockets of one kind share a limit.
   const unixLimit = new ConnectionLimit(listenerCaps.unixApi, log);
-  const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
   const limitUnixConnections = (server: Server) => unixLimit.guardHttp(server);
   for (const host of config.hosts) {
     if (host.kind === "fd") {

@@ -14,6 +14,7 @@ import { normalizePlatform } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
 import { acceptsTls } from "../io/cluster/client.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
+import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
@@ -97,8 +98,9 @@ export async function startDaemon(
   await swarm.resume();
   nodeEngine.networks.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
-  const removeSocketLink = await openApiSockets(api, config, log);
-  await node.userListener.start(api);
+  const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
+  const removeSocketLink = await openApiSockets(api, config, tcpLimit, log);
+  await node.userListener.start(api, tcpLimit);
   await dashboard.open(config, backend, api);
   await metrics?.open(backend, node.audit);
   const closeRegistry = await openRegistry({

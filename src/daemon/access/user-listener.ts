@@ -8,7 +8,7 @@ import type { TLSSocket } from "node:tls";
 import type { ApiServer } from "../../api/server.ts";
 import type { Caller } from "../../backend/requests.ts";
 import { issueServerCertificate, readClientCredential } from "../../io/access/user-certificates.ts";
-import { ConnectionLimit, listenerCaps } from "../../io/connections/connection-limit.ts";
+import type { ConnectionLimit } from "../../io/connections/connection-limit.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
@@ -24,7 +24,6 @@ interface Address {
 }
 interface OpenListener {
   readonly server: TlsServer;
-  readonly limit: ConnectionLimit;
   readonly authorityPem: string;
   /** The names in the server certificate, joined by spaces. */
   hosts: string;
@@ -36,6 +35,7 @@ export class UserListener {
   readonly #log: Log;
   readonly #changes = new SerialQueue();
   #api: Pick<ApiServer, "listenForUsers"> | null = null;
+  #limit: ConnectionLimit | null = null;
   #listener: OpenListener | null = null;
   #problem: string | null = null;
 
@@ -55,8 +55,9 @@ export class UserListener {
     });
   }
 
-  async start(api: Pick<ApiServer, "listenForUsers">): Promise<void> {
+  async start(api: Pick<ApiServer, "listenForUsers">, limit: ConnectionLimit): Promise<void> {
     this.#api = api;
+    this.#limit = limit;
     await this.#reconcile();
   }
 
@@ -103,7 +104,6 @@ export class UserListener {
     const authority = view && findCluster(view)?.userAuthority;
     if (this.#listener !== null && this.#listener.authorityPem !== authority?.certificatePem) {
       this.#listener.server.close().closeAllConnections();
-      this.#listener.limit.closeIdle();
       this.#listener = null;
     }
     if (api === null || authority === undefined) return;
@@ -123,13 +123,12 @@ export class UserListener {
       this.#listener.hosts = hosts;
       return;
     }
-    const limit = new ConnectionLimit(listenerCaps.userApi, this.#log);
     const server = await api.listenForUsers(
       { ...address, ...identity },
       createIdentifier(authority),
-      (opened) => limit.guardHttp(opened),
+      (opened) => this.#limit?.guardHttp(opened),
     );
-    this.#listener = { server, limit, hosts, authorityPem: authority.certificatePem };
+    this.#listener = { server, hosts, authorityPem: authority.certificatePem };
     this.#log.info({ ...address }, "API listening for users");
   }
 }

@@ -9,14 +9,7 @@ import type { Duplex } from "node:stream";
 import { Server as TlsServer } from "node:tls";
 import type { Log } from "../../lib/log.ts";
 
-export type ListenerKind =
-  | "cluster"
-  | "unixApi"
-  | "tcpApi"
-  | "userApi"
-  | "registry"
-  | "dashboard"
-  | "metrics";
+export type ListenerKind = "cluster" | "unixApi" | "tcpApi" | "registry" | "dashboard" | "metrics";
 
 export interface ListenerCap {
   readonly name: string;
@@ -34,14 +27,13 @@ const dashboardConnectionsMax = 1_024;
 const metricsConnectionsMax = 256;
 
 /**
- * The shares add up to less than four fifths of the open-file limit. The rest is for files and outgoing
+ * The shares add up to three quarters of the open-file limit. The rest is for files and outgoing
  * connections.
  */
 export const listenerCaps: Readonly<Record<ListenerKind, ListenerCap>> = {
   cluster: { name: "the cluster port", share: 0.4, max: clusterConnectionsMax },
   unixApi: { name: "the API socket", share: 0.15, max: unixApiConnectionsMax },
   tcpApi: { name: "the TCP API", share: 0.08, max: tcpApiConnectionsMax },
-  userApi: { name: "the API for users", share: 0.04, max: tcpApiConnectionsMax },
   registry: { name: "the registry", share: 0.06, max: registryConnectionsMax },
   dashboard: { name: "the dashboard", share: 0.04, max: dashboardConnectionsMax },
   metrics: { name: "the metrics endpoint", share: 0.02, max: metricsConnectionsMax },
