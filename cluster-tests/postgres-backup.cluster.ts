@@ -1,7 +1,7 @@
 /**
  * Runs examples/postgres under pgbench, destroys its node, and restores the database on another node
  * and on a new swarm. It needs `script/test --long` and Debian's postgresql-15. The repository is on
- * MinIO if `minio` is in PATH, and on an SFTP server otherwise.
+ * MinIO if `minio` is in PATH, and otherwise on SFTP, which needs openssh-sftp-server.
  */
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -86,6 +86,16 @@ describe.runIf(isLong)("with --long", () => {
 
   test("the mode stop backs up a clean shutdown, and starts the task again", async () => {
     await createService("queue", "shoal.backup=offsite", "shoal.backup.mode=stop");
+    // The restart policy applies to failures, not to a stop that Shoal has requested.
+    await swarm.docker(
+      manager,
+      "service",
+      "update",
+      "--restart-condition=none",
+      "--update-monitor=1s",
+      "queue",
+    );
+    await exec("queue", "rm -f /data/exit");
     const container = await findContainer("queue");
     await shoal.volume("backup", "queue");
     expect(await findContainer("queue")).not.toBe(container);

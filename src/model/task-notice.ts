@@ -31,7 +31,7 @@ function stopNotice(task: Task): string | null {
     return `made room for ${preemptor.name}, whose priority is ${preemptor.priority}`;
   }
   if (task.isEvicted === true) return "assigned node no longer meets constraints";
-  if (stopReason === "volume-switch") return "stopped for the transfer of its volume";
+  if (stopReason === "volume-switch") return "stopped for a transfer or backup of its volume";
   // A task on a silent node has no notice, so that API clients see the same as with Docker.
   if (stopReason !== "original-returned" || isSuspended(task)) return null;
   return "stopped because the node of the original task came back";
