@@ -1,5 +1,5 @@
-# Alerts on a Shoal swarm. Load it with rule_files in prometheus.yml.
-# What managers tell of the whole swarm is taken from the one that leads, so that it counts once.
+# Alerts for a Shoal swarm. Load this file with rule_files in prometheus.yml.
+# Metrics about the whole swarm are taken from the leader, so that each alert fires once.
 groups:
   - name: shoal
     rules:
@@ -9,13 +9,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The swarm has no leader
-          description: Tasks go on, and nothing can be changed until a majority of the managers is back.
+          description: Running tasks continue, but nothing can be changed. Start the managers again, or run shoal swarm recover.
       - alert: SwarmManagerLost
         expr: shoal_raft_peer_active == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not hear another manager"
+          summary: "{{ $labels.instance }} cannot reach another manager"
           description: Start the manager again, or remove it, before the next one is lost.
       - alert: SwarmNodeDown
         expr: shoal_node_ready == 0 and on (instance) swarm_manager_leader == 1
@@ -23,32 +23,44 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Node {{ $labels.node_name }} is down"
-          description: Its tasks run on other nodes where these have room.
+          description: Its tasks are replaced on other nodes that have capacity.
       - alert: SwarmServiceShort
         expr: shoal_service_tasks_running < shoal_service_tasks_wanted and on (instance) swarm_manager_leader == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Service {{ $labels.service_name }} has {{ $value }} tasks that run, and wants more"
-          description: "The reasons: shoal service explain {{ $labels.service_name }}"
+          summary: "Service {{ $labels.service_name }} has only {{ $value }} running tasks"
+          description: "For the reason, run shoal service explain {{ $labels.service_name }}"
       - alert: SwarmTaskWaits
         expr: shoal_tasks_longest_wait_seconds > 300 and on (instance) swarm_manager_leader == 1
         labels: { severity: warning }
         annotations:
           summary: "A task has waited {{ $value | humanizeDuration }} for a node"
-          description: No node has room for it or fits its constraints.
+          description: No node has capacity for it, meets its constraints or has its volumes.
       - alert: SwarmTasksFail
         expr: increase(shoal_task_failures_total[10m]) > 5 and on (instance) swarm_manager_leader == 1
         labels: { severity: warning }
         annotations:
-          summary: "Tasks of {{ $labels.service_name }} fail again and again"
+          summary: "Tasks of {{ $labels.service_name }} fail repeatedly"
           description: "See docker service ps --no-trunc {{ $labels.service_name }}"
+      - alert: SwarmServiceCrashLoop
+        expr: shoal_service_state{state="crash-loop"} == 1 and on (instance) swarm_manager_leader == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Service {{ $labels.service_name }} is in a crash loop"
+          description: "For the last error, run shoal service explain {{ $labels.service_name }}"
+      - alert: SwarmServiceGivenUp
+        expr: shoal_service_state{state=~"given-up|failed"} == 1 and on (instance) swarm_manager_leader == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "A task of {{ $labels.service_name }} has failed and is not restarted"
+          description: "For the last error, run shoal service explain {{ $labels.service_name }}"
       - alert: SwarmUpdatePaused
         expr: shoal_service_update_paused == 1 and on (instance) swarm_manager_leader == 1
         labels: { severity: warning }
         annotations:
-          summary: "The update of {{ $labels.service_name }} stands still after a failure"
-          description: Roll it back, or update again with what was wrong put right.
+          summary: "The update of {{ $labels.service_name }} is paused after a failure"
+          description: Roll it back, or correct the spec and update the service again.
       - alert: VolumeBackupOverdue
         expr: shoal_volume_backup_overdue == 1 and on (instance) swarm_manager_leader == 1
         labels: { severity: critical }
@@ -74,14 +86,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.name }} has used 90 % of its memory limit"
-          description: The kernel ends it when it needs more.
+          description: The kernel kills it if it needs more.
       - alert: DataRootNearlyFull
         expr: shoal_data_root_available_bytes < 0.1 * shoal_data_root_size_bytes
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has less than 10 % of its disk left"
-          description: docker system prune removes what nothing uses.
+          description: docker system prune removes unused data.
       - alert: DaemonStalls
         expr: shoal_event_loop_delay_max_seconds > 0.5
         for: 2m

@@ -122,6 +122,7 @@ describe("the dashboard", () => {
       "GET /services/:id",
       "GET /services/:id/logs",
       "GET /shoal/v1/services/:id/explain",
+      "GET /shoal/v1/services/health",
       "GET /shoal/v1/whoami",
       "GET /tasks",
       "GET /tasks/:id/logs",

@@ -30,6 +30,7 @@ import { userCommands, whoami } from "./commands/user.ts";
 import { type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
 import { type HostOptions, resolveEndpoint } from "./host.ts";
+import { quorumHint } from "./quorum.ts";
 import { shoalVersion } from "./shoal-version.ts";
 import { commandHint, serviceHint } from "./suggestions.ts";
 
@@ -197,7 +198,10 @@ export async function runShoal(
     if (error instanceof CommanderError && error.exitCode === 0) return 0;
     if (signal.aborted) return 130;
     const commandError = toCommandError(error, findInvokedCommand(root, specs, args));
-    cli.err.write(`${commandError.message}${await serviceHint(cli, commandError.message)}\n`);
+    const { message } = commandError;
+    cli.err.write(
+      `${message}${await serviceHint(cli, message)}${await quorumHint(cli, message)}\n`,
+    );
     return commandError.exitCode;
   } finally {
     (engine as EngineClient | null)?.close();

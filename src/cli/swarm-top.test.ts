@@ -65,7 +65,7 @@ w1        ready     worker    2         ██████████  98%   �
 m1        ready     leader    1         ░░░░░░░░░░   4%   █████░░░░░  50%
 w2        down      worker    0         -                 -
 
-SERVICE   TASKS     IMAGE     UPDATE
+SERVICE   TASKS     IMAGE     STATE
 web       1/2       nginx:1
 api       2/2       nginx:1
 

@@ -3,10 +3,13 @@
  * snapshot otherwise.
  */
 
-import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
+import { errorMessage } from "../lib/errors.ts";
+import type { NodeJson, ServiceHealthJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
 import { type Cli, printLines } from "./cli.ts";
 import { escapeLine, escapeText } from "./output/escape.ts";
 import { renderSwarmTop, type SwarmState } from "./output/swarm-top.ts";
+import { humanDuration } from "./output/units.ts";
+import { quorumHint } from "./quorum.ts";
 
 const refreshMs = 1_000;
 /**
@@ -36,6 +39,7 @@ export async function showSwarm(cli: Cli): Promise<number> {
   }
   // Fetch once before switching screens, so that an initial error appears on the normal screen.
   let state = await fetchState(cli);
+  let fetchedAt = cli.now();
   const quit = new AbortController();
   const stopReadingKeys = onQuitKey(cli, () => quit.abort());
   const signal = AbortSignal.any([cli.signal, quit.signal]);
@@ -43,7 +47,7 @@ export async function showSwarm(cli: Cli): Promise<number> {
   try {
     for (let errorBanner = ""; !signal.aborted; ) {
       const screen = {
-        rows: (out.rows ?? 24) - (errorBanner === "" ? 0 : 2),
+        rows: (out.rows ?? 24) - (errorBanner.split("\n").length - 1),
         columns: out.columns ?? 80,
       };
       const text = `${errorBanner}${renderSwarmTop(state, screen, cli.now())}`;
@@ -54,9 +58,15 @@ export async function showSwarm(cli: Cli): Promise<number> {
       errorBanner = await fetchState(cli).then(
         (next) => {
           state = next;
+          fetchedAt = cli.now();
           return "";
         },
-        (error: unknown) => `${escapeLine(String(error))}\n\n`,
+        async (error: unknown) => {
+          const message = escapeLine(errorMessage(error));
+          const age = humanDuration(cli.now() - fetchedAt).toLowerCase();
+          const cause = (await quorumHint(cli, message)).trim() || message;
+          return `STALE: this data is ${age} old.\n${cause}\n\n`;
+        },
       );
     }
   } finally {
@@ -69,14 +79,21 @@ export async function showSwarm(cli: Cli): Promise<number> {
 async function fetchState(cli: Cli): Promise<SwarmState> {
   const engine = cli.engine();
   const filters = JSON.stringify({ "desired-state": { running: true, ready: true } });
-  const [nodes, services, tasks, loads] = await Promise.all([
+  const [nodes, services, tasks, loads, verdicts] = await Promise.all([
     engine.json<readonly NodeJson[]>("GET", "/nodes"),
     engine.json<readonly ServiceJson[]>("GET", "/services", { query: { status: "true" } }),
     engine.json<readonly TaskJson[]>("GET", "/tasks", { query: { filters } }),
     // Older Shoal releases and dockerd do not have this endpoint.
     engine.unversionedJson<SwarmState["loads"]>("GET", "/shoal/v1/nodes/load").catch(() => ({})),
+    engine
+      .unversionedJson<readonly (ServiceHealthJson & { ID: string })[]>(
+        "GET",
+        "/shoal/v1/services/health",
+      )
+      .catch(() => []),
   ]);
-  return { nodes, services, tasks, loads };
+  const health = new Map(verdicts.map((verdict) => [verdict.ID, verdict]));
+  return { nodes, services, tasks, loads, health };
 }
 
 /**

@@ -47,6 +47,7 @@ import { type Config, version } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
 import { imageSources } from "./image-sources.ts";
+import { withNames } from "./named-log.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
@@ -141,11 +142,12 @@ export async function startDaemon(
 
 /** Opens the engine and connects it to the swarm node, without listening or joining yet. */
 async function openNode(
-  { config, log, clock, random, engineId, host }: Environment,
+  { config, log: plainLog, clock, random, engineId, host }: Environment,
   serveManager: ClusterHandlers["engine"],
   onFatal: (error: Error) => void,
 ) {
   let openedSwarm: SwarmNode | null = null;
+  const log = withNames(plainLog, () => openedSwarm?.managerOrNull()?.store.view() ?? null);
   const nodeEngine = await openEngine({
     config,
     log,

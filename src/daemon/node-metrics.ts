@@ -8,12 +8,10 @@ import type { ImageStore } from "../image/format/image-store.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { diskSpace, hostLoad } from "../io/host/load.ts";
 import { loopDelay } from "../io/host/loop-delay.ts";
-import { present } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import { Semaphore } from "../lib/semaphore.ts";
 import { runInSlices } from "../lib/time-slices.ts";
-import { countTasksInSteps } from "../manager/control/task-counts.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { containerFamilies, type MeasuredContainer } from "../metrics/containers.ts";
@@ -194,15 +192,12 @@ export class NodeMetrics {
   #collectManagerMetrics(manager: Manager, clock: Clock) {
     const tasks = this.#tasks;
     return readPinned(manager.store, function* (view) {
-      const ids = [...view.table("services").all()].map(({ id }) => id);
-      const counts = yield* countTasksInSteps(view, ids);
       return yield* managerFamilies(
         {
           view,
           raft: manager.raft.status(),
           isLeader: manager.raft.isLeader(),
           proposals: manager.raft.latency,
-          counts: (id) => present(counts.get(id), `the task counts of service ${id}`),
           now: clock.now(),
         },
         tasks,

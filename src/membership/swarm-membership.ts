@@ -2,6 +2,7 @@
  * This node's membership in one swarm: its state and certificate, and the listener, manager and
  * agent that depend on them.
  */
+
 import { isDeepStrictEqual } from "node:util";
 import {
   openSession,
@@ -24,6 +25,7 @@ import type { Random } from "../lib/random.ts";
 import type { SerialQueue } from "../lib/serial-queue.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { Manager } from "../manager/manager.ts";
+import { noLeaderText } from "../manager/raft-proposals.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -147,7 +149,8 @@ export class SwarmMembership {
 
   /** The reason why this node cannot communicate with the cluster, or an empty string if it can. */
   get problem(): string {
-    return this.refusal ?? this.#addressProblem ?? this.#agent?.problem() ?? "";
+    const quorumProblem = this.opened !== null && this.isDisconnected ? noLeaderText : null;
+    return this.refusal ?? this.#addressProblem ?? this.#agent?.problem() ?? quorumProblem ?? "";
   }
 
   /** True if no manager responds, or if the managers have no leader. */

@@ -335,7 +335,8 @@ test("a node that the swarm rejects reports that for every request, and can leav
   });
   agent?.onRegistered();
   await eventually(() => node.managerOrNull() !== null);
-  expect(node.local()).toMatchObject({ state: "active", error: "", controlAvailable: true });
+  const error = expect.stringContaining("The swarm does not have a leader");
+  expect(node.local()).toMatchObject({ state: "active", error, controlAvailable: true });
   unreachable = "no manager answers";
   expect(node.local()).toMatchObject({ state: "active", error: "no manager answers" });
   unreachable = null;

@@ -3,10 +3,11 @@
  * where swarmkit has an equivalent.
  */
 
-import type { ServiceCounts } from "../backend/services.ts";
+import { present } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { Histogram } from "../lib/histogram.ts";
 import { eachInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
+import { assessServices } from "../manager/health/service-health.ts";
 import type { Service } from "../model/service.ts";
 import { taskStates } from "../model/task-state.ts";
 import type { RaftStatus } from "../raft/types.ts";
@@ -21,7 +22,6 @@ export interface ManagerMetrics {
   readonly isLeader: boolean;
   /** The time from a proposal to its commit on this manager, in seconds. */
   readonly proposals: Histogram;
-  readonly counts: (serviceId: string) => ServiceCounts;
   readonly now: InstantMs;
 }
 
@@ -78,7 +78,7 @@ export function* managerFamilies(
     ...(["services", "networks", "secrets", "configs"] as const).map(total),
     ...nodeFamilies(view),
     ...(yield* taskFamilies(view, metrics.now)),
-    ...serviceFamilies(view, metrics.counts),
+    ...(yield* serviceFamilies(view, metrics.now)),
     yield* networkFamily(view),
     ...backupFamilies(view, metrics.now),
     histograms(
@@ -146,24 +146,47 @@ function* taskFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
   ];
 }
 
-function serviceFamilies(view: View, getCounts: ManagerMetrics["counts"]): readonly Family[] {
-  const services = [...view.table("services").all()].map((service) => ({
+function* serviceFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
+  const rows = [...view.table("services").all()];
+  const verdicts = yield* assessServices(rows, view, now);
+  const services = rows.map((service) => ({
     labels: serviceLabels(service),
-    counts: getCounts(service.id),
+    service,
+    health: present(verdicts.get(service.id), `the verdict on service ${service.id}`),
     update: service.updateStatus?.state,
   }));
   return [
     family(
       "gauge",
       "shoal_service_tasks_wanted",
-      "Desired number of tasks of a service.",
-      services.map(({ labels, counts }) => [labels, counts.desired]),
+      "Number of tasks of a service that should be running. It is 0 for a job between runs.",
+      services.map(({ labels, health }) => [labels, health.wanted]),
     ),
     family(
       "gauge",
       "shoal_service_tasks_running",
       "Number of running tasks of a service.",
-      services.map(({ labels, counts }) => [labels, counts.running]),
+      services.map(({ labels, health }) => [labels, health.running]),
+    ),
+    family(
+      "gauge",
+      "shoal_service_state",
+      "The verdict on a service, as in shoal service explain. The value is always 1.",
+      services.map(({ service, health }) => [serviceLabels(service, { state: health.state }), 1]),
+    ),
+    family(
+      "gauge",
+      "shoal_service_recent_failures",
+      "Tasks of a service that are known to have ended on their own in the last 15 minutes.",
+      services.map(({ labels, health }) => [labels, health.recentFailures]),
+    ),
+    family(
+      "gauge",
+      "shoal_service_next_run_timestamp_seconds",
+      "When a scheduled job runs next.",
+      services.flatMap(({ labels, health: { nextRunAt } }) =>
+        nextRunAt === null ? [] : [[labels, nextRunAt / 1000] as const],
+      ),
     ),
     family(
       "gauge",
@@ -174,11 +197,12 @@ function serviceFamilies(view: View, getCounts: ManagerMetrics["counts"]): reado
   ];
 }
 
-function serviceLabels({ id, spec }: Service): string {
+function serviceLabels({ id, spec }: Service, more: Readonly<Record<string, string>> = {}): string {
   return writeLabels({
     service_id: id,
     service_name: spec.name,
     stack: spec.labels["com.docker.stack.namespace"] ?? "",
+    ...more,
   });
 }
 

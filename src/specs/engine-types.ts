@@ -322,6 +322,15 @@ export interface RebalanceJson {
   /** Whether a user has requested a rebalance that has not finished. */
   readonly Asked: boolean;
 }
+export interface ServiceHealthJson {
+  readonly State: string;
+  readonly Severity: "ok" | "notice" | "problem";
+  readonly Summary: string;
+  readonly Error: string;
+  readonly Advice: string;
+  readonly Running: number;
+  readonly Wanted: number;
+}
 export interface ExplanationJson {
   readonly TaskID: string;
   readonly TaskName: string;

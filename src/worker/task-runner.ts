@@ -12,7 +12,7 @@ import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
 import { isExclusive } from "../model/exclusive.ts";
-import type { TaskStatus } from "../model/task.ts";
+import { type TaskStatus, taskName } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
@@ -268,11 +268,10 @@ export class TaskRunner {
       : exit.oomKilled
         ? ": killed because it ran out of memory"
         : "";
-    this.#report("failed", "started", {
-      error: exit.error || `task: non-zero exit (${exit.exitCode})${detail}`,
-      exitCode: exit.exitCode,
-      pid: 0,
-    });
+    const error = exit.error || `task: non-zero exit (${exit.exitCode})${detail}`;
+    const names = { task: this.#task.id, taskName: taskName(this.#task) };
+    this.#options.log.warn({ ...names, exitCode: exit.exitCode, error }, "task failed");
+    this.#report("failed", "started", { error, exitCode: exit.exitCode, pid: 0 });
   }
 
   async #handleStepError(step: Step, error: unknown, seenChangeCount: number): Promise<void> {
@@ -284,7 +283,7 @@ export class TaskRunner {
     const isRetried = isTransient || step === "shutdown" || step === "remove";
     if (isRetried || (isExclusive(this.#task.serviceLabels) && !(await this.#kill()))) {
       this.#options.log.warn(
-        { task: this.#task.id, step, error: errorText },
+        { task: this.#task.id, taskName: taskName(this.#task), step, error: errorText },
         "task step failed and will be retried",
       );
       if (!isTerminal(this.#status.state)) {
@@ -294,7 +293,10 @@ export class TaskRunner {
       this.#retryMs = Math.min(this.#retryMs * 2, retryMsMax);
       return;
     }
-    this.#options.log.warn({ task: this.#task.id, step, error: errorText }, "task cannot run");
+    this.#options.log.warn(
+      { task: this.#task.id, taskName: taskName(this.#task), step, error: errorText },
+      "task cannot run",
+    );
     this.#options.networks.release(this.#task.id);
     if (isBefore(this.#status.state, "starting")) {
       return this.#report("rejected", this.#status.message, { error: errorText });

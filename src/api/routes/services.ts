@@ -10,6 +10,7 @@ import type { Service, ServiceSpec } from "../../model/service.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { ApiContext } from "../context.ts";
 import { writeService } from "../convert/service.ts";
+import { writeServiceHealth } from "../convert/service-health.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";
 import { formatTime } from "../convert/time.ts";
 import {
@@ -139,7 +140,21 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
     async (request, reply) => {
       const backend = getBackend(request);
       const tasks = await backend.services.explain(pathParameter(request, "id"));
-      return sendJsonList(reply, tasks, writeExplanation, ['{"Tasks":[', "]}"]);
+      const [health] = (await backend.services.health(pathParameter(request, "id"))).values();
+      const verdict = JSON.stringify(health === undefined ? null : writeServiceHealth(health));
+      return sendJsonList(reply, tasks, writeExplanation, [`{"Health":${verdict},"Tasks":[`, "]}"]);
+    },
+  );
+
+  routes.get(
+    "/shoal/v1/services/health",
+    { action: "list", resource: "service" },
+    async (request, reply) => {
+      const verdicts = await getBackend(request).services.health(null);
+      return sendJsonList(reply, verdicts, ([ID, health]) => ({
+        ID,
+        ...writeServiceHealth(health),
+      }));
     },
   );
 }

@@ -7,6 +7,7 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import type {
   ExplanationJson,
   NetworkJson,
+  ServiceHealthJson,
   ServiceJson,
   TaskJson,
   TaskTemplateJson,
@@ -19,7 +20,7 @@ import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
 import { readEnvFile } from "../env-file.ts";
 import type { Flags } from "../flag.ts";
 import { escapeLine, escapeValues } from "../output/escape.ts";
-import { explainText } from "../output/explain.ts";
+import { explainText, verdictText } from "../output/explain.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { waitForService } from "../output/progress.ts";
@@ -346,7 +347,7 @@ const rollback: CommandSpec = {
 const explain: CommandSpec = {
   name: "explain",
   usage: "[OPTIONS] SERVICE",
-  summary: "Explain why each task was placed on its node, or why it is pending",
+  summary: "Show the state of a service, the next step, and the reason for each task",
   arguments: [1, 1],
   flags: [
     {
@@ -363,13 +364,22 @@ const explain: CommandSpec = {
   ],
   run: async ({ cli, args, flags }) => {
     const path = `/shoal/v1/services/${encodeURIComponent(args[0] ?? "")}/explain`;
-    const { Tasks } = await cli.engine().unversionedJson<{ Tasks: ExplanationJson[] }>("GET", path);
+    // A manager of an earlier release sends no verdict.
+    const { Tasks, Health = null } = await cli
+      .engine()
+      .unversionedJson<{ Tasks: ExplanationJson[]; Health?: ServiceHealthJson | null }>(
+        "GET",
+        path,
+      );
     const format = flags.text("format");
     if (format === "json") printLine(cli, goJson(Tasks));
     else if (format !== null) {
       const template = parseTemplate(format.replaceAll("\\t", "\t").replaceAll("\\n", "\n"));
       for (const task of Tasks) printLines(cli, template(task));
     } else {
+      if (Health !== null) cli.out.write(verdictText(args[0] ?? "", Health));
+      if (Health !== null && Tasks.length === 0) return 0;
+      if (Health !== null) printLine(cli, "");
       cli.out.write(explainText(Tasks, flags.isEnabled("verbose"), cli.now(), terminalWidth(cli)));
     }
     return 0;

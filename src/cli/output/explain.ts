@@ -1,10 +1,22 @@
 /** Formats the output of `service explain`: why each task is on its node, or why it is pending. */
-import type { ExplanationJson } from "../../specs/engine-types.ts";
+import type { ExplanationJson, ServiceHealthJson } from "../../specs/engine-types.ts";
+import { escapeLine } from "./escape.ts";
 import { renderWrappedTable } from "./table.ts";
 import { naturalOrder, timeAgo } from "./units.ts";
 
+/** Formats the verdict, followed by the last error and the next step if there are any. */
+export function verdictText(name: string, health: ServiceHealthJson): string {
+  const { State, Summary, Error: error, Advice } = health;
+  const lines = [
+    `${name}: ${State.replaceAll("-", " ")}: ${Summary}`,
+    ...(error === "" ? [] : [`${State === "waiting" ? "Reason" : "Last error"}: ${error}`]),
+    ...(Advice === "" ? [] : [`Next step: ${Advice}`]),
+  ];
+  return lines.map((line) => `${escapeLine(line)}\n`).join("");
+}
+
 /**
- * Formats one line per task. With `verbose`, each task is followed by one line per node, with the
+ * Formats one line per task, with the newest task of each slot first. With `verbose`, each task is followed by one line per node, with the
  * filter that rejected the node.
  */
 export function explainText(
@@ -14,7 +26,12 @@ export function explainText(
   /** The terminal width, or null for unlimited line length. */
   columns: number | null = null,
 ): string {
-  const ordered = [...tasks].sort((a, b) => naturalOrder(a.TaskName, b.TaskName));
+  const ordered = [...tasks].sort(
+    (a, b) =>
+      naturalOrder(shortName(a), shortName(b)) ||
+      Date.parse(b.Since ?? "") - Date.parse(a.Since ?? "") ||
+      0,
+  );
   const row = (task: ExplanationJson): string[] => [
     shortName(task),
     capitalize(task.State),

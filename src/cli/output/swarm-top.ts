@@ -1,5 +1,10 @@
 /** Renders the `shoal top` screen: nodes sorted by load, services, and pending or recent tasks. */
-import type { NodeJson, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
+import type {
+  NodeJson,
+  ServiceHealthJson,
+  ServiceJson,
+  TaskJson,
+} from "../../specs/engine-types.ts";
 import { renderTable } from "./table.ts";
 import { ellipsis, humanDuration, naturalOrder } from "./units.ts";
 
@@ -10,6 +15,8 @@ export interface SwarmState {
   readonly tasks: readonly TaskJson[];
   /** CPU and memory utilization as fractions, keyed by node ID. */
   readonly loads: Readonly<Record<string, { readonly CPU: number; readonly Memory: number }>>;
+  /** The verdicts by service ID. Earlier releases and dockerd have none. */
+  readonly health?: ReadonlyMap<string, ServiceHealthJson>;
 }
 /** The terminal size. Null means unlimited. */
 export interface Screen {
@@ -35,9 +42,14 @@ const suffixLength = 4;
 export function renderSwarmTop(state: SwarmState, screen: Screen, nowMs: number): string {
   const { nodes, tasks } = state;
   const ready = nodes.filter(({ Status }) => Status.State === "ready").length;
-  const running = tasks.filter(({ Status }) => Status.State === "running").length;
+  const verdicts = [...(state.health?.values() ?? [])];
+  const sum = (key: "Running" | "Wanted") => verdicts.reduce((total, one) => total + one[key], 0);
+  const [running, wanted] =
+    verdicts.length > 0
+      ? [sum("Running"), sum("Wanted")]
+      : [tasks.filter(({ Status }) => Status.State === "running").length, tasks.length];
   const leader = nodes.find(({ ManagerStatus }) => ManagerStatus?.Leader === true);
-  const statusLine = `${ready} of ${nodes.length} nodes ready, ${running} of ${tasks.length} tasks running, ${
+  const statusLine = `${ready} of ${nodes.length} nodes ready, ${running} of ${wanted} tasks running, ${
     leader === undefined ? "no leader" : `leader ${nodeName(leader)}`
   }`;
   const sections = [nodeRows(state), serviceRows(state), taskRows(state, nowMs)];
@@ -47,7 +59,7 @@ export function renderSwarmTop(state: SwarmState, screen: Screen, nowMs: number)
   );
   const titles = [
     ["NODE", "STATE", "ROLE", "TASKS", "CPU", "MEMORY"],
-    ["SERVICE", "TASKS", "IMAGE", "UPDATE"],
+    ["SERVICE", "TASKS", "IMAGE", "STATE"],
     ["NEWEST TASKS", "NODE", "STATE", "FOR", "NOTE"],
   ];
   const tables = sections.flatMap((rows, index) => {
@@ -119,22 +131,34 @@ function nodeRows({ nodes, tasks, loads }: SwarmState): readonly (readonly strin
     });
 }
 
-/** Returns the service rows, with the services that lack the most tasks first. */
-function serviceRows({ services }: SwarmState): readonly (readonly string[])[] {
-  const missingTaskCount = ({ ServiceStatus }: ServiceJson) =>
-    (ServiceStatus?.DesiredTasks ?? 0) - (ServiceStatus?.RunningTasks ?? 0);
-  return [...services]
+/** Returns the service rows. Services with a problem come first, followed by those that lack tasks. */
+function serviceRows({ services, health }: SwarmState): readonly (readonly string[])[] {
+  return services
+    .map(({ ID, Spec, ServiceStatus, UpdateStatus }) => {
+      const verdict = health?.get(ID);
+      const running = verdict?.Running ?? ServiceStatus?.RunningTasks ?? 0;
+      const wanted = verdict?.Wanted ?? ServiceStatus?.DesiredTasks ?? 0;
+      const image = (Spec.TaskTemplate.ContainerSpec?.Image ?? "").replace(/@sha256:.*$/, "");
+      const note = verdict ? describeVerdict(verdict) : UpdateStatus?.State?.replaceAll("_", " ");
+      return {
+        isProblem: verdict?.Severity === "problem",
+        missing: wanted - running,
+        cells: [Spec.Name ?? "", `${running}/${wanted}`, image, note ?? ""].map(sanitize),
+      };
+    })
     .sort(
       (a, b) =>
-        missingTaskCount(b) - missingTaskCount(a) ||
-        naturalOrder(a.Spec.Name ?? "", b.Spec.Name ?? ""),
+        Number(b.isProblem) - Number(a.isProblem) ||
+        b.missing - a.missing ||
+        naturalOrder(a.cells[0] ?? "", b.cells[0] ?? ""),
     )
-    .map(({ Spec, ServiceStatus, UpdateStatus }) => [
-      sanitize(Spec.Name ?? ""),
-      `${ServiceStatus?.RunningTasks ?? 0}/${ServiceStatus?.DesiredTasks ?? 0}`,
-      sanitize((Spec.TaskTemplate.ContainerSpec?.Image ?? "").replace(/@sha256:.*$/, "")),
-      (UpdateStatus?.State ?? "").replaceAll("_", " "),
-    ]);
+    .map(({ cells }) => cells);
+}
+
+/** Leaves out the task count, which has its own column. */
+function describeVerdict({ State, Summary, Error: error }: ServiceHealthJson): string {
+  const summary = Summary.replace(/(, )?\d+ of \d+ tasks running(; )?/, "");
+  return [State.replaceAll("-", " "), summary, error].filter((text) => text !== "").join(": ");
 }
 
 /** Returns the task rows. Tasks that are not running come first, followed by the newest. */

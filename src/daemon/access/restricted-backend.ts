@@ -81,6 +81,17 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
       return await redactErrors(scope, update);
     },
     remove: async (reference) => redactErrors(scope, services.remove(find(reference).id)),
+    async health(reference) {
+      const verdicts = await services.health(reference === null ? null : find(reference).id);
+      const redact = (error: string) =>
+        isViewer ? hiddenErrorText : redactText(error, user, view());
+      return new Map(
+        [...verdicts].map(([id, health]) => [
+          id,
+          { ...health, error: health.error && redact(health.error) },
+        ]),
+      );
+    },
     async explain(reference) {
       const explanations = await services.explain(find(reference).id);
       return (function* () {

@@ -14,6 +14,7 @@ import {
   updateService,
 } from "../../manager/control/services.ts";
 import { countTasksInSteps } from "../../manager/control/task-counts.ts";
+import { assessServices } from "../../manager/health/service-health.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -49,6 +50,14 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
     list: async () => [...(await getView()).table("services").all()],
     get: async (reference) => lookUp(await getView(), "services", reference),
     counts: (serviceIds) => read((view) => countTasksInSteps(view, serviceIds)),
+    health: (reference) =>
+      read((view) =>
+        assessServices(
+          reference === null ? view.table("services").all() : [lookUp(view, "services", reference)],
+          view,
+          clock.now(),
+        ),
+      ),
     async create(spec) {
       const { id, warnings } = await change(spec.name, (view) => {
         refuseLocalNetworks(options.localNetworks, view, spec);

@@ -2,14 +2,18 @@
  * The daemon's logger, which writes JSON lines to stderr with pino. Writes are synchronous, so a
  * crash loses no lines.
  */
-import { destination, type Logger, pino, stdSerializers } from "pino";
+import { destination, type Logger, pino, stdSerializers, stdTimeFunctions } from "pino";
 import type { Log } from "../../lib/log.ts";
 
 /** Creates a Log that writes messages at `level` or above to the file descriptor `fd`. */
 export function createLog(level: "debug" | "info" | "warn" | "error", fd = 2): Log {
   // Without a serializer, an Error is logged as `{}`.
   const serializers = { error: stdSerializers.err };
-  return wrap(pino({ level, base: null, serializers }, destination({ fd, sync: true })));
+  const format = {
+    timestamp: stdTimeFunctions.isoTime,
+    formatters: { level: (label: string) => ({ level: label }) },
+  };
+  return wrap(pino({ level, base: null, serializers, ...format }, destination({ fd, sync: true })));
 }
 
 function wrap(logger: Logger): Log {

@@ -22,6 +22,13 @@ const connectMsMax = 10_000;
 const connectRetryMs = 100;
 /** The space that must remain free on the target's disk, in bytes. */
 const reserveBytes = 16 * 1024 ** 2;
+/**
+ * From this throughput on, a changed file is sent whole. rsync's search for the changed blocks of a
+ * busy database file reads only about twice as many bytes per second.
+ */
+const fastLinkBytesPerSecond = 30 * 1024 ** 2;
+/** The smallest transfer from which the throughput is computed, in bytes. */
+const sampleBytesMin = 32 * 1024 ** 2;
 /** rsync's exit codes for files that changed or vanished while they were read. */
 const partialCodes = [23, 24];
 
@@ -32,6 +39,8 @@ export interface CopySession {
   readonly directory: string;
   readonly connect: () => Promise<Duplex>;
   readonly signal: AbortSignal;
+  /** What the first pass has measured about the connection. It is shared by all jobs for the source. */
+  readonly link: { isFast: boolean };
 }
 
 /**
@@ -74,7 +83,13 @@ export async function copyPass(
     }
   }
   const tree = ["--recursive", "--delete", ...(hasBaseline ? [] : ["--ignore-times"])];
-  isExact = (await runRsync(session, tree, mode, hasBaseline ? () => {} : onBytes)) && isExact;
+  const startedAt = performance.now();
+  const onFirstCopy = (bytes: number) => {
+    const bytesPerSecond = (1_000 * bytes) / (performance.now() - startedAt);
+    if (bytes >= sampleBytesMin) session.link.isFast = bytesPerSecond >= fastLinkBytesPerSecond;
+    onBytes(bytes);
+  };
+  isExact = (await runRsync(session, tree, mode, hasBaseline ? () => {} : onFirstCopy)) && isExact;
   // While the containers are paused, the flush can wait.
   if (mode !== "frozen") await flushFileSystem(directory, signal);
   if (isExact && mode !== "frozen") await rename(path("nextListing"), path("listing"));
@@ -138,6 +153,7 @@ async function runRsync(
   const args = [
     ...["-lptgoDHAXS", "--numeric-ids", "--modify-window=-1", "--force", "--one-file-system"],
     ...["--info=progress2", "--no-human-readable", ...(hasHardLinks ? [] : ["--inplace"])],
+    ...(session.link.isFast ? ["--whole-file"] : []),
     ...[...selection, "rsync://source/volume/", `${data}/`],
   ];
   const { connection } = await request(session, "read");

@@ -49,6 +49,8 @@ export class DiskVolumeHost implements VolumeHost {
   readonly #options: DiskVolumeHostOptions;
   readonly #copies: CopyStore;
   readonly #local: LocalVolumes;
+  /** The connections to other nodes, by node ID. */
+  readonly #links = new Map<string, CopySession["link"]>();
 
   constructor(options: DiskVolumeHostOptions) {
     const { engine, dataRoot, clock, log } = options;
@@ -180,7 +182,9 @@ export class DiskVolumeHost implements VolumeHost {
     signal: AbortSignal,
   ): Promise<CopySession> {
     const directory = await this.#copies.open(copyId);
-    return { name, jobId, directory, connect: () => this.#options.connect(source), signal };
+    const link = this.#links.get(source.nodeId) ?? { isFast: false };
+    this.#links.set(source.nodeId, link);
+    return { name, jobId, directory, connect: () => this.#options.connect(source), signal, link };
   }
 
   #complete({ name, copyId, labels }: TargetAssignment | StandbyAssignment): Promise<void> {
@@ -199,9 +203,13 @@ async function runLivePasses(
   session: CopySession,
   onProgress: (progress: TransferProgress) => void,
 ): Promise<void> {
+  let previousMs = Number.POSITIVE_INFINITY;
   for (let pass = 1; pass <= livePassesMax; pass++) {
     const startedAt = performance.now();
     await copyPass(session, "live", (bytes) => onProgress({ pass, bytes }));
-    if (performance.now() - startedAt < shortPassMs) return;
+    const durationMs = performance.now() - startedAt;
+    // If the files change as fast as they are copied, another pass would not shorten the last one.
+    if (durationMs < shortPassMs || durationMs > previousMs / 2) return;
+    previousMs = durationMs;
   }
 }

@@ -34,6 +34,7 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
   const volumeNotices = volumes.flatMap((volume) => volumeNotice(volume, view) ?? []);
   const reason = [
     state,
+    describeChoice(task, volumes, nodes),
     taskNotice(task) ?? [],
     volumeNotices.flatMap((notice) => notice.split("; ")).filter((part) => !state.includes(part)),
     explainNotReplaced(view, task),
@@ -41,6 +42,24 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
     .flat()
     .join("; ");
   return { reason, since: task.status.at, nodes };
+}
+
+/** Returns why a running task is on its node. */
+function describeChoice(
+  task: Task,
+  volumes: readonly ManagedVolume[],
+  nodes: readonly NodeVerdict[],
+): string[] {
+  if (task.status.state !== "running" || isTerminal(task.desired) || task.slot === 0) return [];
+  const [volume] = volumes;
+  if (volume !== undefined) return [`this node has volume ${volume.name}`];
+  if (task.data?.nodeId === task.nodeId) return ["this node has its volumes"];
+  const suitable = nodes.filter(({ fits }) => fits);
+  const rank = suitable.findIndex(({ nodeId }) => nodeId === task.nodeId) + 1;
+  if (rank === 0) return [];
+  return suitable.length === 1
+    ? ["it is the only suitable node"]
+    : [`it now ranks ${rank} of ${suitable.length} suitable nodes`];
 }
 
 /** Rejects a node that does not have the task's managed volumes. */

@@ -1,0 +1,17 @@
+/** Converts the verdict on a service to JSON. */
+import { healthStates, type ServiceHealth } from "../../model/service-health.ts";
+import { formatTime } from "./time.ts";
+
+export function writeServiceHealth(health: ServiceHealth): object {
+  return {
+    State: health.state,
+    Severity: healthStates[health.state],
+    Summary: health.summary,
+    Error: health.error ?? "",
+    Advice: health.advice ?? "",
+    Running: health.running,
+    Wanted: health.wanted,
+    RecentFailures: health.recentFailures,
+    NextRunAt: health.nextRunAt === null ? null : formatTime(health.nextRunAt),
+  };
+}

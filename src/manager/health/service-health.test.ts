@@ -1,0 +1,90 @@
+import { expect, test } from "vitest";
+import { runToCompletion } from "../../lib/steps.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import type { RestartPolicy } from "../../model/task.ts";
+import { createService } from "../control/services.ts";
+import { orchestratorControllers } from "../orchestrator/controllers.ts";
+import { placementController } from "../placement/placement.ts";
+import { createClusterFixture, healthyPlan, type Plan } from "../testing/cluster-fixture.ts";
+import { createTestRandom } from "../testing/random.ts";
+import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { assessService } from "./service-health.ts";
+
+const two = { kind: "replicated", replicas: 2 } as const;
+const job = { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 1 } as const;
+const ends = (state: "failed" | "complete" | "rejected", afterMs: number): Plan => ({
+  ...healthyPlan,
+  end: () => ({ state, afterMs }),
+});
+const restart = (policy: Partial<RestartPolicy>) =>
+  testTaskSpec({
+    restart: { condition: "any", delayNs: null, maxAttempts: null, windowNs: null, ...policy },
+  });
+const placement = {
+  constraints: ["node.labels.a==b"],
+  spreadOver: [],
+  maxReplicas: 0,
+  platforms: [],
+};
+
+function start(spec: Partial<ServiceSpec>, plan: Plan, historyLimit = 5) {
+  const fixture = createClusterFixture(orchestratorControllers, 1, historyLimit, [
+    placementController,
+  ]);
+  fixture.addNodes("n1", "n2");
+  fixture.plan = plan;
+  const { store, clock, proposer } = fixture;
+  const fullSpec = testServiceSpec({ name: "pay", mode: two, ...spec });
+  const { id, group } = createService(store.view(), fullSpec, createTestRandom(3), clock.now());
+  proposer.commit(group);
+  const assess = () =>
+    runToCompletion(assessService(fixture.service(id), fixture.store.view(), fixture.clock.now()));
+  return { fixture, assess };
+}
+
+test.for<[string, Partial<ServiceSpec>, Plan, RegExp, number]>([
+  ["healthy", {}, healthyPlan, /^2 of 2 tasks running$/, 2],
+  ["stopped", { mode: { kind: "replicated", replicas: 0 } }, healthyPlan, /scaled to 0/, 0],
+  ["stopped", { task: restart({ condition: "on-failure" }) }, ends("complete", 10), /finished/, 0],
+  ["starting", {}, { ...healthyPlan, startMs: () => null }, /^0 of 2 tasks running$/, 2],
+  ["waiting", { task: testTaskSpec({ placement }) }, healthyPlan, /cannot be placed/, 2],
+  ["crash-loop", {}, ends("failed", 12_000), /^failed 1\d times in 2 min/, 2],
+  ["crash-loop", {}, ends("complete", 1_000), /^failed \d+ times/, 2],
+  ["crash-loop", {}, ends("rejected", 0), /next try in \d s, 0 of 2/, 2],
+  ["given-up", { task: restart({ maxAttempts: 2 }) }, ends("failed", 10), /after 3 tries/, 2],
+  ["completed", { mode: job }, ends("complete", 10), /^1 of 1 tasks completed$/, 0],
+  ["running", { mode: job }, healthyPlan, /^0 of 1 tasks completed$/, 1],
+  [
+    "failed",
+    { mode: job, task: restart({ condition: "none" }) },
+    ends("failed", 10),
+    /not rest/,
+    0,
+  ],
+  [
+    "scheduled",
+    { mode: job, labels: { "shoal.schedule": "30 2 * * *" } },
+    healthyPlan,
+    /02:30 UTC/,
+    0,
+  ],
+])("%# the verdict is $0", async ([state, spec, plan, summary, wanted]) => {
+  const { fixture, assess } = start(spec, plan);
+  await fixture.clock.advance(110_000);
+  expect(assess()).toMatchObject({ state, summary: expect.stringMatching(summary), wanted });
+});
+
+test.for([5, 0])(
+  "with a task history of %i, a crash loop stays visible while its tasks run, and ends when they stay up",
+  async (historyLimit) => {
+    const { fixture, assess } = start({}, ends("failed", 12_000), historyLimit);
+    await fixture.clock.advance(60_000);
+    for (let second = 0; second < 40; second++) {
+      await fixture.clock.advance(1_000);
+      expect(assess().state).toBe("crash-loop");
+    }
+    fixture.plan = healthyPlan;
+    await fixture.clock.advance(100_000);
+    expect(assess()).toMatchObject({ state: "healthy", summary: expect.stringMatching(/failed/) });
+  },
+);

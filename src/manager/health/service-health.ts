@@ -1,0 +1,218 @@
+/** Decides the verdict on a service from its rows. */
+import { after, type InstantMs } from "../../lib/clock.ts";
+import type { Steps } from "../../lib/steps.ts";
+import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
+import { isJob, type Service } from "../../model/service.ts";
+import type { ServiceHealth } from "../../model/service-health.ts";
+import type { Task } from "../../model/task.ts";
+import type { View } from "../../store/types.ts";
+import { surveyTasks, type TaskSurvey } from "./task-survey.ts";
+
+/** How long a verdict is reused while the service and its tasks are unchanged. */
+const cacheMs = 1_000;
+/** How far ahead the next run of a job is searched. */
+const scheduleHorizonMs = 32 * 24 * 60 * 60_000;
+/** A reason to wait is a problem only after this time, because most waits are part of a normal start. */
+const waitToleranceMs = 10_000;
+
+type Verdict = Pick<ServiceHealth, "state" | "summary"> &
+  Partial<Pick<ServiceHealth, "error" | "advice">>;
+
+const verdicts = new WeakMap<Service, { stamp: object; at: InstantMs; health: ServiceHealth }>();
+const nextRuns = new WeakMap<Service, { from: InstantMs; at: InstantMs | null }>();
+
+/** Returns the verdicts by service ID. */
+export function* assessServices(
+  services: Iterable<Service>,
+  view: View,
+  now: InstantMs,
+): Steps<ReadonlyMap<string, ServiceHealth>> {
+  const found = new Map<string, ServiceHealth>();
+  for (const service of [...services]) {
+    found.set(service.id, yield* assessService(service, view, now));
+    yield;
+  }
+  return found;
+}
+
+export function* assessService(service: Service, view: View, now: InstantMs): Steps<ServiceHealth> {
+  const stamp = view.table("tasks").stamp("service", service.id);
+  const cached = verdicts.get(service);
+  if (cached?.stamp === stamp && Math.abs(now - cached.at) < cacheMs) return cached.health;
+  const survey = yield* surveyTasks(service, view, now);
+  const { mode } = service.spec;
+  const nextRunAt = findNextRun(service, now);
+  const wanted = isJob(service.spec)
+    ? survey.live
+    : mode.kind === "replicated"
+      ? Math.max(0, mode.replicas - survey.completed)
+      : survey.live + survey.abandonedSlots;
+  const verdict = isJob(service.spec)
+    ? judgeJob(service, survey, nextRunAt, now)
+    : judgeService(service, survey, wanted, now);
+  const counts = { running: survey.running, wanted, recentFailures: survey.failures };
+  const health = { error: null, advice: null, ...verdict, ...counts, nextRunAt };
+  verdicts.set(service, { stamp, at: now, health });
+  return health;
+}
+
+function judgeService(
+  service: Service,
+  survey: TaskSurvey,
+  wanted: number,
+  now: InstantMs,
+): Verdict {
+  const { name } = service.spec;
+  const { running, abandoned, abandonedSlots, lastFailure, nextStartAt } = survey;
+  const count = `${running} of ${wanted} tasks running`;
+  const update = service.updateStatus;
+  if (update?.state === "paused" || update?.state === "rollback_paused") {
+    const subject = update.state === "paused" ? "update" : "rollback";
+    return {
+      state: "update-failed",
+      summary: `the ${subject} is paused after a failure, ${count}`,
+      error: describeEnd(lastFailure) ?? survey.blocked?.status.error ?? update.message,
+      advice: `Run "docker service rollback ${name}", or correct the spec and update the service again.`,
+    };
+  }
+  if (abandoned !== null) {
+    return {
+      state: "given-up",
+      summary: `${describeGivingUp(abandoned, abandonedSlots)}, ${count}`,
+      error: describeEnd(abandoned),
+      advice: `${failureAdvice(abandoned, name)} Then run "docker service update --force ${name}".`,
+    };
+  }
+  const trouble = findTrouble(name, survey, count, now);
+  if (trouble !== null) return trouble;
+  if (update?.state === "updating" || update?.state === "rollback_started") {
+    const subject = update.state === "updating" ? "an update" : "a rollback";
+    return { state: "updating", summary: `${subject} is in progress, ${count}` };
+  }
+  if (running < wanted && (lastFailure !== null || survey.hasLostNode)) {
+    const cause = survey.hasLostNode ? "a node is down" : "a task has ended";
+    const summary = `${cause}${describeNextStart(nextStartAt, now)}, ${count}`;
+    return { state: "restarting", summary, error: describeEnd(lastFailure) };
+  }
+  if (running < wanted) return { state: "starting", summary: count };
+  if (wanted === 0) return { state: "stopped", summary: describeIdle(service, survey) };
+  const notes = [
+    ...(update?.state === "rollback_completed" ? ["the last update was rolled back"] : []),
+    ...(survey.failures > 0 ? [describeFailures(survey, now)] : []),
+  ];
+  const summary = [count, ...notes].join("; ");
+  return { state: "healthy", summary, error: describeEnd(lastFailure) };
+}
+
+function judgeJob(
+  { spec, job }: Service,
+  survey: TaskSurvey,
+  nextRunAt: InstantMs | null,
+  now: InstantMs,
+): Verdict {
+  const { live, completed, abandoned, abandonedSlots } = survey;
+  const total =
+    spec.mode.kind === "replicated-job"
+      ? spec.mode.totalCompletions
+      : live + completed + abandonedSlots;
+  const count = `${completed} of ${total} tasks completed`;
+  const isScheduled = job?.scheduledAt !== undefined;
+  const nextRun =
+    nextRunAt === null ? "no run in the next month" : `next run ${formatMinute(nextRunAt)}`;
+  if (isScheduled && job.startedAt === null) return { state: "scheduled", summary: nextRun };
+  if (live > 0 || completed + abandonedSlots < total) {
+    return findTrouble(spec.name, survey, count, now) ?? { state: "running", summary: count };
+  }
+  if (abandoned !== null) {
+    return {
+      state: "failed",
+      summary: `${describeGivingUp(abandoned, abandonedSlots)}, ${count}${isScheduled ? `; ${nextRun}` : ""}`,
+      error: describeEnd(abandoned),
+      advice: `${failureAdvice(abandoned, spec.name)} "docker service update --force ${spec.name}" runs the job again.`,
+    };
+  }
+  return isScheduled
+    ? { state: "scheduled", summary: `the last run completed; ${nextRun}` }
+    : { state: "completed", summary: count };
+}
+
+/** Returns the verdict for a crash loop or a task that cannot start, or null. */
+function findTrouble(
+  name: string,
+  survey: TaskSurvey,
+  count: string,
+  now: InstantMs,
+): Verdict | null {
+  const { loopingSlots, lastFailure, blocked, nextStartAt } = survey;
+  if (loopingSlots > 0) {
+    return {
+      state: "crash-loop",
+      summary: `${describeFailures(survey, now)}${describeNextStart(nextStartAt, now)}, ${count}`,
+      error: describeEnd(lastFailure),
+      advice: failureAdvice(lastFailure, name),
+    };
+  }
+  if (blocked === null) return null;
+  const isUnplaceable = blocked.status.error?.startsWith("no suitable node") === true;
+  if (!isUnplaceable && now - blocked.status.at < waitToleranceMs) return null;
+  return {
+    state: "waiting",
+    summary: `a task cannot ${blocked.status.state === "pending" ? "be placed" : "start"}, ${count}`,
+    error: blocked.status.error,
+    advice: isUnplaceable
+      ? `Run "shoal service explain --verbose ${name}" to see why each node is unsuitable.`
+      : "The task continues when the cause of its wait is removed.",
+  };
+}
+
+function describeFailures({ failures, firstFailureAt }: TaskSurvey, now: InstantMs): string {
+  const times = failures === 1 ? "once" : `${failures} times`;
+  const minutes = Math.max(1, Math.ceil((now - (firstFailureAt ?? now)) / 60_000));
+  return `failed ${times} in ${minutes} min`;
+}
+
+function describeNextStart(at: InstantMs | null, now: InstantMs): string {
+  return at === null ? "" : `, next try in ${Math.ceil((at - now) / 1_000)} s`;
+}
+
+function describeGivingUp({ spec: { restart } }: Task, slots: number): string {
+  const subject = slots === 1 ? "a task was" : `${slots} tasks were`;
+  const attempts = restart?.maxAttempts ?? 0;
+  return restart?.condition === "none" || attempts === 0
+    ? `${subject} not restarted because of the restart condition`
+    : `${subject} given up after ${attempts + 1} tries`;
+}
+
+function describeIdle({ spec }: Service, { completed }: TaskSurvey): string {
+  if (completed > 0) return "its tasks have finished";
+  return spec.mode.kind === "global" ? "no node can run its tasks" : "it is scaled to 0";
+}
+
+function describeEnd(task: Task | null): string | null {
+  if (task === null) return null;
+  const { error, state } = task.status;
+  return error || (state === "complete" ? "task: exit (0)" : `the task is ${state}`);
+}
+
+function failureAdvice(task: Task | null, name: string): string {
+  return task?.status.state === "rejected" || task?.status.exitCode === null
+    ? "The container did not start, so correct what the error names."
+    : `Read the output of the tasks with "docker service logs ${name}".`;
+}
+
+/** The search steps through the minutes of the matching days, so its result is kept until it has passed. */
+function findNextRun(service: Service, now: InstantMs): InstantMs | null {
+  const schedule =
+    service.job?.scheduledAt === undefined ? null : parseSchedule(service.spec.labels);
+  if (schedule === null) return null;
+  const cached = nextRuns.get(service);
+  const validUntil = cached && (cached.at ?? after(cached.from, 60 * 60_000));
+  if (cached !== undefined && cached.from <= now && now < (validUntil ?? 0)) return cached.at;
+  const at = nextDueTime(schedule, now, after(now, scheduleHorizonMs));
+  nextRuns.set(service, { from: now, at });
+  return at;
+}
+
+function formatMinute(at: InstantMs): string {
+  return `${new Date(at).toISOString().slice(0, 16).replace("T", " ")} UTC`;
+}

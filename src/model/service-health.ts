@@ -1,0 +1,61 @@
+/** The verdict on a service, which `service explain`, `shoal top`, the dashboard and the metrics share. */
+import type { InstantMs } from "../lib/clock.ts";
+
+export type HealthSeverity = "ok" | "notice" | "problem";
+
+export type HealthState =
+  | "healthy"
+  /** The service has no replicas, or its tasks have finished and are not restarted. */
+  | "stopped"
+  | "starting"
+  | "updating"
+  /** An operator or a canary holds the update. */
+  | "held"
+  /** A task has failed or lost its node, and is being replaced. */
+  | "restarting"
+  /** A task cannot be placed or started. */
+  | "waiting"
+  | "crash-loop"
+  /** The restart policy does not replace a failed task. */
+  | "given-up"
+  | "update-failed"
+  /** The states of jobs. */
+  | "running"
+  | "completed"
+  | "scheduled"
+  | "failed";
+
+/** The severity of each state. A problem does not go away without an operator. */
+export const healthStates: Readonly<Record<HealthState, HealthSeverity>> = {
+  healthy: "ok",
+  stopped: "ok",
+  starting: "notice",
+  updating: "notice",
+  held: "notice",
+  restarting: "notice",
+  waiting: "problem",
+  "crash-loop": "problem",
+  "given-up": "problem",
+  "update-failed": "problem",
+  running: "ok",
+  completed: "ok",
+  scheduled: "ok",
+  failed: "problem",
+};
+
+export interface ServiceHealth {
+  readonly state: HealthState;
+  /** One phrase, such as "failed 8 times in 2 minutes". It contains no text from a node. */
+  readonly summary: string;
+  /** The last error of a task or the reason why one waits, or null. */
+  readonly error: string | null;
+  /** The next step for an operator, or null if none is needed. */
+  readonly advice: string | null;
+  readonly running: number;
+  /** The number of tasks that should be running now. It is 0 for a job between its runs. */
+  readonly wanted: number;
+  /** The number of tasks with the current spec that are known to have ended on their own recently. */
+  readonly recentFailures: number;
+  /** When a scheduled job runs next, or null if that is not within a month. */
+  readonly nextRunAt: InstantMs | null;
+}
