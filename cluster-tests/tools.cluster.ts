@@ -7,7 +7,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { checkout, must, run, until } from "./lib/command.ts";
+import { checkout, must, programs, run, until } from "./lib/command.ts";
 import { type ApiTask, Swarm } from "./lib/swarm.ts";
 
 const packaged = join(checkout, "package/prometheus");
@@ -68,7 +68,7 @@ beforeAll(async () => {
   const folder = join(swarm.storage, "prometheus");
   await mkdir(folder);
   const config = (await readFile(join(packaged, "prometheus.yml"), "utf8"))
-    .replace("15s", "1s")
+    .replace(/scrape_interval: 15s/, "scrape_interval: 1s\n  evaluation_interval: 1s")
     .replaceAll("/run/shoal/shoal.sock", swarm.socket(manager));
   const containers = `  - job_name: containers\n    docker_sd_configs:\n      - host: unix://${swarm.socket(manager)}\n`;
   await writeFile(join(folder, "prometheus.yml"), config + containers);
@@ -157,6 +157,32 @@ withPrometheus("prometheus has the kernel's figures, which docker stats shows, t
   expect([...limits.values()]).toContain(32 * 2 ** 20);
 });
 
+withPrometheus("finished jobs raise no alert, and a crash loop does", async () => {
+  const create = (name: string, ...args: string[]) =>
+    swarm.docker(manager, "service", "create", "-d", "--no-resolve-image", "--name", name, ...args);
+  const job = ["--mode", "replicated-job"];
+  await create("migrate", ...job, "busybox", "true");
+  await create("nightly", ...job, "--label", "shoal.schedule=30 2 1 * *", "busybox", "true");
+  await create("pay", "--restart-delay", "200ms", "busybox", "sh", "-c", "sleep 0.5; exit 3");
+  const findAlerts = async () => {
+    const states = await query('shoal_service_state{service_name="migrate"}', "state");
+    // A pending alert would fire after its delay, so it counts as well.
+    const alerts = await query('ALERTS{alertname=~"Swarm.*"}', "service_name");
+    const loops = await query('ALERTS{alertname="SwarmServiceCrashLoop"}', "alertstate");
+    const isSettled = states.has("completed") && loops.has("firing") && !alerts.has("migrate");
+    return isSettled ? [...alerts.keys()] : null;
+  };
+  expect(await until("the alert for the crash loop", findAlerts, mostMs)).toEqual(["pay"]);
+  const env = swarm.dockerEnvironment(manager);
+  expect(await must(join(programs, "shoal"), ["service", "explain", "pay"], { env })).toMatch(
+    /^pay: crash loop: failed \d+ times in 1 min.*\nLast error: task: non-zero exit \(3\)\nNext step: /,
+  );
+  expect(await must(join(programs, "shoal"), ["top"], { env })).toMatch(
+    /pay .* crash loop: failed .*\n(.*\n)*migrate .* completed/,
+  );
+  await swarm.docker(manager, "service", "rm", "migrate", "nightly", "pay");
+});
+
 withPrometheus(
   "prometheus understands every rule and panel, and the manual lists every figure",
   async () => {
@@ -177,8 +203,8 @@ withPrometheus(
       await query(expression, "instance");
       const names = expression.match(/\b(shoal|swarm|container|machine|engine|process)_\w+/g);
       const figures = (names ?? []).filter((name) => !name.startsWith("container_label_"));
-      // Peer metrics exist only with several managers, and failure metrics only after a failure.
-      const seldom = /^shoal_(raft_peer|task_failures)/;
+      // These metrics exist only with several managers, after a failure, or with backups.
+      const seldom = /^shoal_(raft_peer|task_failures|volume_backup)/;
       const missing = figures.filter((name) => !known.has(name) && !seldom.test(name));
       expect(missing, expression).toEqual([]);
     }

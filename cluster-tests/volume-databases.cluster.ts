@@ -62,7 +62,15 @@ async function peakMemory(): Promise<string> {
 test.skipIf(!hasPostgres)("PostgreSQL keeps every acknowledged row", { timeout }, async () => {
   await loadPostgres(swarm);
   await writeFile(join(swarm.storage, "stack.yml"), stack);
-  await services.docker("stack", "deploy", "-d", "--resolve-image=never", "-c", join(swarm.storage, "stack.yml"), "shop");
+  await services.docker(
+    "stack",
+    "deploy",
+    "-d",
+    "--resolve-image=never",
+    "-c",
+    join(swarm.storage, "stack.yml"),
+    "shop",
+  );
   await services.settled("shop_db", 1);
   const login = ["-e", "PGHOST=shop_db", "-e", "PGPASSWORD=root:x:0:", "--network", "shop_default"];
   await services.docker("run", "-d", "--name", "client", ...login, "postgres:15", "sleep", "1d");
