@@ -8,6 +8,8 @@ const constants: Readonly<Record<string, string>> = {
   "Connections to the cluster port": "io/connections/connection-limit.ts#clusterConnectionsMax",
   "Connections to API sockets": "io/connections/connection-limit.ts#unixApiConnectionsMax",
   "Connections to the TCP API": "io/connections/connection-limit.ts#tcpApiConnectionsMax",
+  "Connections to the socket of one task": "daemon/access/task-sockets.ts#taskConnectionsMax",
+  "Requests per second on the socket of one task": "api/task-gateway.ts#taskRequestsPerSecondMax",
   "Connections to the registry": "io/connections/connection-limit.ts#registryConnectionsMax",
   "Connections to the dashboard": "io/connections/connection-limit.ts#dashboardConnectionsMax",
   "Connections to the metrics endpoint": "io/connections/connection-limit.ts#metricsConnectionsMax",

@@ -1,9 +1,12 @@
 /** The access rules of the API: which caller may perform which operation. */
+
 import type { Backend } from "../backend/backend.ts";
 import type { Action, Caller, Principal, Resource } from "../backend/requests.ts";
 import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
-import { type Role, requireRole } from "../model/user.ts";
+import { discoveryUser } from "../model/task-api.ts";
+import { AccessDenied, type Role, requireRole } from "../model/user.ts";
+import type { DiscoverySource } from "./discovery-routes.ts";
 import type { RouteDeclaration } from "./route-table.ts";
 
 export interface AccessRequest {
@@ -16,6 +19,8 @@ export interface AccessRequest {
   readonly description: string;
   /** Null if no route matches the request. */
   readonly operation: RouteDeclaration | null;
+  /** The daemon that serves the operation to `shoal.api=discover`, or null if that may not use it. */
+  readonly discoverySource: DiscoverySource | null;
   /** The name or ID in the path, or an empty string if the operation has no single target. */
   readonly reference: string;
 }
@@ -41,6 +46,8 @@ export async function authorize(
   backend: Pick<Backend, "containers">,
 ): Promise<void> {
   const { caller, principal, requiredRole, description, operation } = request;
+  if (caller.kind === "local-discovery") return authorizeDiscovery(request, "node");
+  if (principal?.user === discoveryUser) return authorizeDiscovery(request, "manager");
   // The user's backend checks the objects and specs of a request, once they are parsed.
   if (principal !== null) requireRole(principal.user.spec, requiredRole, `send ${description}`);
   switch (caller.kind) {
@@ -49,6 +56,7 @@ export async function authorize(
       // As with dockerd, the socket's file mode or the client certificate grants full access.
       return;
     case "user":
+    case "task":
       assert(principal !== null, "a user has been authenticated");
       return;
     case "dashboard":
@@ -57,6 +65,18 @@ export async function authorize(
     case "manager":
       return await authorizeManager(request, backend);
   }
+}
+
+function authorizeDiscovery(
+  { discoverySource, description }: AccessRequest,
+  source: DiscoverySource,
+): void {
+  if (discoverySource === source || discoverySource === "both") return;
+  throw new AccessDenied(
+    "forbidden",
+    "label shoal.api",
+    `permission denied: the label shoal.api=discover does not allow ${description}; use shoal.api=user:NAME to give the task a user's rights`,
+  );
 }
 
 /** A manager may read node load and the audit log, and use forwarded routes on the containers of tasks. */

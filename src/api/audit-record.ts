@@ -1,4 +1,5 @@
 /** Collects the audit entry of one request, and writes it at most once. */
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { RowChange } from "../backend/access.ts";
 import type { Backend } from "../backend/backend.ts";
@@ -9,6 +10,7 @@ import type { AuditEntry } from "../model/audit.ts";
 import { findChangedPaths } from "../model/changed-paths.ts";
 import type { Service } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
+import { discoveryUser } from "../model/task-api.ts";
 import { AccessDenied, getStack } from "../model/user.ts";
 import { writeServiceSpec } from "./convert/service-spec.ts";
 import { parseQuery } from "./request.ts";
@@ -98,6 +100,7 @@ export class AuditRecord {
     this.#backend.audit.write({
       Time: new Date(this.#clock.now()).toISOString(),
       ...describeCaller(caller, this.principal),
+      ...this.#describeTask(),
       Request: `${request.method} ${path.slice(0, textLengthMax)}`,
       Verb: match === null ? "unknown" : getVerb(match, request.url ?? ""),
       Kind: match?.route.resource ?? "",
@@ -109,6 +112,18 @@ export class AuditRecord {
       ...(after !== null && { Version: after.meta.version }),
       ...(isUpdate && { Changed: listChanges(table, before, after) }),
     });
+  }
+
+  /** Returns the fields that identify a task which sent the request through its socket. */
+  #describeTask(): Partial<Pick<AuditEntry, "User" | "Source" | "Via">> {
+    const { caller } = this.#audited;
+    if (caller.kind !== "task" && caller.kind !== "local-discovery") return {};
+    const { taskId } = caller.kind === "task" ? caller.credential : caller;
+    return {
+      ...(caller.kind === "local-discovery" && { User: discoveryUser.spec.name }),
+      Source: this.#backend.access.describe("task", taskId)?.name ?? taskId.slice(0, textLengthMax),
+      Via: "task",
+    };
   }
 
   #getResult(status: number | "stream" | "unknown"): AuditEntry["Result"] {

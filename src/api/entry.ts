@@ -3,6 +3,7 @@
  * route, checks access and records the audit entry. Then it forwards the request, upgrades its connection, or passes it to
  * Fastify.
  */
+
 import { type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
@@ -16,6 +17,7 @@ import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { authorize } from "./access.ts";
 import { type AuditedRequest, AuditRecord } from "./audit-record.ts";
+import { findDiscoverySource } from "./discovery-routes.ts";
 import { setScope } from "./request-scope.ts";
 import { getRequiredRole } from "./route-roles.ts";
 import { getReference, type RouteTable } from "./route-table.ts";
@@ -91,7 +93,7 @@ export class RequestEntry {
     const requiredRole = operation.action === "watch" ? "viewer" : "deployer";
     const { backend } = this.#options;
     const access = { caller, principal, requiredRole, description, operation } as const;
-    await authorize({ ...access, reference: "" }, backend);
+    await authorize({ ...access, discoverySource: null, reference: "" }, backend);
     if (principal === null) return { backend, principal };
     this.#closeOnRevocation(principal, response);
     return { backend: { ...backend, ...backend.access.scope(principal, null) }, principal };
@@ -156,9 +158,15 @@ export class RequestEntry {
       requiredRole: match === null ? "admin" : getRequiredRole(match.route),
       description: `${request.method} ${path}`,
       operation: match?.route ?? null,
+      discoverySource: findDiscoverySource(match?.route),
       reference: match === null ? "" : getReference(match),
     };
     await authorize(access, backend);
+    if (caller.kind === "local-discovery") {
+      const limited = { ...backend, ...backend.access.scopeLocalDiscovery() };
+      setScope(request, { caller, principal, audit, backend: limited });
+      return { match, node: null };
+    }
     // An admin who revokes their own certificate still receives the response.
     if (principal !== null && match?.route.resource !== "user") {
       this.#closeOnRevocation(principal, exchange);

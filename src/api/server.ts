@@ -101,8 +101,8 @@ export interface ApiServer {
     identify: (socket: TLSSocket) => Caller,
     limitConnections: (server: Server) => void,
   ): Promise<TlsServer>;
-  /** Serves a connection that another manager opened to forward requests. */
-  serveManagerConnection(connection: Duplex, nodeId: string): void;
+  /** Serves a connection whose caller has been identified, such as a manager that forwards requests. */
+  serveConnection(connection: Duplex, caller: Caller): void;
   /** Handles a request whose caller another server has authenticated. */
   handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
   /** Rejects unless `caller` may perform an operation that has no API route. */
@@ -176,10 +176,10 @@ export function createApiServer(options: {
       };
       return await openUserListener(endpoint, prepare, log);
     },
-    serveManagerConnection(connection, nodeId) {
+    serveConnection(connection, caller) {
       // This server only parses one connection. Archives can take any amount of time to upload.
       const server = createServer({ requestTimeout: 0 });
-      entry.attach(server, () => ({ kind: "manager", nodeId }));
+      entry.attach(server, () => caller);
       // Another manager may connect before the first listener is open.
       app.ready().then(
         () => server.emit("connection", connection),

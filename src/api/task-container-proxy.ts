@@ -132,14 +132,14 @@ export class TaskContainerProxy {
   }
 }
 
-function forwardableHeaders(headers: IncomingHttpHeaders): IncomingHttpHeaders {
+export function forwardableHeaders(headers: IncomingHttpHeaders): IncomingHttpHeaders {
   return Object.fromEntries(
     Object.entries(headers).filter(([name]) => !unforwardedHeaders.includes(name)),
   );
 }
 
 /** Serializes the request line, with the possibly rewritten URL, and the original headers. */
-function serializeRequestHead({ method, url, rawHeaders }: IncomingMessage): string {
+export function serializeRequestHead({ method, url, rawHeaders }: IncomingMessage): string {
   const lines = [`${method} ${url} HTTP/1.1`];
   for (let index = 0; index < rawHeaders.length; index += 2) {
     lines.push(`${rawHeaders[index]}: ${rawHeaders[index + 1]}`);
@@ -151,7 +151,7 @@ function serializeRequestHead({ method, url, rawHeaders }: IncomingMessage): str
  * Copies bytes in both directions. A half-close affects only one direction, and a full close of
  * either connection closes the other.
  */
-function pipeBothWays(client: Duplex, tunnel: Duplex): void {
+export function pipeBothWays(client: Duplex, tunnel: Duplex): void {
   tunnel.on("error", () => client.destroy());
   client.on("close", () => tunnel.destroy());
   tunnel.on("close", () => client.destroy());

@@ -78,6 +78,8 @@ export interface AccessBackend<B> {
    * for a caller with full access. Without `onCommit`, a principal's backend is read-only.
    */
   scope(principal: Principal | null, onCommit: ((change: RowChange) => void) | null): Partial<B>;
+  /** Returns the backend that shows this node's containers to a task with `shoal.api=discover`. */
+  scopeLocalDiscovery(): Partial<B>;
   /**
    * Finds a container among the tasks that the user can see. If `isInteractive` is true, the user
    * must also be allowed to deploy the task's spec.

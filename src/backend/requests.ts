@@ -3,6 +3,13 @@
 import type { InstantMs } from "../lib/clock.ts";
 import type { User, UserCertificate } from "../model/user.ts";
 
+/** A task's socket. `nodeId` comes from the node's certificate, and `taskId` is the node's claim. */
+export interface TaskCredential {
+  readonly kind: "task";
+  readonly nodeId: string;
+  readonly taskId: string;
+}
+
 /** A caller's proof of being a user. It carries no rights, which are read from the user's row. */
 export type UserCredential =
   /** A client certificate that the users' certificate authority has signed. */
@@ -15,7 +22,8 @@ export type UserCredential =
     }
   /** A dashboard session, which is valid for as long as the certificate that requested its link. */
   | { readonly kind: "sign-in"; readonly fingerprint: string }
-  /** A client without such a certificate. */
+  | TaskCredential
+  /** A client without a user's certificate. */
   | { readonly kind: "untrusted"; readonly reason: string };
 
 /** An authenticated user. */
@@ -36,6 +44,10 @@ export type Caller =
   | { readonly kind: "manager"; readonly nodeId: string }
   /** A client of the listener for users. */
   | { readonly kind: "user"; readonly address: string; readonly credential: UserCredential }
+  /** A task with the label `shoal.api`, whose node forwards its requests to this manager. */
+  | { readonly kind: "task"; readonly credential: TaskCredential }
+  /** A task of this node with `shoal.api=discover`, after a manager has confirmed its rights. */
+  | { readonly kind: "local-discovery"; readonly taskId: string }
   /** A browser that is signed in to the dashboard. Without `credential`, an admin signed it in. */
   | {
       readonly kind: "dashboard";

@@ -7,13 +7,12 @@ import { createHash } from "node:crypto";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
-import { createApiServer } from "../api/server.ts";
+import { type ApiServer, createApiServer } from "../api/server.ts";
 import type { Backend } from "../backend/backend.ts";
 import { openBuilder } from "../image/builder/builder.ts";
 import { normalizePlatform } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
 import { acceptsTls } from "../io/cluster/client.ts";
-import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
@@ -33,6 +32,7 @@ import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import { AccessControl } from "./access/access-backend.ts";
 import { AuditLog } from "./access/audit-log.ts";
+import { TaskSockets } from "./access/task-sockets.ts";
 import { UserListener } from "./access/user-listener.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
@@ -88,7 +88,7 @@ export async function startDaemon(
 
   const node = await openNode(
     environment,
-    (connection, peer) => api.serveManagerConnection(connection, peer.nodeId),
+    (connection, caller) => api.serveConnection(connection, caller),
     onFatal,
   );
   const { nodeEngine, swarm, registries, metrics, autoJoin, shutdown, dashboard } = node;
@@ -96,6 +96,7 @@ export async function startDaemon(
   const onResponse = metrics?.onResponse ?? null;
   const api = createApiServer({ backend, log, clock, acceptWebSocket, onResponse });
 
+  await node.taskSockets.start(api);
   await swarm.resume();
   nodeEngine.networks.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
@@ -128,6 +129,7 @@ export async function startDaemon(
       await api.close();
       node.audit.close();
       await swarm.stop();
+      await node.taskSockets.close();
       nodeEngine.networks.stop();
       nodeEngine.plugins.close();
       nodeEngine.engine.close();
@@ -143,7 +145,7 @@ export async function startDaemon(
 /** Opens the engine and connects it to the swarm node, without listening or joining yet. */
 async function openNode(
   { config, log: plainLog, clock, random, engineId, host }: Environment,
-  serveManager: ClusterHandlers["engine"],
+  serveApi: ApiServer["serveConnection"],
   onFatal: (error: Error) => void,
 ) {
   let openedSwarm: SwarmNode | null = null;
@@ -162,7 +164,10 @@ async function openNode(
   const metrics = await createMetrics({ config, engine, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
   const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
+  const { execRoot } = config;
+  const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
   const worker = createWorkerOpener({
+    sockets: taskSockets,
     images: sources.forTasks,
     roots: config,
     identity: () => swarm.identity(),
@@ -185,7 +190,9 @@ async function openNode(
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.handleRequest(...request),
     findImage: sources.findImage,
-    engine: serveManager,
+    engine: (connection, { nodeId }) => serveApi(connection, { kind: "manager", nodeId }),
+    taskApi: (connection, { nodeId }, taskId) =>
+      serveApi(connection, { kind: "task", credential: { kind: "task", nodeId, taskId } }),
     volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
@@ -203,6 +210,7 @@ async function openNode(
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
+    taskSockets,
     userListener,
     audit,
     nodeEngine,
@@ -235,12 +243,14 @@ async function createBackend(
     ]);
     const warnings = [
       ...(autoJoin?.warnings() ?? []),
-      ...[shutdown, userListener, audit].flatMap((component) => component.warnings()),
+      ...[shutdown, userListener, audit, node.taskSockets].flatMap((component) =>
+        component.warnings(),
+      ),
       ...engineWarnings,
     ];
     const status = { appArmor: nodeEngine.appArmor.isActive, copies, warnings };
-    const node = systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
-    return { ...node, volumePlugins };
+    const system = systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
+    return { ...system, volumePlugins };
   };
   const builds = await openBuilder({
     ...builderDependencies(nodeEngine, host.architecture),

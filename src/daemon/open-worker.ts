@@ -24,7 +24,7 @@ import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import { clusterPaths } from "../wire/session.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
-import { createEngineExecutor } from "../worker/engine-executor.ts";
+import { createEngineExecutor, type TaskSocketProvider } from "../worker/engine-executor.ts";
 
 /** The maximum number of restic processes that list snapshots concurrently. */
 const listingsMax = 4;
@@ -50,6 +50,7 @@ export function createWorkerOpener(dependencies: {
   readonly networks: NodeNetworks;
   readonly engine: Engine;
   readonly images: TaskImages;
+  readonly sockets: TaskSocketProvider;
   readonly roots: { readonly dataRoot: string; readonly execRoot: string };
   readonly identity: () => TlsIdentity;
   readonly clock: Clock;
@@ -95,6 +96,7 @@ export function createWorkerOpener(dependencies: {
         executor: createEngineExecutor({
           engine,
           images: dependencies.images,
+          sockets: dependencies.sockets,
           clock,
           waitForDrain: (pid, timeoutMs) => waitForNoClients(clock, pid, timeoutMs),
         }),

@@ -23,6 +23,7 @@ export function createClusterHandlers(options: {
   readonly blobs: ClusterHandlers["blobs"];
   readonly imageNames: ImageNameServer;
   readonly engine: ClusterHandlers["engine"];
+  readonly taskApi: ClusterHandlers["taskApi"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly snapshots: ClusterHandlers["snapshots"];
@@ -76,6 +77,7 @@ export function createClusterHandlers(options: {
       return node?.description?.certificate?.key === key;
     },
     engine: options.engine,
+    taskApi: options.taskApi,
     volumeCopy: options.volumeCopy,
     networkCheck: options.networkCheck,
     snapshots: options.snapshots,

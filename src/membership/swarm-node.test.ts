@@ -78,6 +78,7 @@ function open(dataRoot: string): SwarmNode {
     taskLogs: async function* () {},
     findImage: async () => null,
     blobs: async () => {},
+    taskApi: () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
     snapshots: async () => [],

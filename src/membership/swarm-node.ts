@@ -53,6 +53,7 @@ export interface SwarmNodeOptions
   readonly findImage: FindImage;
   /** Accepts a manager's connection to this node's API. */
   readonly engine: ClusterHandlers["engine"];
+  readonly taskApi: ClusterHandlers["taskApi"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly snapshots: ClusterHandlers["snapshots"];
@@ -137,6 +138,7 @@ class DefaultSwarmNode implements SwarmNode {
         blobs: options.blobs,
         imageNames: new ImageNameServer(options.findImage, options.log),
         engine: options.engine,
+        taskApi: options.taskApi,
         volumeCopy: options.volumeCopy,
         networkCheck: options.networkCheck,
         snapshots: options.snapshots,

@@ -10,7 +10,7 @@ export interface AuditEntry {
   readonly User: string;
   /** The serial number of the client certificate. */
   readonly Serial?: string;
-  /** The client's IP address, or `unix`. */
+  /** The client's IP address, `unix`, or the name of the task that used its socket. */
   readonly Source: string;
   /** The kind of listener that accepted the request. */
   readonly Via: string;

@@ -70,6 +70,12 @@ export const standbyIntervalMs: LabelParser<number> = {
   },
 };
 
+export const taskApi: LabelParser<string> = {
+  expected: "discover or user:NAME",
+  parse: (value) =>
+    /^(discover|user:[a-z0-9][a-z0-9_.@-]{0,63})$/.test(value) ? value : undefined,
+};
+
 /** Names are converted to lower case, because services are looked up that way. */
 export const serviceNames: LabelParser<readonly string[]> = {
   expected: "a comma-separated list of service names",

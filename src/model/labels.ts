@@ -46,6 +46,7 @@ const { secrets, stagedFailover } = featureLevels;
 interface LabelValues {
   affinity: readonly string[] | null;
   antiAffinity: readonly string[] | null;
+  api: string | null;
   backup: string | null;
   backupKeep: BackupRetention | null;
   backupMode: "pause" | "stop" | "live";
@@ -86,6 +87,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.serviceNames,
     fallback: null,
     level: secrets,
+  }),
+  api: label({
+    key: "shoal.api",
+    targets: ["service"],
+    parser: parse.taskApi,
+    fallback: null,
+    level: featureLevels.accessControl,
   }),
   backup: label({
     key: "shoal.backup",

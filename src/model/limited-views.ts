@@ -4,8 +4,10 @@
  * IDs, names, labels, images, modes, states, addresses, networks and ports are kept. Environment
  * variables, commands, mounts, secrets, configs and health check commands are not.
  */
+
 import type { Container } from "./container.ts";
 import type { EngineEvent } from "./event.ts";
+import type { Network } from "./network.ts";
 import type { Secret } from "./secret.ts";
 import type { Service, ServiceSpec } from "./service.ts";
 import type { ContainerSpec, Task, TaskSpec } from "./task.ts";
@@ -70,6 +72,11 @@ export function toLimitedTask(task: Task): Task {
 /** Returns whether the task's error comes from its node instead of the scheduler. */
 export function hasNodeError({ nodeId, status }: Task): boolean {
   return nodeId !== null && status.error !== null && status.error !== "";
+}
+
+export function toLimitedNetwork(network: Network): Network {
+  const { ipamOptions: _ipamOptions, ...spec } = network.spec;
+  return { ...network, spec: { ...spec, driverOptions: {} } };
 }
 
 /** Returns a secret or config without its content. */

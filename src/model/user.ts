@@ -16,6 +16,7 @@ export type SharedKind = (typeof sharedKinds)[number];
 /** The grants that have no argument. */
 export const simpleGrants = [
   "devices",
+  "discover",
   "host-network",
   "managers",
   "priority",

@@ -31,6 +31,7 @@ import type {
   RestartPolicy,
   TaskSpec,
 } from "./task.ts";
+import { validateTaskApi } from "./task-api.ts";
 import { parseTaskDevices } from "./task-devices.ts";
 import { validateMountedVolume, volumeSpecForMount } from "./volume.ts";
 import { validateVolumeDeclarations } from "./volume-declarations.ts";
@@ -75,6 +76,7 @@ function validateLabels(spec: ServiceSpec): void {
     validateExclusive(spec);
     checkClientAddressLabels(spec);
     parseTaskDevices(spec.labels);
+    validateTaskApi(spec);
     if (parseSchedule(spec.labels) === null || isJob(spec)) return;
   } catch (error) {
     throw invalid(errorMessage(error));

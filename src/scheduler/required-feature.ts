@@ -1,6 +1,8 @@
 /** Determines the feature level that a task needs on its node. */
+
 import { isExclusive } from "../model/exclusive.ts";
 import { type FeatureLevel, featureLevels } from "../model/feature-level.ts";
+import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Task } from "../model/task.ts";
 
 export interface RequiredFeature {
@@ -10,12 +12,14 @@ export interface RequiredFeature {
 }
 
 const exclusive: RequiredFeature = { level: featureLevels.storage, name: "shoal.exclusive" };
+const taskApi: RequiredFeature = { level: featureLevels.accessControl, name: "shoal.api" };
 const managedVolumes: RequiredFeature = { level: featureLevels.storage, name: "managed volumes" };
 
 /** Returns the task's feature with the highest level, or null if every release can run the task. */
 export function findRequiredFeature(
   task: Pick<Task, "serviceLabels" | "spec" | "volumes">,
 ): RequiredFeature | null {
+  if (readLabel(shoalLabels.api, task.serviceLabels) !== null) return taskApi;
   if (task.volumes !== undefined) return managedVolumes;
   return isExclusive(task.serviceLabels) ? exclusive : null;
 }

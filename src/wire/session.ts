@@ -321,6 +321,11 @@ export const clusterPaths = {
    */
   engine: "/shoal/v1/engine",
   /**
+   * GET ?task=ID on a manager, with any node's certificate and `Upgrade: shoal-engine`. Serves the
+   * API with the rights of that task's socket. Earlier releases return 404.
+   */
+  taskApi: "/shoal/v1/task-api",
+  /**
    * GET on any node, with any node's certificate and `Upgrade: shoal-engine`. The client then sends
    * a CopyRequest. The node serves only the client that its volume assignment names.
    */

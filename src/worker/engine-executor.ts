@@ -1,4 +1,5 @@
 /** Runs tasks as containers of this node's engine. */
+
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { ContainerRequest } from "../engine/containers/request.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
@@ -6,7 +7,8 @@ import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
-import { type ContainerSpec, taskName } from "../model/task.ts";
+import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
+import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
 import { parseTaskDevices } from "../model/task-devices.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
@@ -15,10 +17,19 @@ import { drainMsMax } from "./limits.ts";
 
 const taskIdLabel = "com.docker.swarm.task.id";
 
+/** Provides the API sockets of tasks that have the label `shoal.api`. */
+export interface TaskSocketProvider {
+  /** Starts listening, unless it already does, and returns the path of the socket on the host. */
+  open(taskId: string, kind: TaskApiAccess["kind"]): Promise<string>;
+  /** Closes and removes the task's socket, if it has one. */
+  remove(taskId: string): Promise<void>;
+}
+
 export interface EngineExecutorOptions {
   /** The engine, which must already be open. */
   readonly engine: Engine;
   readonly images: TaskImages;
+  readonly sockets: TaskSocketProvider;
   readonly clock: Clock;
   /**
    * Resolves when the container with this init PID has no client connections, or after `timeoutMs`.
@@ -28,7 +39,7 @@ export interface EngineExecutorOptions {
 
 /** Creates an executor that runs tasks on the engine. */
 export function createEngineExecutor(options: EngineExecutorOptions): Executor {
-  const { engine, images, clock, waitForDrain } = options;
+  const { engine, images, sockets, clock, waitForDrain } = options;
   return {
     leases: {
       now: () => engine.deadlines.bootTimeMs(),
@@ -41,7 +52,8 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       await engine.check(toContainerRequest(task, noNetworking, () => []));
     },
     async create(task, networking, files) {
-      const container = await engine.create(toContainerRequest(task, networking, files));
+      const request = await withSocket(toContainerRequest(task, networking, files), task, sockets);
+      const container = await engine.create(request);
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };
     },
     async start(taskId) {
@@ -80,6 +92,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     },
     async remove(taskId) {
       await engine.remove(taskContainerId(taskId), true);
+      await sockets.remove(taskId);
     },
     onAvailable: (listener) => engine.onReady(listener),
     async list() {
@@ -104,6 +117,30 @@ function withGenericResources({ spec, genericResources }: AssignedTask): Contain
   return variables.length === 0
     ? spec.container
     : { ...spec.container, env: [...spec.container.env, ...variables] };
+}
+
+/** Opens the task's API socket, if it has one, and adds its mount to the request. */
+async function withSocket(
+  request: ContainerRequest,
+  { id, serviceLabels }: AssignedTask,
+  sockets: TaskSocketProvider,
+): Promise<ContainerRequest> {
+  const access = readTaskApiAccess(serviceLabels);
+  if (access === null) return request;
+  const mount: Mount = {
+    kind: "bind",
+    source: await sockets.open(id, access.kind),
+    target: taskSocketTarget,
+    readOnly: true,
+    // After a restart, the daemon mounts its new socket over the source.
+    propagation: "rslave",
+    sizeBytes: null,
+    mode: null,
+    createSource: false,
+    nonRecursive: false,
+    volume: null,
+  };
+  return { ...request, spec: { ...request.spec, mounts: [...request.spec.mounts, mount] } };
 }
 
 function toContainerRequest(

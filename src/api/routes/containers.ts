@@ -98,6 +98,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
   );
 
   const inspect = async (request: FastifyRequest, reply: FastifyReply, reference: string) => {
+    const backend = getBackend(request);
     const container = await backend.containers.get(await followLink(backend, reference));
     const { storageDriver } = await backend.system.info();
     const execIds = backend.containers.execs.activeIds(container.id);

@@ -25,6 +25,7 @@ export function fakeAccessControl(): Pick<Backend, "users" | "quotas" | "audit" 
       authenticate: refuse,
       watch: () => () => {},
       scope: () => ({}),
+      scopeLocalDiscovery: () => ({}),
       findTaskContainer: refuse,
       describe: () => null,
     },

@@ -1,4 +1,5 @@
 /** Authenticates users, and creates the backend that serves one caller's request. */
+
 import type { AccessBackend, RowChange, TaskContainer } from "../../backend/access.ts";
 import type { Backend } from "../../backend/backend.ts";
 import type { Principal, UserCredential } from "../../backend/requests.ts";
@@ -11,10 +12,12 @@ import { lookUp } from "../../manager/control/lookup.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
+import { discoveryUser } from "../../model/task-api.ts";
 import { getStack, notFoundError, type User, type UserSpec } from "../../model/user.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import type { RequestHooks } from "../backend/store-access.ts";
+import { createNodeDiscovery, createSwarmDiscovery } from "./discovery-backend.ts";
 import { PrincipalWatcher } from "./principal-watcher.ts";
 import { restrictBackend } from "./restricted-backend.ts";
 
@@ -30,6 +33,8 @@ export class AccessControl implements AccessBackend<Backend> {
   readonly #watcher: PrincipalWatcher;
   /** A change to a user replaces the row, so a cached backend never has outdated rights. */
   readonly #readOnlyBackends = new WeakMap<User, Backend>();
+  #swarmDiscovery: Backend | null = null;
+  #nodeDiscovery: Backend | null = null;
 
   constructor(options: AccessOptions) {
     this.#options = options;
@@ -48,11 +53,20 @@ export class AccessControl implements AccessBackend<Backend> {
 
   scope(principal: Principal | null, onCommit: ((change: RowChange) => void) | null): Backend {
     if (principal === null) return this.#options.createBackend({ ...(onCommit && { onCommit }) });
+    if (principal.user === discoveryUser) {
+      this.#swarmDiscovery ??= createSwarmDiscovery(this.#createReadOnlyBackend());
+      return this.#swarmDiscovery;
+    }
     if (onCommit !== null) return this.#createUserBackend(principal, onCommit);
     const backend =
       this.#readOnlyBackends.get(principal.user) ?? this.#createUserBackend(principal, null);
     this.#readOnlyBackends.set(principal.user, backend);
     return backend;
+  }
+
+  scopeLocalDiscovery(): Backend {
+    this.#nodeDiscovery ??= createNodeDiscovery(this.#createReadOnlyBackend());
+    return this.#nodeDiscovery;
   }
 
   findTaskContainer(user: UserSpec, reference: string, isInteractive: boolean): TaskContainer {
@@ -87,6 +101,15 @@ export class AccessControl implements AccessBackend<Backend> {
       // The reference is unknown or ambiguous.
       return null;
     }
+  }
+
+  #createReadOnlyBackend(): Backend {
+    return this.#options.createBackend({
+      isSynchronized: true,
+      review() {
+        throw failure("internal", "a read-only request attempted a change");
+      },
+    });
   }
 
   #createUserBackend(

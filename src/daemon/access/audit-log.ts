@@ -30,7 +30,7 @@ export interface AuditLogOptions {
 export class AuditLog implements AuditBackend {
   readonly #options: AuditLogOptions;
   readonly #file: AuditFile;
-  /** Anyone can cause these entries, so they must not displace the others. */
+  /** Any client or a compromised task can cause these entries, so they must not displace the others. */
   readonly #unauthenticatedFile: AuditFile;
   #lostEntries = 0;
   #lastError: string | null = null;
@@ -49,7 +49,8 @@ export class AuditLog implements AuditBackend {
   }
 
   write({ Time, ...fields }: Omit<AuditEntry, "Node">): void {
-    const file = fields.Status === 401 && fields.Missing ? this.#unauthenticatedFile : this.#file;
+    const isUntrusted = fields.Missing && (fields.Status === 401 || fields.Via === "task");
+    const file = isUntrusted ? this.#unauthenticatedFile : this.#file;
     try {
       file.append({ Time, Node: this.#options.hostname, ...fields });
       this.#lastError = null;

@@ -262,12 +262,38 @@ export async function openEngineConnection(
   nodeId: string,
   path: string = clusterPaths.engine,
 ): Promise<Duplex> {
+  return await openRawStream(address, identity, path, requireNodeCertificate(nodeId));
+}
+
+/**
+ * Opens a connection for the API requests of a task to the manager at `address`. Every failure is
+ * "unavailable", so that the caller tries the next manager.
+ */
+export async function openTaskApiConnection(
+  address: string,
+  identity: TlsIdentity,
+  taskId: string,
+): Promise<Duplex> {
+  const path = `${clusterPaths.taskApi}?${new URLSearchParams({ task: taskId })}`;
+  try {
+    return await openRawStream(address, identity, path, requireManagerCertificate);
+  } catch (error) {
+    throw failure("unavailable", errorMessage(error), error);
+  }
+}
+
+async function openRawStream(
+  address: string,
+  identity: TlsIdentity,
+  path: string,
+  checkServerIdentity: typeof requireManagerCertificate,
+): Promise<Duplex> {
   const { host, port } = splitAddress(address);
   const operation = `connecting to ${address}`;
   return await new Promise((resolve, reject) => {
     const outgoing = request({
       ...clientOptions(identity, null),
-      checkServerIdentity: requireNodeCertificate(nodeId),
+      checkServerIdentity,
       host,
       port,
       path,

@@ -90,6 +90,7 @@ beforeAll(async () => {
         response.end(`${digest} ${query} ${asker}`);
       },
       isLastKnownKey: () => false,
+      taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       snapshots: async () => [],

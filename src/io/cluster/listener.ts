@@ -59,6 +59,8 @@ export interface ClusterHandlers {
   logs(query: URLSearchParams, signal: AbortSignal): AsyncIterable<string>;
   /** Accepts a manager's connection to this node's API. */
   engine(connection: Duplex, peer: Identity): void;
+  /** Accepts a connection on which a node forwards the API requests of one of its tasks. */
+  taskApi(connection: Duplex, peer: Identity, taskId: string): void;
   /** Accepts the connection of a node that copies a managed volume. */
   volumeCopy(connection: Duplex, peer: Identity): void;
   /** Serves an image blob. `address` is the client's address. */
@@ -97,17 +99,23 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.relay]: "manager",
   [clusterPaths.logs]: "manager",
   [clusterPaths.engine]: "manager",
+  [clusterPaths.taskApi]: "node",
   [clusterPaths.blobs]: "member",
   [clusterPaths.volumeCopy]: "member",
   [clusterPaths.nodeRights]: "node",
 };
 
+/** The paths that upgrade to a raw stream instead of a WebSocket. */
+const streamPaths: readonly string[] = [
+  clusterPaths.engine,
+  clusterPaths.taskApi,
+  clusterPaths.volumeCopy,
+];
 const upgradedPaths: readonly string[] = [
   clusterPaths.session,
   clusterPaths.raft,
   clusterPaths.relay,
-  clusterPaths.engine,
-  clusterPaths.volumeCopy,
+  ...streamPaths,
 ];
 /** The protocol of a connection to a node's API, in its `Upgrade` header. */
 export const engineProtocol = "shoal-engine";
@@ -349,7 +357,7 @@ class MutualTlsListener implements ClusterListener {
     socket.on("error", (error) =>
       this.#log.debug({ error: error.message }, "an upgraded connection failed"),
     );
-    const path = new URL(request.url ?? "/", "https://cluster").pathname;
+    const { pathname: path, searchParams: query } = new URL(request.url ?? "/", "https://cluster");
     this.#upgraded.add(socket);
     socket.once("close", () => this.#upgraded.delete(socket));
     let peer: Identity;
@@ -363,7 +371,7 @@ class MutualTlsListener implements ClusterListener {
       refuseUpgrade(socket, error);
       return;
     }
-    if (path === clusterPaths.engine || path === clusterPaths.volumeCopy) {
+    if (streamPaths.includes(path)) {
       // A process can still write output after its input has closed.
       socket.allowHalfOpen = true;
       if (head.byteLength > 0) socket.unshift(head);
@@ -371,7 +379,8 @@ class MutualTlsListener implements ClusterListener {
         `HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: ${engineProtocol}\r\n\r\n`,
       );
       if (path === clusterPaths.engine) this.#handlers.engine(socket, peer);
-      else this.#handlers.volumeCopy(socket, peer);
+      else if (path === clusterPaths.volumeCopy) this.#handlers.volumeCopy(socket, peer);
+      else this.#handlers.taskApi(socket, peer, query.get("task") ?? "");
     } else if (path === clusterPaths.raft) {
       this.#managerServer.handleUpgrade(request, socket, head, (webSocket) =>
         this.#handlers.raft(webSocket, peer),

@@ -184,6 +184,7 @@ async function open(
       logs: async function* () {},
       blobs: async () => {},
       isLastKnownKey: () => false,
+      taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       snapshots: async () => [],

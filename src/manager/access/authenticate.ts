@@ -1,13 +1,16 @@
 /** Finds the user that a credential identifies. A user's rights come only from the user's row. */
+
 import type { Principal, UserCredential } from "../../backend/requests.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { AccessDenied } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
+import { authenticateTask } from "./authenticate-task.ts";
 
 const advice = "ask an admin for a new one, which `shoal user context NAME` creates";
 
 /** Throws AccessDenied unless the credential is currently valid. */
 export function authenticate(view: View, credential: UserCredential, now: InstantMs): Principal {
+  if (credential.kind === "task") return authenticateTask(view, credential);
   if (credential.kind === "untrusted") throw unauthorized("user certificate", credential.reason);
   for (const user of view.table("users").by("certificate", credential.fingerprint)) {
     const certificate = user.certificates.find(

@@ -12,6 +12,7 @@ import { ownsLabels } from "./visibility.ts";
 const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   affinity: "free",
   antiAffinity: checkAntiAffinity,
+  api: checkTaskApi,
   // A backup secret names a directory of the node, or a server to which the node connects.
   backup: "admin",
   backupKeep: "admin",
@@ -67,6 +68,14 @@ export function checkLabels(labels: Labels, context: RuleContext): void {
     if (rule === undefined) requireAdmin(context, `set the unknown label ${key}`);
     if (rule === "admin") requireAdmin(context, `set the label ${key}`);
     if (rule !== "free") rule(text, context);
+  }
+}
+
+/** A user may pass only the user's own rights to a task. Discovery shows the services of all stacks. */
+function checkTaskApi(text: string, context: RuleContext): void {
+  if (text === "discover") requireGrant(context, "discover", "use the label shoal.api=discover");
+  else if (text !== `user:${context.user.name}`) {
+    requireAdmin(context, "use the label shoal.api with the rights of another user");
   }
 }
 

@@ -26,6 +26,7 @@ import { requireLevel } from "../feature-levels.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 import { checkFiles } from "./secrets.ts";
+import { checkTaskApi } from "./service-labels.ts";
 import { planEndpoint } from "./service-ports.ts";
 import { checkVolumeDeclarations } from "./volumes.ts";
 
@@ -55,6 +56,7 @@ export function createService(
   checkDependencies(view, spec);
   checkVolumeDeclarations(view, spec, null);
   checkExclusive(view, spec);
+  checkTaskApi(view, spec, null);
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
   const id = random.id();
@@ -98,6 +100,7 @@ export function updateService(
   checkVolumeDeclarations(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   checkExclusive(view, spec);
+  checkTaskApi(view, spec, service.spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
   const changes = {
@@ -178,6 +181,7 @@ export function rollBackService(
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
   checkExclusive(view, service.previousSpec);
+  checkTaskApi(view, service.previousSpec, service.spec);
   const fileChecks = checkFiles(view, service.previousSpec);
   const { checks } = resolveNetworks(view, service.previousSpec, service.spec);
   const changes = {

@@ -2,8 +2,10 @@
  * Determines whether a task still matches its service's spec (swarmkit
  * manager/orchestrator/task.go).
  */
+
 import { publishesIngress } from "../../model/endpoint.ts";
 import { leaseDurationMs } from "../../model/exclusive.ts";
+import { type LabelDefinition, readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Mount, Placement, Task, TaskSpec } from "../../model/task.ts";
@@ -12,16 +14,22 @@ import type { View } from "../../store/types.ts";
 import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
 
+/** The service labels that a node applies when it creates a task's container. */
+const containerLabels: readonly LabelDefinition[] = [shoalLabels.api];
+
 /**
  * Returns whether `task` is dirty, which means that it must be replaced to match its service. A
  * task with the same spec version or an equal task spec is not dirty. A placement change alone does
  * not replace a task whose node meets the new constraints. The service's replicas, labels and
- * update settings do not affect tasks, except for the duration of a lease. Port changes matter only
- * in host mode, or if the task must join or leave the ingress network.
+ * update settings do not affect tasks, except for the duration of a lease and `containerLabels`.
+ * Port changes matter only in host mode, or if the task must join or leave the ingress network.
  */
 export function isDirty(task: Task, service: Service, view: View): boolean {
   if (task.specVersion === service.specVersion) return false;
   if (leaseDurationMs(task.serviceLabels) !== leaseDurationMs(service.spec.labels)) return true;
+  const isChanged = (label: LabelDefinition) =>
+    readLabel(label, task.serviceLabels) !== readLabel(label, service.spec.labels);
+  if (containerLabels.some(isChanged)) return true;
   const desiredSpec = service.spec.task;
   if (!matchesPorts(task, service.spec, view)) return true;
   switch (cachedDifference(task.spec, desiredSpec)) {

@@ -95,6 +95,7 @@ export class LoopbackNodes {
       taskLogs: async function* () {},
       findImage: async () => null,
       blobs: async () => {},
+      taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       snapshots: async () => [],

@@ -52,7 +52,7 @@ export interface AccessFixture {
   readonly clock: TestClock;
   readonly state: FakeState;
   readonly audit: Omit<AuditEntry, "Node">[];
-  /** Sends a request as `user`, which is `root` or the name of a role. */
+  /** Sends a request as `user`, which is `root`, the name of a role, `TASK@NODE` or `TASK@local`. */
   open(user: string, method: string, path: string, body?: unknown): Promise<IncomingMessage>;
   call(user: string, method: string, path: string, body?: unknown): Promise<Reply>;
   /** Replaces all rows with those that the fixture started with. */
@@ -77,11 +77,11 @@ export async function openAccessFixture(): Promise<AccessFixture> {
     const caller: Caller =
       name === "root"
         ? { kind: "unix-socket" }
-        : {
+        : (parseTaskCaller(name) ?? {
             kind: "user",
             address: "192.0.2.9",
             credential: { kind: "certificate", ...credential },
-          };
+          });
     api.handle(incoming, response, caller);
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -134,6 +134,13 @@ export async function openAccessFixture(): Promise<AccessFixture> {
       await api.close();
     },
   };
+}
+
+function parseTaskCaller(name: string): Caller | null {
+  const [taskId = "", nodeId] = name.split("@");
+  if (nodeId === undefined) return null;
+  if (nodeId === "local") return { kind: "local-discovery", taskId };
+  return { kind: "task", credential: { kind: "task", taskId, nodeId } };
 }
 
 function createBackend(

@@ -100,6 +100,7 @@ async function listen(store: PeerStore): Promise<string> {
     logs: async function* () {},
     blobs: blobsOf.handleRequest.bind(blobsOf),
     isLastKnownKey: () => false,
+    taskApi: () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
     snapshots: async () => [],

@@ -118,6 +118,8 @@ export const forbiddenSpecs: Readonly<Record<string, ForbiddenSpec>> = {
   "disabled seccomp": granted(withContainer({ seccomp: "unconfined" }), "unconfined"),
   "a seccomp profile": granted(withContainer({ seccomp: { profile: "{}" } }), "unconfined"),
   "disabled AppArmor": granted(withContainer({ appArmorDisabled: true }), "unconfined"),
+  "a discovery socket": granted(withLabel("shoal.api", "discover"), "discover"),
+  "a socket with another user's rights": adminOnly(withLabel("shoal.api", "user:other")),
   devices: granted(withLabel("shoal.devices", "/dev/sda"), "devices"),
   "a GPU": granted(withTask({ genericReservations: [{ kind: "gpu", value: 1 }] }), "devices"),
   "a host-wide sysctl": adminOnly(withContainer({ sysctls: { "kernel.core_pattern": "|/x" } })),

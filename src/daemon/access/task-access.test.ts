@@ -1,0 +1,155 @@
+/** Tests the rights of tasks with the label `shoal.api`, as a manager and the task's node enforce them. */
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { discoveryRoutes } from "../../api/discovery-routes.ts";
+import { createApiServer } from "../../api/server.ts";
+import { fakeBackend } from "../../api/testing/fake-backend.ts";
+import { aFakeState } from "../../api/testing/fake-state.ts";
+import { acceptWebSocket } from "../../io/connections/web-socket.ts";
+import { silentLog } from "../../lib/log.ts";
+import { lookUp } from "../../manager/control/lookup.ts";
+import { isDirty } from "../../manager/orchestrator/dirty.ts";
+import { featureLevels } from "../../model/feature-level.ts";
+import { aStatus, aTask } from "../../model/testing/rows.ts";
+import { stackLabel } from "../../model/user.ts";
+import { findRequiredFeature } from "../../scheduler/required-feature.ts";
+import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
+import {
+  type AccessFixture,
+  aServiceBody,
+  containerIds,
+  marker,
+  openAccessFixture,
+} from "./testing/access-fixture.ts";
+
+const backend = fakeBackend(aFakeState());
+const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).routes.list();
+
+let fixture: AccessFixture;
+beforeAll(async () => {
+  fixture = await openAccessFixture();
+});
+beforeEach(() => fixture.reset());
+afterAll(() => fixture.close());
+
+const getService = () => lookUp(fixture.store.view(), "services", "shop_tool");
+const getTask = () => lookUp(fixture.store.view(), "tasks", "tool");
+
+function createService(user: string, access: string, container: object = {}) {
+  const body = aServiceBody("shop", "tool");
+  return fixture.call(user, "POST", "/services/create", {
+    ...body,
+    Labels: { [stackLabel]: "shop", "shoal.api": access },
+    TaskTemplate: { ...body.TaskTemplate, ContainerSpec: { Image: "busybox", ...container } },
+  });
+}
+
+/** Creates a service with the label, and its task `tool` on node w1. */
+async function startTask(access: string): Promise<void> {
+  expect((await createService("root", access)).status).toBe(201);
+  const { id: serviceId, spec } = getService();
+  const task = { serviceId, serviceName: spec.name, serviceLabels: spec.labels, spec: spec.task };
+  const status = aStatus({ state: "running" });
+  fixture.proposer.commit([insertRow("tasks", aTask("tool", { ...task, status, nodeId: "w1" }))]);
+  fixture.audit.length = 0;
+}
+
+function setLabel(access: string): void {
+  const service = getService();
+  const spec = { ...service.spec, labels: { ...service.spec.labels, "shoal.api": access } };
+  const specVersion = fixture.store.view().index + 1;
+  fixture.proposer.commit([updateRow("services", service, { spec, specVersion })]);
+}
+
+test.each([
+  ["tool@w1", "manager"],
+  ["tool@local", "node"],
+])(
+  "discovery as %s may use only the routes of the %s, and reads no marker",
+  async (caller, source) => {
+    await startTask("discover");
+    const references: Record<string, string> = { container: containerIds.blog, node: "w1" };
+    const services = [...fixture.store.view().table("services").all()];
+    for (const { method, path, resource } of routes) {
+      const name = `${method} ${path}`;
+      const url = path.replaceAll(/:\w+|\*/g, references[resource] ?? "blog_a");
+      fixture.audit.length = 0;
+      const query = "?all=1&verbose=1&status=1&insertDefaults=1&since=0&until=1";
+      const reply = await fixture.call(caller, method, url + query);
+      const isAllowed = [source, "both"].includes(discoveryRoutes.get(name) ?? "");
+      expect([name, reply.status]).toEqual([name, isAllowed ? 200 : 403]);
+      expect(reply.text).not.toContain(marker);
+      expect(fixture.audit).toMatchObject(
+        isAllowed ? [] : [{ User: "shoal.api=discover", Via: "task", Result: "denied" }],
+      );
+    }
+    expect([...fixture.store.view().table("services").all()]).toEqual(services);
+  },
+);
+
+test("discovery sees the services and tasks of all stacks", async () => {
+  await startTask("discover");
+  expect((await fixture.call("tool@w1", "GET", "/services")).text).toContain("blog_a");
+  expect((await fixture.call("tool@w1", "GET", "/tasks")).text).toContain("blogtask");
+});
+
+test("a task that acts as a user has exactly the user's rights", async () => {
+  await startTask("user:deployer");
+  expect((await fixture.call("tool@w1", "DELETE", "/services/blog_a")).status).toBe(404);
+  expect((await fixture.call("tool@w1", "GET", "/swarm")).status).toBe(403);
+  expect((await fixture.call("tool@w1", "DELETE", "/services/shop_a")).status).toBe(200);
+  expect(fixture.audit.map(({ Result }) => Result)).toEqual(["denied", "denied", "allowed"]);
+  expect(fixture.audit[2]).toMatchObject({
+    User: "deployer",
+    Source: expect.stringMatching(/^shop_tool\./),
+  });
+});
+
+test.each(["tool@w2", "shoptask@w1", "unknown@w1"])("%s is refused", async (caller) => {
+  await startTask("user:admin");
+  expect((await fixture.call(caller, "GET", "/services")).status).toBe(403);
+  expect(fixture.audit).toMatchObject([{ Via: "task", Result: "denied" }]);
+});
+
+const removeViewer = () => removeRow("users", lookUp(fixture.store.view(), "users", "viewer"));
+test.each<[string, () => unknown]>([
+  ["the label changes", () => setLabel("user:admin")],
+  ["the user is removed", () => fixture.proposer.commit([removeViewer()])],
+  ["the service is removed", () => fixture.proposer.commit([removeRow("services", getService())])],
+  [
+    "the task is told to stop",
+    () => fixture.proposer.commit([updateRow("tasks", getTask(), { desired: "shutdown" })]),
+  ],
+])("the rights end when %s", async (_name, change) => {
+  await startTask("user:viewer");
+  expect((await fixture.call("tool@w1", "GET", "/services")).status).toBe(200);
+  change();
+  expect((await fixture.call("tool@w1", "GET", "/services")).status).toBe(403);
+});
+
+test("the task needs a current node, and is replaced when the label changes", async () => {
+  await startTask("discover");
+  expect(findRequiredFeature(getTask())?.level).toBe(featureLevels.accessControl);
+  setLabel("discover");
+  expect(isDirty(getTask(), getService(), fixture.store.view())).toBe(false);
+  setLabel("user:viewer");
+  expect(isDirty(getTask(), getService(), fixture.store.view())).toBe(true);
+});
+
+const bind = (Target: string) => ({ Mounts: [{ Type: "bind", Source: "/srv", Target }] });
+test.each<[string, string, object, number, string]>([
+  ["root", "all", {}, 400, "expected discover or user:NAME"],
+  ["root", "user:nobody", {}, 400, "no such user"],
+  ["root", "discover", bind("/var/run/docker.sock"), 400, "conflicts with the mount"],
+  ["root", "discover", bind("/run/docker.sock"), 400, "conflicts with the mount"],
+  ["root", "discover", bind("/var/run/"), 400, "conflicts with the mount"],
+  ["root", "discover", bind("/var/run/other"), 201, "ID"],
+  ["deployer", "discover", {}, 403, "the grant discover"],
+  ["deployer", "user:admin", {}, 403, "the role admin"],
+  ["deployer", "user:deployer", {}, 201, "ID"],
+])(
+  "%s creates a service with shoal.api=%s and %j",
+  async (user, access, container, status, text) => {
+    const reply = await createService(user, access, container);
+    expect(reply).toEqual({ status, text: expect.stringContaining(text) });
+  },
+);

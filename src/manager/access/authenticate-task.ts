@@ -1,0 +1,42 @@
+/** Finds the rights of a task's socket. They come only from the rows, never from the task's node. */
+import type { Principal, TaskCredential } from "../../backend/requests.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
+import { taskName } from "../../model/task.ts";
+import { discoveryUser, readTaskApiAccess } from "../../model/task-api.ts";
+import { isTerminal } from "../../model/task-state.ts";
+import { AccessDenied } from "../../model/user.ts";
+import type { View } from "../../store/types.ts";
+
+/** Throws AccessDenied unless the task is meant to run on the node, and its label is still in effect. */
+export function authenticateTask(view: View, credential: TaskCredential): Principal {
+  const task = view.table("tasks").get(credential.taskId);
+  if (task === undefined || task.nodeId !== credential.nodeId) {
+    throw refuse("task on the node", "the task is not assigned to the node that sent the request");
+  }
+  const name = taskName(task);
+  // The desired state counts too, because only the node reports the observed state.
+  if (isTerminal(task.desired) || isTerminal(task.status.state)) {
+    throw refuse("running task", `task ${name} has been stopped`);
+  }
+  const access = readTaskApiAccess(task.serviceLabels);
+  const serviceLabels = view.table("services").get(task.serviceId)?.spec.labels ?? {};
+  const isCurrent =
+    readLabel(shoalLabels.api, serviceLabels) === readLabel(shoalLabels.api, task.serviceLabels);
+  if (access === null || !isCurrent) {
+    throw refuse(
+      "label shoal.api",
+      `the label shoal.api of service ${task.serviceName} does not apply to task ${name}`,
+    );
+  }
+  if (access.kind === "discover") return { user: discoveryUser, credential, certificate: null };
+  const [user] = view.table("users").by("name", access.userName);
+  if (user !== undefined) return { user, credential, certificate: null };
+  throw refuse(
+    "existing user",
+    `the label shoal.api of service ${task.serviceName} names the user ${access.userName}, which does not exist`,
+  );
+}
+
+function refuse(missing: string, reason: string): AccessDenied {
+  return new AccessDenied("forbidden", missing, `permission denied: ${reason}`);
+}

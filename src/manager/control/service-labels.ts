@@ -1,0 +1,28 @@
+/** Checks the labels of a service that depend on the state of the swarm. */
+import { failure } from "../../lib/errors.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import { readTaskApiAccess } from "../../model/task-api.ts";
+import type { View } from "../../store/types.ts";
+import { requireLevel } from "../feature-levels.ts";
+
+/** Rejects `shoal.api` while a manager would ignore it, and a new value that names an unknown user. */
+export function checkTaskApi(
+  view: View,
+  { labels }: ServiceSpec,
+  before: ServiceSpec | null,
+): void {
+  const { api } = shoalLabels;
+  const access = readTaskApiAccess(labels);
+  if (access === null) return;
+  requireLevel(view, api.level, `the label ${api.key}`);
+  // A service whose user has been removed can still be scaled and updated.
+  const isUnchanged = readLabel(api, before?.labels ?? {}) === readLabel(api, labels);
+  if (access.kind === "discover" || isUnchanged) return;
+  const [user] = view.table("users").by("name", access.userName);
+  if (user !== undefined) return;
+  throw failure(
+    "invalid",
+    `invalid label ${api.key}=user:${access.userName}: no such user; create it first with \`shoal user create ${access.userName}\``,
+  );
+}

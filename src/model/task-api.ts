@@ -1,0 +1,81 @@
+/** The label `shoal.api`, which gives a service's tasks a Docker socket with limited rights. */
+import type { InstantMs } from "../lib/clock.ts";
+import { invalidLabel, readLabel, shoalLabels } from "./labels.ts";
+import type { ServiceSpec } from "./service.ts";
+import type { Labels } from "./stored.ts";
+import type { Task } from "./task.ts";
+import type { User } from "./user.ts";
+
+/** The path of the socket in the container. */
+export const taskSocketTarget = "/var/run/docker.sock";
+/** In most images, /var/run is a symlink to /run. */
+const socketPaths: readonly string[] = [taskSocketTarget, "/run/docker.sock"];
+
+export type TaskApiAccess =
+  | { readonly kind: "discover" }
+  | { readonly kind: "user"; readonly userName: string };
+
+/**
+ * The user that tasks with `shoal.api=discover` act as. It has no row, and its name is not a valid
+ * user name. It has no stacks, so code that treats it as an ordinary user shows it nothing.
+ */
+export const discoveryUser: User = {
+  id: "",
+  meta: { version: 0, createdAt: 0 as InstantMs, updatedAt: 0 as InstantMs },
+  spec: {
+    name: "shoal.api=discover",
+    role: "viewer",
+    stacks: [],
+    shares: [],
+    ports: [],
+    grants: [],
+  },
+  certificates: [],
+};
+
+/** Returns the rights that the labels give to a task, or null if the task gets no socket. */
+export function readTaskApiAccess(labels: Labels): TaskApiAccess | null {
+  const value = readLabel(shoalLabels.api, labels);
+  if (value === null) return null;
+  if (value === "discover") return { kind: "discover" };
+  return { kind: "user", userName: value.slice("user:".length) };
+}
+
+/** Returns the tasks that a caller with `shoal.api=discover` sees. Proxies send traffic to them. */
+export function selectDiscoverableTasks(tasks: readonly Task[]): readonly Task[] {
+  // The attachments of standalone containers are tasks without a service.
+  return tasks.filter(({ serviceId }) => serviceId !== "");
+}
+
+/** Throws ShoalError("invalid") if the spec mounts something else at the path of the socket. */
+export function validateTaskApi({ labels, task: { container } }: ServiceSpec): void {
+  const value = readLabel(shoalLabels.api, labels);
+  if (value === null) return;
+  const isSocket = (target: string) => socketPaths.includes(normalizePath(target));
+  // Inside a bind mount, the socket's mount point would be created in a directory of the host.
+  const containsSocket = (target: string) =>
+    socketPaths.some((path) => path.startsWith(`${normalizePath(target)}/`));
+  const conflict =
+    container.mounts.find(
+      ({ kind, target }) => isSocket(target) || (kind === "bind" && containsSocket(target)),
+    )?.target ??
+    container.configs.find(({ file }) => isSocket(file.name))?.file.name ??
+    container.secrets.find(({ file }) => isSocket(file.name.replace(/^(?!\/)/, "/run/secrets/")))
+      ?.file.name;
+  if (conflict === undefined) return;
+  throw invalidLabel(
+    shoalLabels.api.key,
+    value,
+    `the label provides ${taskSocketTarget}, which conflicts with the mount at ${conflict}; remove the mount or the label`,
+  );
+}
+
+/** Returns the absolute path without empty, `.` and `..` components. */
+function normalizePath(path: string): string {
+  const components: string[] = [];
+  for (const component of path.split("/")) {
+    if (component === "..") components.pop();
+    else if (component !== "" && component !== ".") components.push(component);
+  }
+  return `/${components.join("/")}`;
+}
