@@ -51,6 +51,8 @@ const constants: Readonly<Record<string, string>> = {
   "Constraints, platforms, generic resources or networks":
     "model/spec-limits.ts#placementEntriesMax",
   "Value of a service's `shoal.*` label": "model/spec-limits.ts#shoalLabelLengthMax",
+  "Value of `shoal.allow-from`": "model/spec-limits.ts#allowFromLengthMax",
+  "Entries of `shoal.allow-from`": "model/allow-from.ts#allowRulesMax",
   "Name of a service or network": "model/validate.ts#nameLengthMax",
   "Name of a secret or config": "model/validate-secret.ts#nameLengthMax",
   "Unexpired certificates of a user": "model/user.ts#userCertificatesMax",

@@ -29,6 +29,7 @@ const routesByRole: Readonly<Record<Exclude<Role, "admin">, readonly string[]>> 
     "GET /volumes/:name",
     "GET /containers/json",
     "GET /shoal/v1/services/:id/explain",
+    "GET /shoal/v1/networks/reach",
     "GET /shoal/v1/volumes",
     "GET /shoal/v1/volumes/:name",
     "GET /shoal/v1/quotas",

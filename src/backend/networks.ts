@@ -1,5 +1,7 @@
 /** The backend contract for networks. */
+
 import type { Ipv4 } from "../lib/ipv4.ts";
+import type { PolicyPort } from "../model/allow-from.ts";
 import type { LocalNetworkSpec, Network, NetworkSpec } from "../model/network.ts";
 
 /** A node-local network: `bridge`, `host`, `none`, or one that a user created. */
@@ -31,6 +33,18 @@ export interface NetworkFinding {
   /** Null if the check passed. */
   readonly problem: { readonly what: string; readonly advice: string } | null;
 }
+/** The result of `shoal network reach`. */
+export interface Reachability {
+  /** True if the connection is allowed on at least one network. */
+  readonly isAllowed: boolean;
+  /** The overlay networks that both services are attached to. */
+  readonly networks: readonly {
+    readonly network: string;
+    readonly isAllowed: boolean;
+    readonly reason: string;
+  }[];
+  readonly warnings: readonly string[];
+}
 export interface NetworkBackend {
   /** The default driver options of new bridge networks. */
   readonly defaultBridgeOptions?: Readonly<Record<string, string>>;
@@ -52,4 +66,6 @@ export interface NetworkBackend {
    * swarm network, and null selects all.
    */
   diagnose(reference: string | null): Promise<readonly NetworkFinding[]>;
+  /** Explains whether one service may connect to another. A null port means any port. */
+  reach(source: string, target: string, port: PolicyPort | null): Promise<Reachability>;
 }

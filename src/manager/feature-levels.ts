@@ -61,7 +61,8 @@ function unsupportedFeature(view: View, level: number): string | undefined {
   }
   const unsupportedLabels = allLabels.filter((definition) => definition.level > level);
   if (unsupportedLabels.length === 0) return undefined;
-  for (const { spec } of [...view.table("clusters").all(), ...view.table("services").all()]) {
+  const labeledTables = ["clusters", "services", "networks"] as const;
+  for (const { spec } of labeledTables.flatMap((table) => [...view.table(table).all()])) {
     const usedLabel = unsupportedLabels.find(
       (definition) => labelText(definition, spec.labels) !== undefined,
     );

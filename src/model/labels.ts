@@ -4,6 +4,7 @@
  */
 
 import { failure, type ShoalError } from "../lib/errors.ts";
+import { type AllowRule, allowFromRules } from "./allow-from.ts";
 import { backupSecretName } from "./backup-repository.ts";
 import { type BackupRetention, backupRetention } from "./backup-retention.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
@@ -45,6 +46,7 @@ const { secrets, stagedFailover } = featureLevels;
 /** The value of each label. The compiler checks the table against this type. */
 interface LabelValues {
   affinity: readonly string[] | null;
+  allowFrom: readonly AllowRule[] | null;
   antiAffinity: readonly string[] | null;
   api: string | null;
   backup: string | null;
@@ -59,6 +61,7 @@ interface LabelValues {
   exclusive: "wait" | number | null;
   nodeGrace: number | null;
   placement: "spread" | "binpack";
+  policy: "stack" | null;
   priority: number;
   publish: "nat" | "keep" | "local";
   rebalance: "auto" | "off" | null;
@@ -80,6 +83,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.serviceNames,
     fallback: null,
     level: secrets,
+  }),
+  allowFrom: label({
+    key: "shoal.allow-from",
+    targets: ["service"],
+    parser: allowFromRules,
+    fallback: null,
+    level: featureLevels.accessControl,
   }),
   antiAffinity: label({
     key: "shoal.anti-affinity",
@@ -179,6 +189,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.oneOf("spread", "binpack"),
     fallback: "spread",
     level: secrets,
+  }),
+  policy: label({
+    key: "shoal.policy",
+    targets: ["network"],
+    parser: { ...parse.oneOf("stack"), expected: "stack" },
+    fallback: null,
+    level: featureLevels.accessControl,
   }),
   priority: label({
     key: "shoal.priority",

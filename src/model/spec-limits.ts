@@ -3,6 +3,7 @@
  * over some of them for every node. The limits apply only to new specs, so stored specs still load.
  */
 import { failure } from "../lib/errors.ts";
+import { shoalLabels } from "./labels.ts";
 import type { ServiceSpec } from "./service.ts";
 
 /**
@@ -23,6 +24,8 @@ export const mountsMax = 4_000;
 export const servicePortsMax = 16_384;
 /** Maximum length of the value of a service's `shoal.*` label, in characters. */
 export const shoalLabelLengthMax = 8_192;
+/** Maximum length of `shoal.allow-from`, which can list many clients. */
+export const allowFromLengthMax = 65_536;
 
 /** Throws ShoalError("invalid") if there are more than `limit` entries of a kind. */
 export function requireAtMost(limit: number, entries: string, count: number): void {
@@ -47,7 +50,7 @@ export function checkServiceLimits({ task, ports, labels }: ServiceSpec): void {
   for (const name in labels) {
     if (!name.startsWith("shoal.")) continue;
     requireAtMost(
-      shoalLabelLengthMax,
+      shoalLabels.allowFrom.spellings.includes(name) ? allowFromLengthMax : shoalLabelLengthMax,
       `characters in the label ${name}`,
       labels[name]?.length ?? 0,
     );

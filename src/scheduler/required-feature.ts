@@ -3,6 +3,7 @@
 import { isExclusive } from "../model/exclusive.ts";
 import { type FeatureLevel, featureLevels } from "../model/feature-level.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
+import { hasAllowFrom } from "../model/network-policy.ts";
 import type { Task } from "../model/task.ts";
 
 export interface RequiredFeature {
@@ -13,6 +14,10 @@ export interface RequiredFeature {
 
 const exclusive: RequiredFeature = { level: featureLevels.storage, name: "shoal.exclusive" };
 const taskApi: RequiredFeature = { level: featureLevels.accessControl, name: "shoal.api" };
+const networkPolicy: RequiredFeature = {
+  level: featureLevels.accessControl,
+  name: "network policy",
+};
 const managedVolumes: RequiredFeature = { level: featureLevels.storage, name: "managed volumes" };
 
 /** Returns the task's feature with the highest level, or null if every release can run the task. */
@@ -20,6 +25,7 @@ export function findRequiredFeature(
   task: Pick<Task, "serviceLabels" | "spec" | "volumes">,
 ): RequiredFeature | null {
   if (readLabel(shoalLabels.api, task.serviceLabels) !== null) return taskApi;
+  if (hasAllowFrom(task.serviceLabels)) return networkPolicy;
   if (task.volumes !== undefined) return managedVolumes;
   return isExclusive(task.serviceLabels) ? exclusive : null;
 }

@@ -2,6 +2,7 @@
  * Checks that the TypeScript types and the frames in native/testdata match exactly. The Rust tests
  * read and write the same files.
  */
+
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import type {
@@ -15,6 +16,7 @@ import type {
   NativeResults,
   NetworkOp,
 } from "./native.ts";
+import type { PolicyOp } from "./native-policy.ts";
 
 function fixture(name: string): readonly unknown[] {
   const url = new URL(`../../native/testdata/${name}`, import.meta.url);
@@ -107,7 +109,7 @@ const create: Extract<NativeRequest, { call: "create" }> = {
 };
 
 /** One example of each operation. A new operation does not compile until it is added here. */
-const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }> } = {
+const ops: { readonly [Op in NetworkOp | PolicyOp as Op["op"]]: Op } = {
   "sandbox-add": { op: "sandbox-add", sandbox: "n1" },
   "sandbox-remove": { op: "sandbox-remove", sandbox: "n1" },
   "bridge-add": { op: "bridge-add", sandbox: "n1", address: "10.0.1.1/24", mac, mtu: 1450 },
@@ -203,6 +205,20 @@ const ops: { readonly [Kind in NetworkOp["op"]]: Extract<NetworkOp, { op: Kind }
   "fdb-remove": { op: "fdb-remove", sandbox: "n1", mac, remote },
   "neighbour-put": { op: "neighbour-put", sandbox: "n1", address: "10.0.1.6", mac },
   "neighbour-remove": { op: "neighbour-remove", sandbox: "n1", address: "10.0.1.6" },
+  "policy-put": {
+    op: "policy-put",
+    containerId: "c1",
+    interfaces: [
+      {
+        name: "eth0",
+        addresses: ["10.0.1.5"],
+        openPorts: [],
+        clients: [{ addresses: ["10.0.1.6"], ports: [{ protocol: "tcp", port: 80 }] }],
+      },
+    ],
+  },
+  "source-guard-put": { op: "source-guard-put", sandbox: "n1", ports: null },
+  "tunnel-guard-put": { op: "tunnel-guard-put", port: 4789 },
 };
 
 const requests: { readonly [Call in NativeCall]: Extract<NativeRequest, { call: Call }> } = {

@@ -4,6 +4,7 @@
  * null means no value. The Rust side is native/crates/protocol, and both sides are tested against
  * native/testdata.
  */
+
 import type { NativeFirewallCall, NativeFirewallResults } from "./native-firewall.ts";
 import type {
   NativeEncryption,
@@ -12,6 +13,7 @@ import type {
   NativeSandbox,
   NetworkOp,
 } from "./native-network.ts";
+import type { PolicyOp } from "./native-policy.ts";
 import type { OciProcess, OciSpec } from "./oci.ts";
 
 export type * from "./native-network.ts";
@@ -334,7 +336,7 @@ export type NativeRequest = {
     }
   | { readonly call: "stats"; readonly containerId: string }
   /** Applies the operations in order. It continues after a failure and reports each result. */
-  | { readonly call: "network"; readonly ops: readonly NetworkOp[] }
+  | { readonly call: "network"; readonly ops: readonly (NetworkOp | PolicyOp)[] }
   | { readonly call: "network-dump" }
   /** Probes the kernel's features again on every call. */
   | { readonly call: "network-features" }
@@ -463,6 +465,8 @@ export interface NativeResults extends NativeFirewallResults {
      * differs from the last encryption-put.
      */
     readonly encryption?: NativeEncryption;
+    /** True while the node has filters of a network policy. */
+    readonly hasPolicy?: true;
   };
   /**
    * `encryption` is the reason why the kernel cannot encrypt overlay traffic, or null if it can.

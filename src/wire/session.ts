@@ -1,6 +1,8 @@
 /** The protocol between a node's agent and a manager, over one mutual-TLS WebSocket at /session. */
+
 import type { NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
+import type { PolicyLabels } from "../model/network-policy.ts";
 import type { NodeDescription, NodeLoad, NodeRole } from "../model/node.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { GenericResource } from "../model/resources.ts";
@@ -243,6 +245,8 @@ export interface AssignedTask {
   readonly genericResources: readonly GenericResource[];
   readonly attached?: AttachedContainer;
   readonly volumes?: Task["volumes"];
+  /** The current labels of the service, whereas `serviceLabels` are fixed when the task is created. */
+  readonly policy?: PolicyLabels;
 }
 /**
  * An endpoint on a network. It is a task's address or, if `taskId` is empty, a node's address on
@@ -275,6 +279,10 @@ export interface NetworkPeer {
    * not send it.
    */
   readonly suspect?: true;
+  /** The stack of the peer's service, if it has one. */
+  readonly stack?: string;
+  /** True if the peer's service has the label `shoal.allow-from`. */
+  readonly hasPolicy?: true;
   /** True if a sysctl disables IPv6 on the peer's interface. */
   readonly ipv6Disabled?: true;
 }

@@ -566,6 +566,7 @@ class WorkerAgent implements Agent {
       networks: [...state.networks.values()],
       peers: markSuspects([...state.peers.values()], this.#suspects),
       endpoints: [...state.endpoints.values()],
+      tasks: [...state.tasks.values()],
       ...(this.#networkSecrets !== undefined && { secrets: this.#networkSecrets }),
       ...(state.isSynced && { places: heldAttachments(state.tasks.values()) }),
     });

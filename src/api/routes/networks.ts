@@ -6,6 +6,7 @@ import type { LocalNetwork } from "../../backend/networks.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
+import { parsePolicyPort } from "../../model/allow-from.ts";
 import type { Container } from "../../model/container.ts";
 import type { Network } from "../../model/network.ts";
 import type { ApiContext } from "../context.ts";
@@ -125,6 +126,12 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
         })),
       });
     },
+  );
+
+  routes.get(
+    "/shoal/v1/networks/reach",
+    { action: "diagnose", resource: "network" },
+    async (request, reply) => sendJson(reply, await reach(getBackend(request), getQuery(request))),
   );
 
   routes.post(
@@ -374,4 +381,29 @@ async function networksInUse(backend: Backend): Promise<ReadonlySet<string>> {
     for (const network of service.spec.task.networks) usedNetworkIds.add(network.target);
   }
   return usedNetworkIds;
+}
+
+/** Returns the response of `shoal network reach`. */
+async function reach(backend: Backend, query: ReturnType<typeof getQuery>): Promise<object> {
+  const source = query.get("source") ?? "";
+  const targetText = query.get("target") ?? "";
+  const [target = "", portText, extra] = targetText.split(":", 3);
+  const port = portText === undefined ? null : parsePolicyPort(portText);
+  if (source === "") throw failure("invalid", "the name of the source service is missing");
+  if (target === "" || port === undefined || extra !== undefined) {
+    throw failure(
+      "invalid",
+      `invalid target ${JSON.stringify(targetText)}: expected SERVICE, SERVICE:PORT or SERVICE:PORT/udp`,
+    );
+  }
+  const result = await backend.networks.reach(source, target, port);
+  return {
+    Allowed: result.isAllowed,
+    Networks: result.networks.map(({ network, isAllowed, reason }) => ({
+      Network: network,
+      Allowed: isAllowed,
+      Reason: reason,
+    })),
+    Warnings: result.warnings,
+  };
 }

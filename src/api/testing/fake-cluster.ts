@@ -134,6 +134,7 @@ export function fakeCluster(
         record("networks.remove", reference);
       },
       usedAddresses: async () => null,
+      reach: async () => ({ isAllowed: false, networks: [], warnings: [] }),
       diagnose: async (reference) => {
         record("networks.examine", reference);
         const problem = { what: "lost", advice: "open it" };

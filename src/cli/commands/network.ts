@@ -1,4 +1,4 @@
-/** The `shoal network` commands: create, doctor, ls, inspect and rm. */
+/** The `shoal network` commands: create, doctor, ls, inspect, reach and rm. */
 
 import { failure } from "../../lib/errors.ts";
 import type { NetworkCheckJson, NetworkJson } from "../../specs/engine-types.ts";
@@ -20,6 +20,7 @@ import {
   quietFlag,
 } from "./common-flags.ts";
 import { forEach } from "./each.ts";
+import { reach } from "./network-reach.ts";
 
 const create: CommandSpec = {
   name: "create",
@@ -221,7 +222,7 @@ const doctor: CommandSpec = {
 export const networkGroup: GroupSpec = {
   name: "network",
   summary: "Manage networks",
-  commands: [create, doctor, inspect, ls, rm],
+  commands: [create, doctor, inspect, ls, reach, rm],
 };
 
 function layout(noTrunc: boolean): ListLayout<NetworkJson> {

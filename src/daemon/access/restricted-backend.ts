@@ -22,6 +22,7 @@ import {
 import { redactTask, redactText, redactVolume } from "../../manager/access/redact.ts";
 import { isVisible, restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
+import { explainReach } from "../../manager/network-policy/reach.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
   hasNodeError,
@@ -137,6 +138,13 @@ function restrictNetworks(networks: NetworkBackend, scope: Scope): NetworkBacken
     ...networks,
     listLocal,
     get,
+    async reach(source, target, port) {
+      const find = (reference: string) => findVisible(scope, "services", reference);
+      const visible = restrictView(view(), user).table("networks");
+      const query = { source: find(source), target: find(target), port };
+      // A network that the user cannot see may still connect the services.
+      return explainReach(view(), query, (id) => visible.get(id) !== undefined);
+    },
     async create(spec) {
       // The check refuses every driver except overlay.
       checkNetwork(user, view(), null, spec as NetworkSpec);

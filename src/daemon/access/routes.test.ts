@@ -35,7 +35,7 @@ afterAll(() => fixture.close());
 
 /** Returns whether the route's request names an object of a stack. */
 function hasTarget({ path }: Route): boolean {
-  return /:id|:name|\/create$/.test(path) && !path.startsWith("/nodes");
+  return /:id|:name|\/(create|reach)$/.test(path) && !path.startsWith("/nodes");
 }
 
 /** Returns a valid request for the route that names an object of `stack`. */
@@ -72,7 +72,11 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
   const { version } = lookUp(fixture.store.view(), table, `${stack}_a`).meta;
   const query = `version=${version}&path=/a&stdout=1&h=1&w=1&stream=0&since=0&until=2&verbose=1&all=1`;
   const url = path.replace(/:\w+/g, references[resource] ?? Name).replace("*", "shop/web/json");
-  return { url: `${url}?${query}`, body: method === "POST" ? (bodies[resource] ?? {}) : undefined };
+  const reach = path.endsWith("/reach") ? `&source=shop_a&target=${Name}` : "";
+  return {
+    url: `${url}?${query}${reach}`,
+    body: method === "POST" ? (bodies[resource] ?? {}) : undefined,
+  };
 }
 
 describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {

@@ -9,9 +9,12 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { usedAddresses } from "../../manager/allocator/network-addresses.ts";
 import { findBlockingRemovedNetwork } from "../../manager/allocator/plan-network.ts";
+import { lookUp } from "../../manager/control/lookup.ts";
 import { createNetwork, removeNetwork } from "../../manager/control/networks.ts";
+import { explainReach } from "../../manager/network-policy/reach.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
+import { labelText, shoalLabels } from "../../model/labels.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { optionWarnings } from "../../overlay-net/plan/plan-local.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -86,6 +89,12 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
       ) {
         throw failure("conflict", `network with name ${name} already exists`);
       }
+      if (spec.driver !== "overlay" && labelText(shoalLabels.policy, spec.labels) !== undefined) {
+        throw failure(
+          "invalid",
+          `the label ${shoalLabels.policy.key} is not supported on ${spec.driver} network ${name}; use --driver overlay`,
+        );
+      }
       const warnings = labelWarnings("network", spec.labels);
       if (spec.driver !== "overlay") warnings.push(...optionWarnings(spec));
       const id = await (spec.driver === "overlay"
@@ -105,6 +114,11 @@ export function createNetworkBackend(options: NetworkBackendOptions): NetworkBac
       const network =
         reference === null ? null : findNetwork(listActiveNetworks(storeView), reference);
       return await diagnoseNetworks(swarm, storeView, network?.id ?? null);
+    },
+    async reach(source, target, port) {
+      const storeView = await view();
+      const find = (reference: string) => lookUp(storeView, "services", reference);
+      return explainReach(storeView, { source: find(source), target: find(target), port });
     },
     async remove(reference) {
       // Resolve the name first, so that an unknown network is reported as not found even outside a

@@ -11,6 +11,8 @@ import { ownsLabels } from "./visibility.ts";
  */
 const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   affinity: "free",
+  // The label decides only which clients reach the user's own service.
+  allowFrom: "free",
   antiAffinity: checkAntiAffinity,
   api: checkTaskApi,
   // A backup secret names a directory of the node, or a server to which the node connects.
@@ -26,6 +28,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   exclusive: "free",
   nodeGrace: "free",
   placement: "free",
+  policy: "free",
   priority: (text, context) => {
     if ((shoalLabels.priority.parser.parse(text) ?? 0) <= 0) return;
     requireGrant(context, "priority", "set shoal.priority above 0");

@@ -20,6 +20,7 @@ import { isAttached } from "../allocator/network-removal.ts";
 import { planNetwork } from "../allocator/plan-network.ts";
 import { managerBelowLevel } from "../feature-levels.ts";
 import { ingressNetwork } from "../ingress.ts";
+import { checkNetworkPolicy } from "../network-policy/checks.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 
@@ -45,6 +46,7 @@ export function createNetwork(
   if (ingress !== null) {
     throw rpcError("conflict", `ingress network (${ingress.id}) is already present`);
   }
+  checkNetworkPolicy(view, spec);
   if (isEncrypted({ spec })) requireEncryptionSupport(view, spec);
   const allocation = planNetwork(view, spec);
   if (allocation instanceof ShoalError) throw allocation;

@@ -23,6 +23,7 @@ import { validateServiceSpec } from "../../model/validate.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../feature-levels.ts";
+import { checkServicePolicy } from "../network-policy/checks.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 import { checkFiles } from "./secrets.ts";
@@ -55,6 +56,7 @@ export function createService(
   }
   checkDependencies(view, spec);
   checkVolumeDeclarations(view, spec, null);
+  checkServicePolicy(view, spec, null);
   checkExclusive(view, spec);
   checkTaskApi(view, spec, null);
   const fileChecks = checkFiles(view, spec);
@@ -98,6 +100,7 @@ export function updateService(
   }
   checkDependencies(view, spec);
   checkVolumeDeclarations(view, spec, service);
+  checkServicePolicy(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   checkExclusive(view, spec);
   checkTaskApi(view, spec, service.spec);
@@ -182,6 +185,7 @@ export function rollBackService(
   }
   checkExclusive(view, service.previousSpec);
   checkTaskApi(view, service.previousSpec, service.spec);
+  checkServicePolicy(view, service.previousSpec, service);
   const fileChecks = checkFiles(view, service.previousSpec);
   const { checks } = resolveNetworks(view, service.previousSpec, service.spec);
   const changes = {

@@ -1,16 +1,20 @@
 /** Builds the network peers and service endpoints that are sent to nodes. */
+
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
 import { interfaceSettings } from "../../model/endpoint-options.ts";
 import { expandHostname } from "../../model/expand.ts";
 import type { Network } from "../../model/network.ts";
+import { readPolicyLabels } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
+import type { Labels } from "../../model/stored.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
+import { getTaskLabels } from "../access/visibility.ts";
 
 /** The length of the container ID prefix that resolves as a DNS name. */
 const shortIdDigits = 12;
@@ -37,7 +41,9 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
   // Omit peers on a node that is down, so that clients get an immediate error instead of a timeout.
   if (node === undefined || node.state === "down") return [];
   const cached = peerCache.get(task);
-  if (cached?.node === node) return cached.peers;
+  const labels = getTaskLabels(view, task);
+  if (cached?.node === node && cached.labels === labels) return cached.peers;
+  const { stack, allowFrom } = readPolicyLabels(labels);
   const { id: taskId, nodeId, serviceId, serviceName } = task;
   const { containerName, hostname, names } = containerNames(task, node);
   const interfaces = interfaceSettings(
@@ -61,9 +67,11 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     containerName,
     aliases: [...aliases, ...names],
     named: isServing(task),
+    ...(stack !== undefined && { stack }),
+    ...(allowFrom !== undefined && { hasPolicy: true as const }),
     ...(interfaces[index]?.ipv6Disabled && { ipv6Disabled: true as const }),
   }));
-  peerCache.set(task, { node, peers });
+  peerCache.set(task, { node, labels, peers });
   return peers;
 }
 
@@ -87,7 +95,7 @@ function containerNames(
  */
 const peerCache = new WeakMap<
   Task,
-  { readonly node: Node; readonly peers: readonly NetworkPeer[] }
+  { readonly node: Node; readonly labels: Labels; readonly peers: readonly NetworkPeer[] }
 >();
 
 /**

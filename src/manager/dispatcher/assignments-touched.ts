@@ -1,7 +1,9 @@
 /**
  * Determines which nodes a row change affects, and which parts of their assignments become stale.
  */
+
 import type { Network } from "../../model/network.ts";
+import { readPolicyLabels } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
@@ -39,7 +41,7 @@ export function touchedBy(change: Change, view: View): Touched {
     case "nodes":
       return touchedByNode(change.before, change.after, view);
     case "services":
-      return touchedByService(change.before, change.after);
+      return withPolicyChange(touchedByService(change.before, change.after), change, view);
     case "networks":
       return touchedByNetwork(change.before, change.after);
     default:
@@ -89,6 +91,25 @@ function touchedByService(before: Service | null, after: Service | null): Touche
     return untouched;
   const addresses = [before, after].flatMap((row) => row?.endpoint?.virtualAddresses ?? []);
   return { ...untouched, endpoints: touchedEndpoints("services", service.id, addresses) };
+}
+
+/** Adds the tasks of a service whose network policy or stack has changed. */
+function withPolicyChange(
+  touched: Touched,
+  { before, after }: { readonly before: Service | null; readonly after: Service | null },
+  view: View,
+): Touched {
+  if (before === null || after === null || before.spec.labels === after.spec.labels) return touched;
+  if (isJsonEqual(readPolicyLabels(before.spec.labels), readPolicyLabels(after.spec.labels))) {
+    return touched;
+  }
+  const tasks = [...view.table("tasks").by("service", after.id)];
+  const peers = tasks.flatMap(({ id, attachments }) => touchedEndpoints("tasks", id, attachments));
+  return {
+    ...touched,
+    nodes: tasks.flatMap(({ nodeId }) => nodeId ?? []),
+    endpoints: [...touched.endpoints, ...peers],
+  };
 }
 
 /** Returns the parts of a service that are sent to nodes. */

@@ -1,5 +1,7 @@
 /** Computes a node's assignments, and the diff from what was last sent to it. */
+
 import type { Network } from "../../model/network.ts";
+import { readPolicyLabels } from "../../model/network-policy.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
@@ -46,7 +48,7 @@ export function emptyStale(): StaleParts {
   return { own: false, tasks: new Set(), nodes: new Set(), services: new Set() };
 }
 
-/** Returns true if the task's stop request must not be sent to its node yet. */
+/** Returns true if the request to start or stop the task must not be sent to its node yet. */
 export type IsHeld = (taskId: string) => boolean;
 
 /**
@@ -82,15 +84,22 @@ function emptyTasksAndDependencies(): TasksAndDependencies {
  * Ended tasks are included until their rows are deleted, so that their containers and logs are
  * kept.
  */
-function tasksAndDependencies(view: View, nodeId: string, isHeld: IsHeld): TasksAndDependencies {
+function tasksAndDependencies(
+  view: View,
+  nodeId: string,
+  isHeld: IsHeld,
+  sent: Assignments,
+): TasksAndDependencies {
   const set = emptyTasksAndDependencies();
   for (const task of view.table("tasks").by("node", nodeId)) {
     if (isBefore(task.status.state, "assigned")) continue;
     const hasEnded = isTerminal(task.status.state);
-    const assigned = toAssignedTask(task);
+    const assigned = withPolicy(task, view, sent);
     set.tasks.set(
       task.id,
-      !hasEnded && isHeld(task.id) ? { ...assigned, desired: "running" } : assigned,
+      !hasEnded && isHeld(task.id)
+        ? { ...assigned, desired: desiredWhileHeld(task, assigned) }
+        : assigned,
     );
     if (hasEnded) continue;
     for (const { networkId } of task.attachments) {
@@ -109,6 +118,25 @@ function tasksAndDependencies(view: View, nodeId: string, isHeld: IsHeld): Tasks
   const ingress = activeIngressNetwork(view);
   if (ingress !== null) set.networks.set(ingress.id, ingress);
   return set;
+}
+
+/** A held task keeps running if it runs, and otherwise does not start. */
+function desiredWhileHeld({ status }: Task, { desired }: AssignedTask): Task["desired"] {
+  if (status.state === "running") return "running";
+  return desired === "running" ? "ready" : desired;
+}
+
+/**
+ * Converts a task, and adds the current policy of its service. The tasks of a removed service keep
+ * their last policy while they stop.
+ */
+function withPolicy(task: Task, view: View, sent: Assignments): AssignedTask {
+  const service = view.table("services").get(task.serviceId);
+  const policy =
+    (service === undefined ? sent.tasks.get(task.id)?.policy : undefined) ??
+    readPolicyLabels(service?.spec.labels ?? task.serviceLabels);
+  const isEmptyPolicy = policy.stack === undefined && policy.allowFrom === undefined;
+  return isEmptyPolicy ? toAssignedTask(task) : { ...toAssignedTask(task), policy };
 }
 
 /** Converts assignments to their wire format. */
@@ -134,7 +162,7 @@ export function diffAssignments(
   stale: StaleParts,
   isHeld: IsHeld,
 ): AssignmentDiff | null {
-  const current = stale.own ? tasksAndDependencies(view, nodeId, isHeld) : sent;
+  const current = stale.own ? tasksAndDependencies(view, nodeId, isHeld, sent) : sent;
   const networkChanges: NetworkChanges = {
     added: stale.own ? missingKeys(current.networks, sent.networks) : [],
     removed: stale.own ? missingKeys(sent.networks, current.networks) : [],
@@ -312,7 +340,10 @@ function desiredOnNode(task: Task): Task["desired"] {
 function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
   return (
     sent === current ||
-    (sent.desired === current.desired && isJsonEqual(sent.attachments, current.attachments))
+    (sent.desired === current.desired &&
+      sent.policy?.stack === current.policy?.stack &&
+      sent.policy?.allowFrom === current.policy?.allowFrom &&
+      isJsonEqual(sent.attachments, current.attachments))
   );
 }
 
@@ -340,6 +371,8 @@ function isSamePeer(sent: NetworkPeer, current: NetworkPeer): boolean {
       sent.address === current.address &&
       sent.mac === current.mac &&
       sent.named === current.named &&
+      sent.stack === current.stack &&
+      sent.hasPolicy === current.hasPolicy &&
       sent.serviceName === current.serviceName &&
       sent.hostname === current.hostname &&
       sent.containerName === current.containerName &&

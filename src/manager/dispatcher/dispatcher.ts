@@ -2,6 +2,7 @@
  * The dispatcher manages the leader's sessions with all agents. It tracks their liveness, sends
  * assignments and stores status reports.
  */
+
 import { assert } from "../../lib/assert.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
@@ -13,6 +14,7 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
+import { createEnforcingNodeFinder } from "../network-policy/tasks.ts";
 import { AbsentNodes } from "./absent-nodes.ts";
 import { Arrivals, type Hello } from "./arrivals.ts";
 import {
@@ -26,8 +28,14 @@ import {
 import { touchedBy } from "./assignments-touched.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { Leases } from "./leases.ts";
-import { isStopRequest, LeavingTasks, nodesOnNetworks } from "./leaving-tasks.ts";
-import { assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
+import {
+  isArriving,
+  isStopRequest,
+  LeavingTasks,
+  listArrivals,
+  nodesOnNetworks,
+} from "./leaving-tasks.ts";
+import { arrivingMsMax, assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
 import { findCluster, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
 import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
@@ -242,6 +250,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#absentNodes.markConnected(node.id);
 
     this.#holdNodeTasks(node.id, view);
+    this.#holdTaskStarts([...view.table("tasks").by("node", node.id)].filter(isArriving), view);
     const session: Session = {
       id: random.id(),
       nodeId: node.id,
@@ -311,7 +320,7 @@ class LeaderDispatcher implements Dispatcher {
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
           session.appliedRevision = Math.max(session.appliedRevision, message.revision);
           this.#pruneLeftNetworks(session);
-          this.#releaseTaskStops(
+          this.#releaseTasks(
             this.#leavingTasks.markApplied(session.nodeId, session.appliedRevision),
           );
         }
@@ -400,6 +409,7 @@ class LeaderDispatcher implements Dispatcher {
       if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);
     }
     this.#holdTaskStops(leaving);
+    this.#holdTaskStarts(listArrivals(changes), view);
     this.#leases.observe();
     const ingressId = activeIngressNetwork(view)?.id ?? null;
     if (ingressId === this.#ingressNetworkId) return;
@@ -413,19 +423,30 @@ class LeaderDispatcher implements Dispatcher {
     const { clock } = this.#options;
     const deadline = after(clock.now(), leavingMsMax);
     for (const { id, attachments } of tasks) {
-      if (attachments.length > 0) this.#holdTaskStop(id, this.#routingNodes(attachments), deadline);
+      if (attachments.length > 0) this.#holdTask(id, this.#routingNodes(attachments), deadline);
     }
     this.#scheduleFlush();
+  }
+
+  /** Delays the start of tasks until the network policies on their networks know their addresses. */
+  #holdTaskStarts(tasks: readonly Task[], view: View): void {
+    const findNodes = createEnforcingNodeFinder(view);
+    for (const task of tasks) {
+      const nodeIds = findNodes(task);
+      if (nodeIds.length === 0) continue;
+      this.#holdTask(task.id, nodeIds, after(this.#options.clock.now(), arrivingMsMax));
+      this.#scheduleFlush();
+    }
   }
 
   #routingNodes(attachments: Task["attachments"]): Set<string> {
     return nodesOnNetworks(attachments, this.#sessionsByNetwork, this.#absentNodes.ids());
   }
 
-  #holdTaskStop(taskId: string, nodeIds: Iterable<string>, deadline: InstantMs): void {
+  #holdTask(taskId: string, nodeIds: Iterable<string>, deadline: InstantMs): void {
     if (!this.#leavingTasks.hold(taskId, nodeIds, deadline)) return;
     this.#options.clock.wakeAt(deadline, () =>
-      this.#releaseTaskStops(this.#leavingTasks.releaseExpired(deadline)),
+      this.#releaseTasks(this.#leavingTasks.releaseExpired(deadline)),
     );
   }
 
@@ -438,13 +459,13 @@ class LeaderDispatcher implements Dispatcher {
     for (const { id, status, desired, attachments } of view.table("tasks").by("node", nodeId)) {
       const isLeaving = status.state === "running" && isTerminal(desired);
       if (!isLeaving || attachments.length === 0 || this.#isHeld(id)) continue;
-      this.#holdTaskStop(id, this.#routingNodes(attachments).add(nodeId), deadline);
+      this.#holdTask(id, this.#routingNodes(attachments).add(nodeId), deadline);
       this.#scheduleFlush();
     }
   }
 
-  /** Lets the stop requests for these tasks be sent to their nodes. */
-  #releaseTaskStops(taskIds: readonly string[]): void {
+  /** Lets the start or stop requests for these tasks be sent to their nodes. */
+  #releaseTasks(taskIds: readonly string[]): void {
     if (taskIds.length === 0 || this.#stopped) return;
     const tasks = this.#options.store.view().table("tasks");
     for (const id of taskIds) {
@@ -457,12 +478,12 @@ class LeaderDispatcher implements Dispatcher {
       const id = before?.id ?? "";
       this.#absentNodes.forget(id);
       this.#heartbeats.forget(id);
-      this.#releaseTaskStops(this.#leavingTasks.markNodeLost(id));
+      this.#releaseTasks(this.#leavingTasks.markNodeLost(id));
       const session = this.#sessions.get(id);
       if (session !== undefined) this.#closeSession(session, "removed");
     } else if (after.state === "down") {
       this.#absentNodes.forget(after.id);
-      this.#releaseTaskStops(this.#leavingTasks.markNodeLost(after.id));
+      this.#releaseTasks(this.#leavingTasks.markNodeLost(after.id));
     }
     if (before !== null) this.#states.observe(before.id, after);
     if (JSON.stringify(before?.manager ?? null) !== JSON.stringify(after?.manager ?? null)) {
@@ -496,9 +517,7 @@ class LeaderDispatcher implements Dispatcher {
     const stale = [...this.#staleSessions];
     this.#staleSessions.clear();
     for (const session of stale) this.#sendDiff(session, view);
-    this.#releaseTaskStops(
-      this.#leavingTasks.markSent((nodeId) => this.#sessions.get(nodeId) ?? null),
-    );
+    this.#releaseTasks(this.#leavingTasks.markSent((nodeId) => this.#sessions.get(nodeId) ?? null));
     if (!this.#membershipStale) return;
     this.#membershipStale = false;
     const managers = managerAddresses(view);

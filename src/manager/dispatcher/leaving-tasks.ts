@@ -1,10 +1,11 @@
 /**
  * Tracks tasks that must stop but are still serving. Their stop is sent once no node routes clients
- * to them.
+ * to them. The start of a new task is held in the same way, until the nodes that enforce a network
+ * policy have applied its address.
  */
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Task } from "../../model/task.ts";
-import { isTerminal } from "../../model/task-state.ts";
+import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change } from "../../store/types.ts";
 import { isServing } from "./assignments-peers.ts";
 
@@ -35,6 +36,20 @@ export function isStopRequest(
     updated.status.state === "running" &&
     isTerminal(updated.desired)
   );
+}
+
+/** Returns whether the task is assigned to a node that may not have started it yet. */
+export function isArriving({ status: { state }, desired }: Task): boolean {
+  return !isBefore(state, "assigned") && isBefore(state, "starting") && !isTerminal(desired);
+}
+
+/** Returns the tasks that the changes assign to a node. */
+export function listArrivals(changes: readonly Change[]): readonly Task[] {
+  return changes.flatMap((change) => {
+    if (change.table !== "tasks" || change.after === null || !isArriving(change.after)) return [];
+    const { before, after } = change;
+    return before === null || isBefore(before.status.state, "assigned") ? [after] : [];
+  });
 }
 
 /**

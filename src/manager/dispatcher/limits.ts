@@ -87,3 +87,5 @@ export const idLengthMax = 256;
 export const portsMax = 1_024;
 /** Maximum length of a node description as JSON. It is limited because every manager stores it. */
 export const descriptionLengthMax = 65_536;
+/** The maximum delay of a task's start while nodes that enforce a policy do not know its address. */
+export const arrivingMsMax = 5_000;

@@ -1,4 +1,5 @@
 /** Explains where a task is running or what it is waiting for, for `shoal service explain`. */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { isJob } from "../../model/service.ts";
@@ -7,6 +8,7 @@ import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
+import { withCurrentPolicy } from "../network-policy/tasks.ts";
 import { dependencyWaitReason } from "../orchestrator/dependencies.ts";
 import { isFinished } from "../orchestrator/restart.ts";
 import { buildSlot } from "../orchestrator/slots.ts";
@@ -27,8 +29,8 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
   const volumes = isTerminal(task.desired) ? [] : taskVolumes(task, view);
   const nodes = isTerminal(task.status.state)
     ? []
-    : explainNodes(task, nodeViewsWithout(view, now, task.id)).map((verdict) =>
-        withVolumeVerdict(verdict, volumes),
+    : explainNodes(withCurrentPolicy(view, task), nodeViewsWithout(view, now, task.id)).map(
+        (verdict) => withVolumeVerdict(verdict, volumes),
       );
   const state = describeState(view, task, now);
   const volumeNotices = volumes.flatMap((volume) => volumeNotice(volume, view) ?? []);

@@ -6,6 +6,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { hasAllowFrom } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
@@ -16,6 +17,7 @@ import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import { type Controller, inSteps } from "../controller.ts";
+import { withCurrentPolicy } from "../network-policy/tasks.ts";
 import { dataLocation } from "../orchestrator/data-location.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { waitsDiffer } from "../silence-policy.ts";
@@ -62,6 +64,7 @@ function isRelevantChange(change: Change, view: View): boolean {
     (change.table === "nodes" && nodeDiffers(change.before, change.after)) ||
     change.table === "volumes" ||
     (change.table === "services" && priorityDiffers(change.before, change.after)) ||
+    (change.table === "services" && hasAllowFrom(change.before?.spec.labels ?? {})) ||
     (change.table === "services" &&
       change.before?.specVersion !== change.after?.specVersion &&
       (hasDownNode(view) || hasMounts(change.after))) ||
@@ -134,7 +137,7 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
     const task = withCurrentData(row, view);
     tasks.set(task.id, task);
     const plan = planVolumePlacement(task, view);
-    const candidate = plan?.kind === "bind" ? plan.task : task;
+    const candidate = withCurrentPolicy(view, plan?.kind === "bind" ? plan.task : task);
     const hold = plan?.kind === "wait" ? plan : findHold(candidate, view);
     if (hold?.kind === "wait") {
       if (task.status.error !== hold.reason)

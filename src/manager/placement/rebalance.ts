@@ -15,6 +15,7 @@ import { type PlannedMove, planMoves } from "../../scheduler/rebalance.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, Change, View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../controller.ts";
+import { withCurrentPolicy } from "../network-policy/tasks.ts";
 import { isDirty } from "../orchestrator/dirty.ts";
 import { findMove } from "../orchestrator/move.ts";
 import { createTask } from "../orchestrator/rows.ts";
@@ -86,7 +87,8 @@ export function* planRebalance(
       if (task === null) return;
       rows.set(task.id, { service, task });
       // Plan with the current spec, because the replacement is created from it.
-      tasks.push({ ...task, spec: service.spec.task, specVersion: service.specVersion });
+      const replacement = { ...task, spec: service.spec.task, specVersion: service.specVersion };
+      tasks.push(withCurrentPolicy(view, replacement));
     });
     movable.push({ tasks, max: getServiceMax(service) });
   }

@@ -29,6 +29,8 @@ export interface NetworkFailures {
   readonly ports: ReadonlyMap<string, string>;
   /** Errors by service virtual IP. Other services on the same network are not affected. */
   readonly services: ReadonlyMap<string, string>;
+  /** Errors from applying network policy, by container ID or sandbox. */
+  readonly policies: ReadonlyMap<string, string>;
   /** Errors from updating DNS names, by network or container. */
   readonly names: ReadonlyMap<string, string>;
   /**
@@ -47,6 +49,7 @@ export const noFailures: NetworkFailures = {
   portsInUse: new Map(),
   ports: new Map(),
   services: new Map(),
+  policies: new Map(),
   names: new Map(),
   refused: new Map(),
 };
@@ -54,7 +57,7 @@ export const noFailures: NetworkFailures = {
 /** Groups the operations that the core rejected by what they affect. */
 export function classifyFailures(
   failedOps: readonly { readonly op: NetworkOp; readonly failure: NativeFailure }[],
-): Omit<NetworkFailures, "names" | "refused"> {
+): Omit<NetworkFailures, "names" | "policies" | "refused"> {
   const sandboxes = new Map<string, string>();
   const bridges = new Map<string, string>();
   const encryption = new Map<string, string>();
@@ -114,8 +117,8 @@ export function classifyFailures(
  * is using does not count, because Shoal cannot open it.
  */
 export function blockingReasons(failures: NetworkFailures): readonly string[] {
-  const { sandboxes, encryption, endpoints, ports, services, names } = failures;
-  return [sandboxes, encryption, endpoints, ports, services, names].flatMap((reasons) => [
+  const { sandboxes, encryption, endpoints, ports, services, policies, names } = failures;
+  return [sandboxes, encryption, endpoints, ports, services, policies, names].flatMap((reasons) => [
     ...reasons.values(),
   ]);
 }

@@ -2,6 +2,7 @@
  * Reconciles the kernel's network state and the resolver's names with what the node's tasks and
  * containers need. Only one pass runs at a time.
  */
+
 import type { NativeCore } from "../../engine/native-core.ts";
 import { after, type Clock, sleep } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -30,6 +31,7 @@ import {
 } from "./network-failures.ts";
 import type { NetworkUsers } from "./network-users.ts";
 import type { NetworkAssignment } from "./networks.ts";
+import { PolicyReconciler } from "./policy-reconciler.ts";
 import { ResolverReconciler } from "./resolver-reconciler.ts";
 
 export interface NetworkReconcilerOptions {
@@ -73,6 +75,7 @@ interface Waiter {
 export class NetworkReconciler {
   readonly #options: NetworkReconcilerOptions;
   readonly #resolver: ResolverReconciler;
+  readonly #policy: PolicyReconciler;
   #assignment: NetworkAssignment = emptyAssignment;
   /** Called with each revision of the assignment once it has been fully applied. */
   #onApplied: (revision: number) => void = () => {};
@@ -101,6 +104,7 @@ export class NetworkReconciler {
   constructor(options: NetworkReconcilerOptions) {
     this.#options = options;
     this.#resolver = new ResolverReconciler(options.native);
+    this.#policy = new PolicyReconciler(options.native);
   }
 
   /** The latest assignment from the managers. */
@@ -310,7 +314,7 @@ export class NetworkReconciler {
       await this.ensureGateway();
       if (this.#mustReread) this.#kernelState = null;
       this.#mustReread = false;
-      const actual = this.#kernelState ?? (await this.#options.native.call("network-dump", {}));
+      const actual = this.#kernelState ?? (await this.#readKernelState());
       const users = this.#options.users.all();
       const locals = this.#options.locals();
       const desired = planNetworks({ ...assignment, locals, users, existing: actual });
@@ -318,6 +322,7 @@ export class NetworkReconciler {
       const { firewall } = this.#options;
       if (forwardsIpv6(desired)) await firewall?.requireIpv6();
       const kernelFailures = await this.#applyNetworks(actual, desired);
+      const policies = await this.#policy.apply({ ...assignment, users }, desired);
       await firewall?.allow(listHostInterfaces(desired));
       const bridgesInUse = [...desired.bridges.values()].filter(({ ports }) => ports.length > 0);
       const nameFailures = await this.#resolver.apply({
@@ -329,7 +334,12 @@ export class NetworkReconciler {
         users,
         nameservers: await this.#options.upstreams(),
       });
-      const failures = { ...kernelFailures, names: nameFailures, refused: desired.refused };
+      const failures = {
+        ...kernelFailures,
+        policies,
+        names: nameFailures,
+        refused: desired.refused,
+      };
       this.#resolveWaiters(pass, { passError: null, want: desired, failures });
       const blocking = blockingReasons(failures);
       if (blocking.length === 0) this.#reportApplied(assignment.revision);
@@ -345,6 +355,12 @@ export class NetworkReconciler {
       this.#resolveWaiters(pass, { passError: errorMessage(error) });
       this.#retryLater([errorMessage(error)]);
     }
+  }
+
+  async #readKernelState(): Promise<KernelState> {
+    const state = await this.#options.native.call("network-dump", {});
+    this.#policy.invalidate(state.hasPolicy === true);
+    return state;
   }
 
   async #applyNetworks(
@@ -403,8 +419,8 @@ export class NetworkReconciler {
     }
     const { containerId } = user;
     if (containerId === null) return null;
-    const { endpoints, macvlans, names } = failures;
-    const containerReasons = [endpoints, macvlans, names].map((reasons) =>
+    const { endpoints, macvlans, names, policies } = failures;
+    const containerReasons = [endpoints, macvlans, names, policies].map((reasons) =>
       reasons.get(containerId),
     );
     return containerReasons.find((reason) => reason !== undefined) ?? null;
@@ -426,6 +442,7 @@ export class NetworkReconciler {
     if (desiredSandbox === undefined) return `network ${name}: this node has no address on it yet`;
     const failed =
       failures.sandboxes.get(desiredSandbox.sandbox) ??
+      failures.policies.get(desiredSandbox.sandbox) ??
       (desiredSandbox.vxlan?.encrypted ? failures.encryption.values().next().value : undefined) ??
       failures.names.get(id);
     return failed === undefined ? null : `network ${name}: ${failed}`;

@@ -2,11 +2,13 @@
  * The interface that sets up a worker's networks. network-reconciler.ts implements it in the
  * kernel, and the simulator implements it in memory.
  */
+
 import type { Container } from "../../model/container.ts";
 import type { NetworkSecrets } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
+import type { PolicyTask } from "../plan/policy.ts";
 
 export interface NetworkAssignment {
   readonly revision: number;
@@ -19,6 +21,8 @@ export interface NetworkAssignment {
   readonly networks: readonly Network[];
   readonly peers: readonly NetworkPeer[];
   readonly endpoints: readonly ServiceEndpoint[];
+  /** The node's tasks, with their network policies. */
+  readonly tasks?: readonly PolicyTask[];
   /**
    * The secrets for encrypted networks. Absent until a manager sends them after the daemon starts.
    */

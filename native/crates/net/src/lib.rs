@@ -20,6 +20,7 @@ pub mod networks;
 pub mod operations;
 pub mod peer_run;
 pub mod peers;
+pub mod policy;
 mod port;
 mod port_run;
 pub mod ports;
@@ -120,6 +121,9 @@ impl NetHandler {
             json!({ "sandboxes": sandboxes, "bridges": networks.dump_bridges()?, "ports": ports });
         if let Some(encryption) = networks.dump_encryption()? {
             response["encryption"] = json!(encryption);
+        }
+        if networks.has_policy()? {
+            response["hasPolicy"] = json!(true);
         }
         Ok(response)
     }

@@ -12,6 +12,7 @@ use crate::named_netns::{self, NamedNetns};
 use crate::namespace::{self, ContainerNamespace};
 use crate::operations::{EndpointAdd, EndpointIpv6, Operation, VxlanAdd};
 use crate::peer_run;
+use crate::policy::{self, source_guard, tunnel_guard};
 use crate::port_run::{self, PortBatch};
 use crate::ports::{PortSnapshot, Ports};
 use crate::ports_ipv6::Ipv6Ports;
@@ -162,6 +163,12 @@ impl Networks {
             .map_err(|error| error.failure("reading the encryption between nodes"))
     }
 
+    /// Returns whether the kernel may hold rules of a network policy.
+    pub fn has_policy(&mut self) -> Result<bool, Failure> {
+        tunnel_guard::is_present(&mut self.host.filter)
+            .map_err(|error| SandboxError::from(error).failure("reading the network policy"))
+    }
+
     /// Returns the netlink port from which the host's table is changed.
     pub fn filter_port(&mut self) -> Option<u32> {
         self.host.filter.socket().ok()?.port().ok()
@@ -188,6 +195,11 @@ impl Networks {
                 self.encryption.put(host, DesiredEncryption::read(put)?)
             }
             Operation::EncryptionRemove {} => self.encryption.remove(host),
+            Operation::PolicyPut {
+                container_id,
+                interfaces,
+            } => policy::container::put(container_id, interfaces, container),
+            Operation::TunnelGuardPut { port } => Ok(tunnel_guard::put(&mut host.filter, *port)?),
             Operation::HostBridgeAdd(add) => host_bridge::add(host, add),
             Operation::HostBridgeRemove { device } => host_bridge::remove(host, device),
             Operation::HostEndpointAdd(add) => {
@@ -267,6 +279,9 @@ impl Networks {
                 let stale_addresses = services::remove_container(&mut sandbox.filter, port)?;
                 stale.addresses(name, stale_addresses);
                 Ok(())
+            }
+            Operation::SourceGuardPut { ports, .. } => {
+                source_guard::put(&mut sandbox.filter, ports.as_deref())
             }
             Operation::UplinkAdd(add) => uplink::add(host, sandbox, add),
             Operation::UplinkRemove { device, .. } => {

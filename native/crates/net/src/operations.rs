@@ -1,5 +1,7 @@
 //! The network operations of the protocol (`NetworkOp` in src/wire/native.ts).
 
+use crate::policy::container::ProtectedInterface;
+use crate::policy::source_guard::GuardedPort;
 use crate::types::Address;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -72,6 +74,20 @@ pub enum Operation {
     EndpointRemove {
         sandbox: String,
         port: String,
+    },
+    /// Replaces the network policy of a container. An empty list removes it.
+    PolicyPut {
+        container_id: String,
+        interfaces: Vec<ProtectedInterface>,
+    },
+    /// Limits the containers of a sandbox to their own source addresses. `None` removes the limit.
+    SourceGuardPut {
+        sandbox: String,
+        ports: Option<Vec<GuardedPort>>,
+    },
+    /// Keeps containers from sending to the VXLAN port. `None` removes the guard.
+    TunnelGuardPut {
+        port: Option<u16>,
     },
     FdbPut(FdbChange),
     FdbRemove(FdbChange),
@@ -344,12 +360,15 @@ impl Operation {
             | Self::HostEndpointRemove { .. }
             | Self::PortRemove { .. }
             | Self::EncryptionPut { .. }
+            | Self::PolicyPut { .. }
+            | Self::TunnelGuardPut { .. }
             | Self::EncryptionRemove {} => "",
             Self::SandboxAdd { sandbox }
             | Self::SandboxRemove { sandbox }
             | Self::BridgeAdd { sandbox, .. }
             | Self::Ipv6Add { sandbox, .. }
             | Self::MtuSet { sandbox, .. }
+            | Self::SourceGuardPut { sandbox, .. }
             | Self::UplinkAdd(UplinkAdd { sandbox, .. })
             | Self::UplinkRemove { sandbox, .. }
             | Self::ServicePut { sandbox, .. }
@@ -370,6 +389,7 @@ impl Operation {
             self,
             Self::SandboxRemove { .. }
                 | Self::EndpointRemove { .. }
+                | Self::SourceGuardPut { ports: None, .. }
                 | Self::FdbRemove { .. }
                 | Self::NeighbourRemove { .. }
                 | Self::UplinkRemove { .. }
@@ -440,6 +460,13 @@ impl Operation {
                 put.sending,
                 put.secrets.len()
             ),
+            Self::PolicyPut { container_id, .. } => {
+                format!("applying the network policy of container {container_id}")
+            }
+            Self::SourceGuardPut { sandbox, .. } => {
+                format!("configuring the source address check of sandbox {sandbox:?}")
+            }
+            Self::TunnelGuardPut { .. } => "protecting the VXLAN port from containers".into(),
             Self::EncryptionRemove {} => "removing the encryption between nodes".into(),
             Self::EndpointAdd(add) => format!(
                 "connecting container {} as {} with {} to sandbox {sandbox:?} on port {:?}",
@@ -504,7 +531,7 @@ mod tests {
             .find(|frame| frame["call"] == "network")
             .expect("frame");
         let operations = frame["ops"].as_array().expect("ops");
-        assert_eq!(operations.len(), 24, "one of each kind");
+        assert_eq!(operations.len(), 27, "one of each kind");
         for operation in operations {
             let read = Operation::deserialize(operation);
             assert!(read.is_ok(), "{operation}: {read:?}");

@@ -22,6 +22,11 @@ pub struct Field(u32, u32, u32);
 /// address (see `types::derive_mac`).
 pub const FRAME_DESTINATION: Field = Field(0, 2, 4);
 pub const FRAME_SOURCE: Field = Field(0, 8, 4);
+pub const MAC_SOURCE: Field = Field(0, 6, 6);
+/// The sender's IPv4 address in an ARP packet.
+pub const ARP_SENDER: Field = Field(1, 14, 4);
+/// The address that an IPv6 neighbor advertisement announces.
+pub const NEIGHBOR_TARGET: Field = Field(2, 8, 16);
 pub const IP_SOURCE: Field = Field(1, 12, 4);
 pub const IP_DESTINATION: Field = Field(1, 16, 4);
 pub const IPV6_SOURCE: Field = Field(1, 8, 16);
@@ -36,14 +41,25 @@ pub const TCP_FLAGS: Field = Field(2, 13, 1);
 #[derive(Debug, Clone, Copy)]
 #[repr(u32)]
 pub enum Meta {
+    EtherType = 1,
     InputName = 6,
     OutputName = 7,
+    /// The address family of the packet, in a table for both IPv4 and IPv6.
+    Family = 15,
     Protocol = 16,
     /// The device group of the input interface.
     InputGroup = 21,
     OutputGroup = 22,
     /// One byte that is 1 if the packet arrived through IPsec.
     Decrypted = 25,
+}
+
+/// The response to a rejected packet.
+#[derive(Debug, Clone, Copy)]
+#[repr(u32)]
+pub enum Rejection {
+    TcpReset = 1,
+    PortUnreachable = 2,
 }
 
 /// Connection tracking keys.
@@ -349,6 +365,19 @@ impl Expressions {
         const ENCRYPTED: u32 = 4;
         self.add("rt", |data| {
             data.be32(1, REGISTER_BASE + register).be32(2, ENCRYPTED)
+        })
+    }
+
+    /// Counts the packets that reach this expression.
+    pub fn counter(self) -> Self {
+        self.add("counter", |data| data)
+    }
+
+    /// Counts the packet, drops it and notifies its sender.
+    pub fn reject(self, rejection: Rejection) -> Self {
+        const PORT_UNREACHABLE: u8 = 1;
+        self.counter().add("reject", |data| {
+            data.be32(1, rejection as u32).u8(2, PORT_UNREACHABLE)
         })
     }
 

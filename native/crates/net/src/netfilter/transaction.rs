@@ -33,13 +33,17 @@ impl DataType {
 
     /// Returns the concatenation of two types.
     pub const fn and(self, next: Self) -> Self {
-        Self::new(self.number << 6 | next.number, self.bytes + next.bytes)
+        // Each component takes six bits, and `next` may itself be a concatenation.
+        let bits = (u32::BITS - next.number.leading_zeros()).div_ceil(6) * 6;
+        Self::new(self.number << bits | next.number, self.bytes + next.bytes)
     }
 }
 
 pub const COUNT: DataType = DataType::new(4, 4);
 pub const ADDRESS: DataType = DataType::address::<Ipv4Addr>();
 pub const INTERFACE: DataType = DataType::new(41, 16);
+/// A MAC address, padded to two registers.
+pub const MAC: DataType = DataType::new(9, 8);
 pub const PORT: DataType = DataType::new(13, 4);
 pub const PROTOCOL_PORT: DataType = DataType::new(12, 4).and(PORT);
 pub const CHAIN: DataType = DataType::new(nf::NFT_DATA_VERDICT, 0);
@@ -100,6 +104,9 @@ const fn hook(kind: &'static str, number: u32, priority: i32) -> Hook {
 pub const BEFORE_ROUTING: Hook = hook("nat", nf::NF_INET_PRE_ROUTING, -100);
 pub const LOCAL_OUTPUT: Hook = hook("nat", nf::NF_INET_LOCAL_OUT, -100);
 pub const AFTER_ROUTING: Hook = hook("nat", nf::NF_INET_POST_ROUTING, 100);
+pub const LOCAL_INPUT: Hook = hook("filter", nf::NF_INET_LOCAL_IN, 0);
+/// Frames that enter a bridge, before br_netfilter. Only for tables of the bridge family.
+pub const BRIDGE_INBOUND: Hook = hook("filter", nf::NF_BR_PRE_ROUTING, -300);
 pub const FORWARDED: Hook = hook("filter", nf::NF_INET_FORWARD, 0);
 /// Inbound packets before connection tracking, with the addresses that they had on the wire.
 pub const INBOUND_BEFORE_CONNTRACK: Hook = hook("filter", nf::NF_INET_PRE_ROUTING, -300);
@@ -113,7 +120,7 @@ pub const OUTBOUND_BEFORE_CONNTRACK: Hook = hook("filter", nf::NF_INET_LOCAL_OUT
 
 /// The messages of one transaction.
 pub struct Transaction {
-    /// AF_INET or AF_INET6.
+    /// The family of the table, such as AF_INET.
     family: u8,
     messages: Vec<Message>,
     set_count: u32,
@@ -151,6 +158,13 @@ impl Transaction {
 
     pub fn table(&mut self) {
         self.push(nf::NFT_MSG_NEWTABLE, |message| {
+            message.string(nf::NFTA_TABLE_NAME, TABLE)
+        });
+    }
+
+    /// Removes the table with all of its contents.
+    pub fn remove_table(&mut self) {
+        self.push(nf::NFT_MSG_DELTABLE, |message| {
             message.string(nf::NFTA_TABLE_NAME, TABLE)
         });
     }

@@ -104,6 +104,11 @@ impl NetlinkSocket {
         Self::open_protocol(Some(netlink::XFRM))
     }
 
+    /// Opens a socket that lists and closes the sockets of the calling thread's network namespace.
+    pub fn open_sock_diag() -> io::Result<Self> {
+        Self::open_protocol(Some(netlink::SOCK_DIAG))
+    }
+
     fn open_protocol(protocol: Option<Protocol>) -> io::Result<Self> {
         let (family, kind) = (AddressFamily::NETLINK, SocketType::RAW);
         let fd = net::socket_with(family, kind, SocketFlags::CLOEXEC, protocol)?;
