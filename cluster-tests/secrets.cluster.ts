@@ -6,7 +6,8 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { run } from "./lib/command.ts";
+import { run, until } from "./lib/command.ts";
+import { kill, pidsOf } from "./lib/kill.ts";
 import { Services } from "./lib/services.ts";
 import { testSwarm } from "./lib/test-swarm.ts";
 
@@ -124,4 +125,39 @@ test("service ps shows the mount error of a failed task", async () => {
   await services.create("broken", [...onWorker, ...once, "--mount", mount]);
   const reason = await services.until("broken", "its end", ([row]) => row?.Status.Err ?? null);
   expect(reason).toMatch(/failed to mount local volume: mount \/no\/such\/disk:.*_data: /);
+});
+
+test("variables from secrets reach the process, its health check and execs, but no response or file", async () => {
+  const password = "variable-horse-battery-staple";
+  await create("secret", "token", `${password}\n`);
+  // The command contains only the length of the value, because it is stored in the spec.
+  const check = `test \${#TOKEN} = ${password.length}`;
+  const flags = [
+    ...["--secret", "source=token,target=key", "--label", "shoal.secret-env=TOKEN=key"],
+    ...["--health-cmd", check, "--health-interval", "200ms", "--user", "nobody"],
+  ];
+  await services.create("vars", [...onWorker, ...flags], "sh", "-c", `${check} && exec sleep 1d`);
+  const [task] = await services.settled("vars", 1);
+  const id = task?.Status.ContainerStatus?.ContainerID ?? "";
+  const daemons = await pidsOf(swarm.storage, w1, "shoald");
+  kill(daemons);
+  await until("a new daemon", async () => {
+    const [pid] = await pidsOf(swarm.storage, w1, "shoald");
+    return (pid !== undefined && !daemons.includes(pid)) || null;
+  });
+  await swarm.answers(w1);
+  expect(await swarm.docker(w1, "exec", id, "sh", "-c", 'echo "[$TOKEN]"')).toBe(`[${password}]`);
+  const responses = await Promise.all([
+    swarm.docker(m1, "inspect", "vars", task?.ID ?? ""),
+    swarm.docker(w1, "inspect", id),
+    swarm.docker(w1, "events", "--since", "1", "--until", "0s"),
+  ]);
+  expect(responses.join()).not.toContain(password);
+  const words = ["-e", password, "-e", Buffer.from(`${password}\n`).toString("base64")];
+  expect((await run("grep", ["-rlaF", ...words, swarm.storage])).out).toBe("");
+  // The search covers the core's records, which name the file but do not contain its variables.
+  expect((await run("grep", ["-rlaF", '"envFile"', swarm.storage])).out).toContain("create.json");
+  const refusal = await swarm.dockerRun(m1, ["service", "update", "--secret-rm", "token", "vars"]);
+  expect(refusal.err).toContain("the service has no secret with the target key");
+  await services.remove("vars");
 });

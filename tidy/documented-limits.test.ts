@@ -58,6 +58,8 @@ const constants: Readonly<Record<string, string>> = {
   "Unexpired certificates of a user": "model/user.ts#userCertificatesMax",
   "Stacks, shares, port ranges or grants of a user": "model/user.ts#userListEntriesMax",
   "Join tokens that were created": "manager/control/join-tokens.ts#tokensMax",
+  "Variable from a secret, with its name": "worker/secret-env.ts#variableBytesMax",
+  "All variables from the secrets of a task": "worker/secret-env.ts#secretEnvBytesMax",
   "Secret of a backup repository": "model/backup-repository.ts#secretBytesMax",
   "Writes in progress on a manager": "manager/limits.ts#proposalsMax",
 

@@ -244,6 +244,7 @@ class NativeEngine implements Engine {
     this.execs = new Execs({
       native,
       host,
+      records: options.records,
       table: this.#table,
       resolveUser: (container, user) => resolveExecUser(images, options.readFile, container, user),
     });

@@ -76,6 +76,22 @@ export const taskApi: LabelParser<string> = {
     /^(discover|user:[a-z0-9][a-z0-9_.@-]{0,63})$/.test(value) ? value : undefined,
 };
 
+export interface SecretEnvEntry {
+  readonly name: string;
+  readonly target: string;
+}
+
+export const secretEnv: LabelParser<readonly SecretEnvEntry[]> = {
+  expected: "a comma-separated list of VARIABLE=TARGET, where TARGET is the target of a secret",
+  parse(value) {
+    const entries = value.split(",").map((entry) => {
+      const [, name = "", target = ""] = /^([A-Za-z_][\w.-]*)=(.+)$/.exec(entry.trim()) ?? [];
+      return { name, target };
+    });
+    return entries.every(({ name }) => name !== "") ? entries : undefined;
+  },
+};
+
 /** Names are converted to lower case, because services are looked up that way. */
 export const serviceNames: LabelParser<readonly string[]> = {
   expected: "a comma-separated list of service names",

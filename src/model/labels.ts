@@ -71,6 +71,7 @@ interface LabelValues {
   scheduleMissed: "run" | "skip";
   scheduleOverlap: "skip" | "replace";
   scheduleTimeZone: string;
+  secretEnv: readonly parse.SecretEnvEntry[] | null;
   sticky: boolean;
   volume: "pinned" | "follow";
   volumeStandby: number | null;
@@ -260,6 +261,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.text,
     fallback: "UTC",
     level: secrets,
+  }),
+  secretEnv: label({
+    key: "shoal.secret-env",
+    targets: ["service"],
+    parser: parse.secretEnv,
+    fallback: null,
+    level: featureLevels.accessControl,
   }),
   sticky: label({
     key: "shoal.sticky",

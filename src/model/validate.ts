@@ -21,6 +21,7 @@ import type { NetworkSpec } from "./network.ts";
 import type { NodeSpec } from "./node.ts";
 import type { Limits, Resources } from "./resources.ts";
 import { parseSchedule, scheduleLabel } from "./schedule.ts";
+import { resolveSecretVariables } from "./secret-env.ts";
 import { isJob, type ServiceSpec, type UpdateConfig } from "./service.ts";
 import { checkServiceLimits } from "./spec-limits.ts";
 import type {
@@ -77,6 +78,7 @@ function validateLabels(spec: ServiceSpec): void {
     checkClientAddressLabels(spec);
     parseTaskDevices(spec.labels);
     validateTaskApi(spec);
+    resolveSecretVariables(spec.labels, spec.task.container);
     if (parseSchedule(spec.labels) === null || isJob(spec)) return;
   } catch (error) {
     throw invalid(errorMessage(error));

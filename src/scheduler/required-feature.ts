@@ -18,6 +18,7 @@ const networkPolicy: RequiredFeature = {
   level: featureLevels.accessControl,
   name: "network policy",
 };
+const secretEnv: RequiredFeature = { level: featureLevels.accessControl, name: "shoal.secret-env" };
 const managedVolumes: RequiredFeature = { level: featureLevels.storage, name: "managed volumes" };
 
 /** Returns the task's feature with the highest level, or null if every release can run the task. */
@@ -26,6 +27,7 @@ export function findRequiredFeature(
 ): RequiredFeature | null {
   if (readLabel(shoalLabels.api, task.serviceLabels) !== null) return taskApi;
   if (hasAllowFrom(task.serviceLabels)) return networkPolicy;
+  if (readLabel(shoalLabels.secretEnv, task.serviceLabels) !== null) return secretEnv;
   if (task.volumes !== undefined) return managedVolumes;
   return isExclusive(task.serviceLabels) ? exclusive : null;
 }

@@ -252,6 +252,11 @@ export interface NativeCreate {
   readonly consoleSize: NativeConsoleSize | null;
   readonly seccomp: NativeSeccomp;
   readonly health: NativeHealthcheck | null;
+  /**
+   * A file with NUL-terminated `NAME=value` entries for the process and its health checks. The core
+   * stores this request on disk, but not the file's content. Earlier releases ignore this field.
+   */
+  readonly envFile?: string;
 }
 
 export type NativeRequest = {

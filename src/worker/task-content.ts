@@ -2,6 +2,7 @@
  * Resolves what a task's container needs in addition to its image: the spec with templates
  * expanded, the secrets and the configs.
  */
+
 import type { ContainerFile } from "../engine/containers/records.ts";
 import { failure } from "../lib/errors.ts";
 import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
@@ -10,6 +11,7 @@ import type { Secret } from "../model/secret.ts";
 import type { FileReference } from "../model/task.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { AssignmentState } from "./assignments.ts";
+import { buildSecretEnvFiles } from "./secret-env.ts";
 
 export interface TaskContent {
   /** The task, with all templates in its container spec expanded. */
@@ -88,7 +90,8 @@ function resolveFiles(
         mode: file.mode,
       };
     });
-  return [...buildFiles("secret"), ...buildFiles("config")];
+  const secretFiles = buildFiles("secret");
+  return [...secretFiles, ...buildFiles("config"), ...buildSecretEnvFiles(task, secretFiles)];
 }
 
 function requireFileRow(

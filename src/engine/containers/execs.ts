@@ -16,7 +16,7 @@ import { mergedEnvironment, ociProcess } from "../oci/process.ts";
 import type { ContainerUser } from "../oci/user.ts";
 import { linkVariables } from "./links.ts";
 import { findByReference } from "./lookup.ts";
-import type { HostFacts } from "./records.ts";
+import type { ContainerRecords, HostFacts } from "./records.ts";
 import { isNotExecutableError } from "./start-failure.ts";
 import type { ContainerTable } from "./table.ts";
 
@@ -35,6 +35,7 @@ export interface ExecsOptions {
   readonly native: NativeCore;
   readonly table: ContainerTable;
   readonly host: HostFacts;
+  readonly records: Pick<ContainerRecords, "readSecretEnv">;
   /** Resolves `user` in the container. An empty string selects the container's own user. */
   readonly resolveUser: (container: Container, user: string) => Promise<ContainerUser>;
 }
@@ -172,11 +173,12 @@ export class Execs implements ExecBackend {
   }
 
   async #buildProcess(container: Container, request: ExecRequest): Promise<NativeExec["process"]> {
-    const { host, resolveUser } = this.#options;
+    const { host, records, resolveUser } = this.#options;
     const { terminal, env, privileged } = request;
     const user = await resolveUser(container, request.user);
     const { hostname, spec, host: hostConfig } = container;
     const linkEnv = linkVariables(container, this.#options.table.containers());
+    const secretEnv = await records.readSecretEnv(container.id);
     // An exec runs under its container's AppArmor profile, even with --privileged. Check the
     // profile again, because it may have been unloaded since the container started.
     const { appArmorProfile } = container;
@@ -186,7 +188,7 @@ export class Execs implements ExecBackend {
       spec: container.spec,
       user,
       args: request.command,
-      env: mergedEnvironment([linkEnv, container.env, env], {
+      env: mergedEnvironment([linkEnv, container.env, secretEnv, env], {
         hostname,
         home: user.home,
         terminal,

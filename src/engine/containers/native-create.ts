@@ -70,6 +70,7 @@ export async function prepareCreate(
   const log = await buildLogConfig(container, host);
   const etc = await writeEtcFiles(context, container);
   const filePaths = await records.writeInMemory(id, files);
+  const envFile = filePaths.find((_path, index) => files[index]?.target === null);
   const layers = images.layerDirectories(image);
   const mounts = await prepareMounts(context, container, layers);
   const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
@@ -93,7 +94,9 @@ export async function prepareCreate(
       hostNetwork,
       cgroupParent: context.cgroupParent,
       etc,
-      files: files.map(({ target }, index) => ({ target, path: filePaths[index] ?? "" })),
+      files: files.flatMap(({ target }, index) =>
+        target === null ? [] : [{ target, path: filePaths[index] ?? "" }],
+      ),
       joins,
       ...(await prepareSharedMemory(records, container)),
       ...(hostConfig !== undefined && {
@@ -111,6 +114,7 @@ export async function prepareCreate(
     consoleSize: (spec.tty && standaloneConfig?.terminalSize) || null,
     seccomp: spec.seccomp ?? "default",
     health: nativeHealthcheck(container.healthcheck, spec.shell),
+    ...(envFile !== undefined && { envFile }),
   };
 }
 

@@ -9,8 +9,11 @@ import type { ResolvConf } from "./etc-files.ts";
 
 /** A secret or config file for a container. It is never written to disk. */
 export interface ContainerFile {
-  /** The absolute path in the container. */
-  readonly target: string;
+  /**
+   * The absolute path in the container. Null marks the file that is not mounted, and that contains
+   * the container's secret variables as NUL-terminated `NAME=value` entries.
+   */
+  readonly target: string | null;
   readonly content: Uint8Array;
   readonly uid: number;
   readonly gid: number;
@@ -45,6 +48,8 @@ export interface ContainerRecords {
    * order of `files`.
    */
   writeInMemory(containerId: string, files: readonly ContainerFile[]): Promise<readonly string[]>;
+  /** Returns the secret variables that `writeInMemory` has stored, as `NAME=value` entries. */
+  readSecretEnv(containerId: string): Promise<readonly string[]>;
   /**
    * Returns the path of the /dev/shm that a container shares with others. If `bytes` is not null,
    * an empty one of that size is created for a new run.

@@ -88,6 +88,7 @@ export class TaskContainers {
     try {
       await records.save(entry.container, true);
       const inputs = { image, user, files: request.files(), joins: {} };
+      if (inputs.files.some(({ target }) => target === null)) await requireEnvFileSupport(native);
       const created = await native
         .call("create", await prepareCreate(context, entry.container, inputs))
         .catch(async (error: unknown) => {
@@ -234,4 +235,15 @@ export class TaskContainers {
     if (event !== null) table.publish(id, event, {});
     table.drop(entry);
   }
+}
+
+/** An older core would ignore `envFile`. The call `boot-time` was added in the same release. */
+async function requireEnvFileSupport(native: NativeCore): Promise<void> {
+  await native.call("boot-time", {}).catch((error: unknown) => {
+    if (!isNativeError(error, "invalid")) throw error;
+    throw failure(
+      "failed-precondition",
+      "the running shoal-core is from an earlier release and cannot set variables from secrets; install shoald and shoal-core from the same release",
+    );
+  });
 }

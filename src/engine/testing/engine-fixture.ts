@@ -125,6 +125,7 @@ export class EngineFixture {
         return paths as typeof files;
       },
       writeInMemory: async () => [],
+      readSecretEnv: async () => [],
       sharedMemory: async (id) => `/shm/${id}`,
       closeSharedMemory: async () => {},
       containerDirectory,

@@ -2,16 +2,20 @@
  * Stores containers' secrets and configs on a dedicated tmpfs below the exec root, so that they
  * never reach a disk.
  */
-import { chmod, chown, mkdir, rm, writeFile } from "node:fs/promises";
+import { chmod, chown, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerFile } from "../../engine/containers/records.ts";
 import { mountAt, mountFileSystem } from "../files/mount.ts";
 import { listManagedEntries } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";
 
+const envFileName = "env";
+
 export interface MemoryFiles {
   /** Replaces a container's files, and returns their paths in the same order. */
   write(containerId: string, files: readonly ContainerFile[]): Promise<readonly string[]>;
+  /** Returns the entries of the file without a target, or an empty list if there is none. */
+  readEnv(containerId: string): Promise<readonly string[]>;
   remove(containerId: string): Promise<void>;
   /** Removes the files of all containers that are not in `containerIds`. */
   keepOnly(containerIds: ReadonlySet<string>): Promise<void>;
@@ -42,8 +46,8 @@ export function createMemoryFiles(directory: string): MemoryFiles {
       await rm(containerPath, { recursive: true, force: true });
       await mkdir(containerPath, { mode: 0o700 });
       const paths: string[] = [];
-      for (const [index, { content, uid, gid, mode }] of files.entries()) {
-        const path = join(containerPath, String(index));
+      for (const [index, { target, content, uid, gid, mode }] of files.entries()) {
+        const path = join(containerPath, target === null ? envFileName : String(index));
         await writeFile(path, content, { mode: 0o600 });
         await chown(path, uid, gid);
         // Set the mode last, because chown clears the setuid bits and the umask restricts the
@@ -52,6 +56,15 @@ export function createMemoryFiles(directory: string): MemoryFiles {
         paths.push(path);
       }
       return paths;
+    },
+    async readEnv(containerId) {
+      try {
+        const text = await readFile(join(directory, containerId, envFileName), "utf8");
+        return text.split("\0").slice(0, -1);
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
+        throw error;
+      }
     },
     async remove(containerId) {
       await rm(join(directory, containerId), { recursive: true, force: true });

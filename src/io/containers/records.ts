@@ -104,6 +104,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       });
     },
     writeInMemory: (containerId, files) => memoryFiles.write(containerId, files),
+    readSecretEnv: (containerId) => memoryFiles.readEnv(containerId),
     async sharedMemory(containerId, bytes) {
       if (bytes !== null) await sharedMemory.open(containerId, bytes);
       return sharedMemory.getPath(containerId);

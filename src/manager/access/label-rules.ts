@@ -41,6 +41,8 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   scheduleMissed: "free",
   scheduleOverlap: "free",
   scheduleTimeZone: "free",
+  // The label can name only the secrets of its service, which have their own rule.
+  secretEnv: "free",
   sticky: "free",
   volume: "free",
   volumeStandby: "free",

@@ -6,12 +6,21 @@ import { readTaskApiAccess } from "../../model/task-api.ts";
 import type { View } from "../../store/types.ts";
 import { requireLevel } from "../feature-levels.ts";
 
-/** Rejects `shoal.api` while a manager would ignore it, and a new value that names an unknown user. */
-export function checkTaskApi(
+/** Throws if the swarm cannot apply a label of the spec. `before` is null for a new service. */
+export function checkServiceLabels(
   view: View,
-  { labels }: ServiceSpec,
+  spec: ServiceSpec,
   before: ServiceSpec | null,
 ): void {
+  const { secretEnv } = shoalLabels;
+  if (readLabel(secretEnv, spec.labels) !== null) {
+    requireLevel(view, secretEnv.level, `the label ${secretEnv.key}`);
+  }
+  checkTaskApi(view, spec, before);
+}
+
+/** Rejects `shoal.api` while a manager would ignore it, and a new value that names an unknown user. */
+function checkTaskApi(view: View, { labels }: ServiceSpec, before: ServiceSpec | null): void {
   const { api } = shoalLabels;
   const access = readTaskApiAccess(labels);
   if (access === null) return;

@@ -27,7 +27,7 @@ import { checkServicePolicy } from "../network-policy/checks.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
 import { checkFiles } from "./secrets.ts";
-import { checkTaskApi } from "./service-labels.ts";
+import { checkServiceLabels } from "./service-labels.ts";
 import { planEndpoint } from "./service-ports.ts";
 import { checkVolumeDeclarations } from "./volumes.ts";
 
@@ -58,7 +58,7 @@ export function createService(
   checkVolumeDeclarations(view, spec, null);
   checkServicePolicy(view, spec, null);
   checkExclusive(view, spec);
-  checkTaskApi(view, spec, null);
+  checkServiceLabels(view, spec, null);
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
   const id = random.id();
@@ -103,7 +103,7 @@ export function updateService(
   checkServicePolicy(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   checkExclusive(view, spec);
-  checkTaskApi(view, spec, service.spec);
+  checkServiceLabels(view, spec, service.spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
   const changes = {
@@ -184,7 +184,7 @@ export function rollBackService(
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
   checkExclusive(view, service.previousSpec);
-  checkTaskApi(view, service.previousSpec, service.spec);
+  checkServiceLabels(view, service.previousSpec, service.spec);
   checkServicePolicy(view, service.previousSpec, service);
   const fileChecks = checkFiles(view, service.previousSpec);
   const { checks } = resolveNetworks(view, service.previousSpec, service.spec);

@@ -15,7 +15,7 @@ import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
 
 /** The service labels that a node applies when it creates a task's container. */
-const containerLabels: readonly LabelDefinition[] = [shoalLabels.api];
+const containerLabels: readonly LabelDefinition[] = [shoalLabels.api, shoalLabels.secretEnv];
 
 /**
  * Returns whether `task` is dirty, which means that it must be replaced to match its service. A
@@ -28,7 +28,7 @@ export function isDirty(task: Task, service: Service, view: View): boolean {
   if (task.specVersion === service.specVersion) return false;
   if (leaseDurationMs(task.serviceLabels) !== leaseDurationMs(service.spec.labels)) return true;
   const isChanged = (label: LabelDefinition) =>
-    readLabel(label, task.serviceLabels) !== readLabel(label, service.spec.labels);
+    !isDeepEqual(readLabel(label, task.serviceLabels), readLabel(label, service.spec.labels));
   if (containerLabels.some(isChanged)) return true;
   const desiredSpec = service.spec.task;
   if (!matchesPorts(task, service.spec, view)) return true;

@@ -82,6 +82,10 @@ pub struct Create {
     pub seccomp: Seccomp,
     #[serde(default)]
     pub health: Option<Healthcheck>,
+    /// The path of a file with NUL-terminated `NAME=value` entries, which the monitor appends to
+    /// `spec.process.env`. It keeps secrets out of this request, which is stored on disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub env_file: Option<String>,
 }
 
 /// How the standard input of a container is connected.

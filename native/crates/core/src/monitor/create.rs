@@ -82,6 +82,7 @@ pub(super) fn create(
     let core = Connection::new(clone_control()?, true);
     let start_waiter = exec.as_ref().map(|_| clone_control()).transpose()?;
     let mut create = read_record(&dir)?;
+    append_env_file(&mut create)?;
     let plan = validate::plan(&mut create)?;
     let health = match &create.health {
         Some(check) => Health::new(check, &plan.spec.process)?,
@@ -194,6 +195,17 @@ fn read_record(dir: &OwnedFd) -> Result<Create, Failure> {
     let read = file::read_at(dir.as_fd(), records::CREATE_FILE);
     serde_json::from_slice(&read.context("reading create.json")?)
         .map_err(|error| Failure::invalid("parsing create.json", error.to_string()))
+}
+
+/// Adds the variables of `env_file` to the process. Health checks inherit them.
+fn append_env_file(create: &mut Create) -> Result<(), Failure> {
+    let Some(path) = &create.env_file else {
+        return Ok(());
+    };
+    let text = std::fs::read_to_string(path).context(format_args!("reading envFile {path:?}"))?;
+    let entries = text.split_terminator('\0').map(str::to_owned);
+    create.spec.process.env.extend(entries);
+    Ok(())
 }
 
 /// Receives the root file system that the core has mounted, if any. It always waits for the core's
