@@ -134,6 +134,10 @@ describe("the dashboard", () => {
       "POST /secrets/create",
       "POST /services/:id/update",
       "POST /services/create",
+      "POST /shoal/v1/services/:id/abort",
+      "POST /shoal/v1/services/:id/pause",
+      "POST /shoal/v1/services/:id/promote",
+      "POST /shoal/v1/services/:id/resume",
     ]);
   });
 

@@ -42,6 +42,7 @@ import { nodeRoutes } from "./routes/nodes.ts";
 import { placementRoutes } from "./routes/placement.ts";
 import { pluginRoutes } from "./routes/plugins.ts";
 import { registryRoutes } from "./routes/registry.ts";
+import { rolloutRoutes } from "./routes/rollouts.ts";
 import { secretRoutes } from "./routes/secrets.ts";
 import { serviceRoutes } from "./routes/services.ts";
 import { swarmRoutes } from "./routes/swarm.ts";
@@ -67,6 +68,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   nodeRoutes,
   serviceRoutes,
   placementRoutes,
+  rolloutRoutes,
   managedVolumeRoutes,
   volumeBackupRoutes,
   taskRoutes,

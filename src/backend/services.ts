@@ -1,6 +1,6 @@
 /** The backend contract for services, their tasks and the placement of tasks. */
 import type { Duplex } from "node:stream";
-import type { Service, ServiceSpec } from "../model/service.ts";
+import type { RolloutOperation, Service, ServiceSpec } from "../model/service.ts";
 import type { ServiceHealth } from "../model/service-health.ts";
 import type { Task } from "../model/task.ts";
 import type { LogsQuery, TaskLogLine } from "./logs.ts";
@@ -57,6 +57,8 @@ export interface TaskExplanation {
 export interface ServiceBackend {
   list(): Promise<readonly Service[]>;
   get(reference: string): Promise<Service>;
+  /** Pauses or resumes an update, or promotes or aborts its canaries. */
+  controlRollout(reference: string, operation: RolloutOperation): Promise<void>;
   /** Returns the verdict on one service, or on all if `reference` is null. They are keyed by service ID. */
   health(reference: string | null): Promise<ReadonlyMap<string, ServiceHealth>>;
   /** Returns the task counts, keyed by service ID. */

@@ -103,3 +103,33 @@ export const serviceNames: LabelParser<readonly string[]> = {
     return names.every((name) => /^[\w.-]+$/.test(name)) ? names : undefined;
   },
 };
+
+export const serviceName: LabelParser<string> = {
+  expected: "the name of a service",
+  parse: (value) => (/^[\w.-]+$/.test(value) ? value.toLowerCase() : undefined),
+};
+
+export const percentage: LabelParser<number> = {
+  expected: "a whole percentage from 0% to 100%",
+  parse: (value) => (value.endsWith("%") ? integer(0, 100).parse(value.slice(0, -1)) : undefined),
+};
+
+export interface CanarySize {
+  readonly value: number;
+  /** True if `value` is a percentage of the replicas instead of a number of tasks. */
+  readonly isPercent: boolean;
+}
+
+export const canarySize: LabelParser<CanarySize> = {
+  expected: "a positive number of tasks, or a percentage from 1% to 100%",
+  parse(text) {
+    const isPercent = text.endsWith("%");
+    const value = isPercent ? percentage.parse(text) : integer(1, 100_000).parse(text);
+    return value ? { value, isPercent } : undefined;
+  },
+};
+
+export const manualOrDurationMs: LabelParser<"manual" | number> = {
+  expected: "manual, or a duration such as 10m",
+  parse: (value) => (value === "manual" ? value : durationMs.parse(value)),
+};

@@ -54,6 +54,10 @@ interface LabelValues {
   backupMode: "pause" | "stop" | "live";
   backupSchedule: string;
   build: string | null;
+  canary: parse.CanarySize | null;
+  canaryCheck: string | null;
+  canaryPromote: "manual" | number | null;
+  canaryTraffic: number | null;
   dataWait: number | null;
   dependsOn: string | null;
   devices: string | null;
@@ -141,6 +145,34 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     fallback: null,
     level: secrets,
     isInternal: true,
+  }),
+  canary: label({
+    key: "shoal.canary",
+    targets: ["service"],
+    parser: parse.canarySize,
+    fallback: null,
+    level: featureLevels.delivery,
+  }),
+  canaryCheck: label({
+    key: "shoal.canary.check",
+    targets: ["service"],
+    parser: parse.serviceName,
+    fallback: null,
+    level: featureLevels.delivery,
+  }),
+  canaryPromote: label({
+    key: "shoal.canary.promote",
+    targets: ["service"],
+    parser: parse.manualOrDurationMs,
+    fallback: null,
+    level: featureLevels.delivery,
+  }),
+  canaryTraffic: label({
+    key: "shoal.canary.traffic",
+    targets: ["service"],
+    parser: parse.percentage,
+    fallback: null,
+    level: featureLevels.delivery,
   }),
   dataWait: label({
     key: "shoal.data-wait",

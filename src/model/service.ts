@@ -75,6 +75,39 @@ export interface UpdateStatus {
   readonly message: string;
 }
 
+export type RolloutOperation = "pause" | "resume" | "promote" | "abort";
+export const rolloutOperations: readonly RolloutOperation[] = [
+  "pause",
+  "resume",
+  "promote",
+  "abort",
+];
+
+export type CanaryPhase =
+  /** The canaries are not all running yet. */
+  | "starting"
+  | "holding"
+  /** A rolling update replaces the other tasks, and the canaries serve until it has completed. */
+  | "promoted"
+  /** A full set of canaries receives all traffic, and the old tasks are kept for a short time. */
+  | "switched"
+  /** The old tasks are gone, and the canaries become ordinary tasks. */
+  | "adopting"
+  /** The canaries are stopped, and the previous spec is then restored. */
+  | "aborting";
+
+export interface CanaryState {
+  readonly phase: CanaryPhase;
+  readonly phaseStartedAt: InstantMs;
+  /** The spec of the other tasks. A task that ends during the hold is replaced with it. */
+  readonly stableSpec: ServiceSpec;
+  readonly stableSpecVersion: number;
+  /** The run of the check job that decides on these canaries, once it has been started. */
+  readonly check: { readonly iteration: number; readonly hasPassed: boolean } | null;
+  /** The reason for the phase `aborting`. It is null if the spec itself was changed back. */
+  readonly abortReason: string | null;
+}
+
 /** The current run of a job. */
 export interface JobStatus {
   /** The number of the run, starting at 0. Each task records the iteration that it belongs to. */
@@ -131,6 +164,10 @@ export interface Service extends Stored {
   /** Only leaders of earlier releases read it, when they roll back. */
   readonly previousSpecVersion: number | null;
   readonly updateStatus: UpdateStatus | null;
+  /** Set while an update has canaries. */
+  readonly canary?: CanaryState | null;
+  /** True while a user has paused the update. */
+  readonly isUpdatePaused?: boolean;
   /** Absent if the service is not a job. */
   readonly job?: JobStatus;
   /** Null until the allocator has processed the service. */

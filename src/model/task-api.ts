@@ -1,7 +1,8 @@
 /** The label `shoal.api`, which gives a service's tasks a Docker socket with limited rights. */
 import type { InstantMs } from "../lib/clock.ts";
+import { canaryShare } from "./canary.ts";
 import { invalidLabel, readLabel, shoalLabels } from "./labels.ts";
-import type { ServiceSpec } from "./service.ts";
+import type { Service, ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 import type { Task } from "./task.ts";
 import type { User } from "./user.ts";
@@ -42,9 +43,15 @@ export function readTaskApiAccess(labels: Labels): TaskApiAccess | null {
 }
 
 /** Returns the tasks that a caller with `shoal.api=discover` sees. Proxies send traffic to them. */
-export function selectDiscoverableTasks(tasks: readonly Task[]): readonly Task[] {
+export function selectDiscoverableTasks(
+  tasks: readonly Task[],
+  services: readonly Service[],
+): readonly Task[] {
+  const shares = new Map(services.map((service) => [service.id, canaryShare(service)]));
   // The attachments of standalone containers are tasks without a service.
-  return tasks.filter(({ serviceId }) => serviceId !== "");
+  return tasks.filter(
+    ({ serviceId, isCanary }) => serviceId !== "" && shares.get(serviceId) !== (isCanary ? 0 : 100),
+  );
 }
 
 /** Throws ShoalError("invalid") if the spec mounts something else at the path of the socket. */

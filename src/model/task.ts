@@ -291,6 +291,8 @@ export interface Task extends Stored {
   readonly waitsFor: string | null;
   /** The ID of the running task in the same slot that stops once this task is running. */
   readonly replaces?: string;
+  /** True for an additional task that tries the spec of an update. */
+  readonly isCanary?: boolean;
   /** The higher-priority task that preempted this task, if any. */
   readonly madeRoomFor?: { readonly name: string; readonly priority: number };
   /**

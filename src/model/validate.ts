@@ -7,6 +7,7 @@ import { nsPerMs } from "../lib/clock.ts";
 import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
 import { parseCidr, parseIpv4 } from "../lib/ipv4.ts";
 import { isSignal } from "../lib/signals.ts";
+import { validateCanary } from "./canary.ts";
 import { checkClientAddressLabels } from "./client-address.ts";
 import type { ClusterSpec } from "./cluster.ts";
 import { parseConstraints } from "./constraint.ts";
@@ -75,6 +76,7 @@ function validateLabels(spec: ServiceSpec): void {
     validateLabelValues("service", spec.labels);
     validateDependsOn(spec.labels);
     validateExclusive(spec);
+    validateCanary(spec);
     checkClientAddressLabels(spec);
     parseTaskDevices(spec.labels);
     validateTaskApi(spec);

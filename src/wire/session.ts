@@ -221,6 +221,8 @@ export interface ServiceEndpoint {
   }[];
   /** The ports that are published on every node. */
   readonly ingressPorts: readonly IngressPort[];
+  /** The percentage of new connections for canaries. If absent, every task gets an equal share. */
+  readonly canaryShare?: number;
 }
 export interface IngressPort extends PublishedPort {
   /**
@@ -283,6 +285,7 @@ export interface NetworkPeer {
   readonly stack?: string;
   /** True if the peer's service has the label `shoal.allow-from`. */
   readonly hasPolicy?: true;
+  readonly isCanary?: true;
   /** True if a sysctl disables IPv6 on the peer's interface. */
   readonly ipv6Disabled?: true;
 }

@@ -52,6 +52,7 @@ export function fakeCluster(
     services: {
       list: async () => state.services,
       get: async (reference) => service(reference),
+      controlRollout: async () => {},
       health: async () => new Map(),
       counts: async () => new Map([[ids.service, { running: 1, desired: 2, completed: 0 }]]),
       create: async (spec) => {

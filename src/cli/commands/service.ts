@@ -46,6 +46,7 @@ import {
 } from "./common-flags.ts";
 import { forEach } from "./each.ts";
 import { rebalance } from "./rebalance.ts";
+import { rolloutCommands } from "./rollout.ts";
 import { dryRunFlag, showDryRun } from "./trial.ts";
 
 const create: CommandSpec = {
@@ -389,7 +390,20 @@ const explain: CommandSpec = {
 export const serviceGroup: GroupSpec = {
   name: "service",
   summary: "Manage Swarm services",
-  commands: [create, explain, inspect, logs, ls, ps, rebalance, rm, rollback, scale, update],
+  commands: [
+    create,
+    explain,
+    inspect,
+    logs,
+    ls,
+    ps,
+    rebalance,
+    rm,
+    rollback,
+    scale,
+    update,
+    ...rolloutCommands,
+  ].sort((a, b) => (a.name < b.name ? -1 : 1)),
 };
 
 async function getService(cli: Cli, reference: string): Promise<ServiceJson> {

@@ -1,4 +1,5 @@
 /** Computes the progress of a stack's services for `stack deploy --wait`. */
+import { heldMessagePrefix } from "../../model/canary.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 
 export interface ServiceProgress {
@@ -21,6 +22,8 @@ export function computeProgress(service: ServiceJson, tasks: readonly TaskJson[]
   if (updateState === "paused" || updateState.startsWith("rollback_")) {
     return { name, state: "failed", text: message || updateState };
   }
+  // Only an operator can continue a held update, so there is nothing to wait for.
+  if (message.startsWith(heldMessagePrefix)) return { name, state: "done", text: message };
   const { Mode: mode, TaskTemplate: template } = service.Spec;
   const isJob = service.JobStatus !== undefined;
   const mayComplete =

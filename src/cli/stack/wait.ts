@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
+import { heldMessagePrefix } from "../../model/canary.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import { stackLabel } from "../../specs/stack/stack.ts";
 import { type Cli, printLine } from "../cli.ts";
@@ -39,7 +40,8 @@ export async function waitForStack(
     const pending = progress.filter(({ state }) => state === "open");
     convergedAt = pending.length > 0 ? null : (convergedAt ?? cli.now());
     if (convergedAt !== null && cli.now() - convergedAt >= stableMs) {
-      if (!quiet) printLine(cli, `Stack ${stack} converged`);
+      const isHeld = progress.some(({ text }) => text.startsWith(heldMessagePrefix));
+      if (!quiet) printLine(cli, `Stack ${stack} ${isHeld ? "has a held update" : "converged"}`);
       return;
     }
     if (cli.now() >= deadline) {

@@ -31,7 +31,8 @@ export function createSwarmDiscovery(backend: Backend): Backend {
     },
     tasks: {
       ...tasks,
-      list: async (serviceId) => limitTasks(selectDiscoverableTasks(await tasks.list(serviceId))),
+      list: async (serviceId) =>
+        limitTasks(selectDiscoverableTasks(await tasks.list(serviceId), await services.list())),
       async upToDate(candidates) {
         // The comparison with the service needs the whole spec.
         const ids = new Set(candidates.map(({ id }) => id));

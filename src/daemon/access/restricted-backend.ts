@@ -82,6 +82,8 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
       return await redactErrors(scope, update);
     },
     remove: async (reference) => redactErrors(scope, services.remove(find(reference).id)),
+    controlRollout: async (reference, operation) =>
+      redactErrors(scope, services.controlRollout(find(reference).id, operation)),
     async health(reference) {
       const verdicts = await services.health(reference === null ? null : find(reference).id);
       const redact = (error: string) =>

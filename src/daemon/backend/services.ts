@@ -6,6 +6,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps, type Steps } from "../../lib/steps.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
+import { controlRollout } from "../../manager/control/rollouts.ts";
 import { withName } from "../../manager/control/service-name.ts";
 import {
   createService,
@@ -76,6 +77,9 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
         return { ...updated, warnings: collectWarnings(view, spec) };
       });
       return { warnings };
+    },
+    async controlRollout(reference, operation) {
+      await change(reference, (view) => controlRollout(view, reference, operation, clock.now()));
     },
     async remove(reference) {
       await change(reference, (view) => removeService(view, reference));

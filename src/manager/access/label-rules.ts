@@ -13,7 +13,8 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   affinity: "free",
   // The label decides only which clients reach the user's own service.
   allowFrom: "free",
-  antiAffinity: checkAntiAffinity,
+  // Anti-affinity works in both directions, so it would keep the named service off nodes.
+  antiAffinity: (text, context) => requireOwnServices(text, "shoal.anti-affinity", context),
   api: checkTaskApi,
   // A backup secret names a directory of the node, or a server to which the node connects.
   backup: "admin",
@@ -21,6 +22,10 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   backupMode: "admin",
   backupSchedule: "admin",
   build: "admin",
+  canary: "free",
+  canaryCheck: (text, context) => requireOwnServices(text, "shoal.canary.check", context),
+  canaryPromote: "free",
+  canaryTraffic: "free",
   dataWait: "free",
   dependsOn: "free",
   devices: (_text, context) => requireGrant(context, "devices", "use the label shoal.devices"),
@@ -84,8 +89,8 @@ function checkTaskApi(text: string, context: RuleContext): void {
   }
 }
 
-/** Anti-affinity works in both directions, so it would keep the named service off nodes. */
-function checkAntiAffinity(text: string, { user, view, name }: RuleContext): void {
+/** Throws unless every service that a label names belongs to the user's stacks. */
+function requireOwnServices(text: string, key: string, { user, view, name }: RuleContext): void {
   // The parser converts the names to lower case.
   const stacks = user.stacks.map((stack) => stack.toLowerCase());
   for (const other of shoalLabels.antiAffinity.parser.parse(text) ?? []) {
@@ -98,7 +103,7 @@ function checkAntiAffinity(text: string, { user, view, name }: RuleContext): voi
     throw deny(
       user,
       "stack",
-      `name ${other} in the label shoal.anti-affinity of ${name}: it is not a service of the user's stacks (${formatStacks(user)})`,
+      `name ${other} in the label ${key} of ${name}: it is not a service of the user's stacks (${formatStacks(user)})`,
     );
   }
 }

@@ -24,8 +24,10 @@ import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.t
 import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../feature-levels.ts";
 import { checkServicePolicy } from "../network-policy/checks.ts";
+import { isSameTaskSpec } from "../orchestrator/dirty.ts";
 import { rpcError } from "./commit.ts";
 import { lookUp } from "./lookup.ts";
+import { checkCanarySupport } from "./rollouts.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
 import { planEndpoint } from "./service-ports.ts";
@@ -58,6 +60,7 @@ export function createService(
   checkVolumeDeclarations(view, spec, null);
   checkServicePolicy(view, spec, null);
   checkExclusive(view, spec);
+  checkCanarySupport(view, spec);
   checkServiceLabels(view, spec, null);
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
@@ -103,6 +106,7 @@ export function updateService(
   checkServicePolicy(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   checkExclusive(view, spec);
+  checkCanarySupport(view, spec);
   checkServiceLabels(view, spec, service.spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
@@ -112,6 +116,7 @@ export function updateService(
     specVersion: specVersionOfThisWrite,
     ...rollbackTarget(service, now),
     updateStatus: null,
+    ...keepPause(service, resolved),
     renewedAt: null,
     ...nextJobStatus(spec, service, now),
   };
@@ -136,6 +141,13 @@ function rollbackTarget(
 function checkExclusive(view: View, { labels }: ServiceSpec): void {
   const { key, level } = shoalLabels.exclusive;
   if (isExclusive(labels)) requireLevel(view, level, `the label ${key}`);
+}
+
+/** Scaling leaves an update paused, but a new task spec starts an update of its own. */
+function keepPause(service: Service, { task }: ServiceSpec): Pick<Service, "isUpdatePaused"> {
+  return service.isUpdatePaused === true
+    ? { isUpdatePaused: isSameTaskSpec(task, service.spec.task) }
+    : {};
 }
 
 /** Rejects dependency cycles, because the services in one would never start. */
@@ -195,6 +207,7 @@ export function rollBackService(
     previousSpec: service.spec,
     previousSpecVersion: service.specVersion,
     updateStatus: isJob(service.spec) ? null : rollbackStarted(view, now),
+    ...(service.isUpdatePaused === true && { isUpdatePaused: false }),
     renewedAt: null,
     ...nextJobStatus(service.previousSpec, service, now),
   };

@@ -1,6 +1,7 @@
 /** Builds the network peers and service endpoints that are sent to nodes. */
 
 import { parseIpv4 } from "../../lib/ipv4.ts";
+import { canaryShare } from "../../model/canary.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
 import { interfaceSettings } from "../../model/endpoint-options.ts";
 import { expandHostname } from "../../model/expand.ts";
@@ -69,6 +70,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     named: isServing(task),
     ...(stack !== undefined && { stack }),
     ...(allowFrom !== undefined && { hasPolicy: true as const }),
+    ...(task.isCanary === true && { isCanary: true as const }),
     ...(interfaces[index]?.ipv6Disabled && { ipv6Disabled: true as const }),
   }));
   peerCache.set(task, { node, labels, peers });
@@ -144,6 +146,7 @@ export function serviceEndpoint(
   const { endpoint, spec } = service;
   const vips = endpoint?.virtualAddresses.filter(({ networkId }) => networks.has(networkId)) ?? [];
   if (endpoint === null || vips.length === 0) return null;
+  const share = canaryShare(service);
   return {
     key: service.id,
     serviceName: spec.name,
@@ -153,6 +156,7 @@ export function serviceEndpoint(
       aliases: spec.task.networks.find(({ target }) => target === networkId)?.aliases ?? [],
     })),
     ingressPorts: getIngressPorts(service),
+    ...(share !== null && { canaryShare: share }),
   };
 }
 

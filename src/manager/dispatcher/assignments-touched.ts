@@ -1,7 +1,7 @@
 /**
  * Determines which nodes a row change affects, and which parts of their assignments become stale.
  */
-
+import { canaryShare } from "../../model/canary.ts";
 import type { Network } from "../../model/network.ts";
 import { readPolicyLabels } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
@@ -116,7 +116,12 @@ function withPolicyChange(
 function endpointFields(service: Service | null): readonly unknown[] {
   return service === null
     ? []
-    : [service.endpoint, service.spec.task.networks, getIngressPorts(service)];
+    : [
+        service.endpoint,
+        service.spec.task.networks,
+        getIngressPorts(service),
+        canaryShare(service),
+      ];
 }
 
 function touchedByNetwork(before: Network | null, after: Network | null): Touched {
@@ -150,6 +155,7 @@ function isUnchangedForPeers(before: Task | null, after: Task | null): boolean {
   return (
     before.nodeId === after.nodeId &&
     isJsonEqual(before.attachments, after.attachments) &&
+    before.isCanary === after.isCanary &&
     peerPhase(before) === peerPhase(after)
   );
 }

@@ -373,6 +373,7 @@ function isSamePeer(sent: NetworkPeer, current: NetworkPeer): boolean {
       sent.named === current.named &&
       sent.stack === current.stack &&
       sent.hasPolicy === current.hasPolicy &&
+      sent.isCanary === current.isCanary &&
       sent.serviceName === current.serviceName &&
       sent.hostname === current.hostname &&
       sent.containerName === current.containerName &&

@@ -1,6 +1,7 @@
 /** Decides the verdict on a service from its rows. */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
+import { heldMessagePrefix } from "../../model/canary.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
@@ -86,6 +87,15 @@ function judgeService(
   const trouble = findTrouble(name, survey, count, now);
   if (trouble !== null) return trouble;
   if (update?.state === "updating" || update?.state === "rollback_started") {
+    const [message = "", advice] = update.message.split("; run ");
+    if (message.startsWith(heldMessagePrefix)) {
+      return {
+        state: "held",
+        summary: `${message}, ${count}`,
+        advice: advice ? `Run ${advice}.` : null,
+      };
+    }
+    if (service.canary != null) return { state: "updating", summary: `${message}, ${count}` };
     const subject = update.state === "updating" ? "an update" : "a rollback";
     return { state: "updating", summary: `${subject} is in progress, ${count}` };
   }
@@ -97,7 +107,7 @@ function judgeService(
   if (running < wanted) return { state: "starting", summary: count };
   if (wanted === 0) return { state: "stopped", summary: describeIdle(service, survey) };
   const notes = [
-    ...(update?.state === "rollback_completed" ? ["the last update was rolled back"] : []),
+    ...(update?.state === "rollback_completed" ? [describeRollback(update.message)] : []),
     ...(survey.failures > 0 ? [describeFailures(survey, now)] : []),
   ];
   const summary = [count, ...notes].join("; ");
@@ -169,6 +179,10 @@ function describeFailures({ failures, firstFailureAt }: TaskSurvey, now: Instant
   const times = failures === 1 ? "once" : `${failures} times`;
   const minutes = Math.max(1, Math.ceil((now - (firstFailureAt ?? now)) / 60_000));
   return `failed ${times} in ${minutes} min`;
+}
+
+function describeRollback(message: string): string {
+  return message.startsWith("canaries") ? message : "the last update was rolled back";
 }
 
 function describeNextStart(at: InstantMs | null, now: InstantMs): string {

@@ -68,7 +68,8 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
 
 function* currentRun({ id, job }: Service, view: View): Iterable<Task> {
   for (const task of view.table("tasks").by("service", id)) {
-    if (task.jobIteration === job?.iteration && task.desired !== "remove") yield task;
+    const isReplica = task.desired !== "remove" && task.isCanary !== true;
+    if (isReplica && task.jobIteration === job?.iteration) yield task;
   }
 }
 

@@ -13,6 +13,8 @@ export interface ReconcileContext {
   readonly now: InstantMs;
   readonly random: Random;
   readonly builder: DecisionBuilder;
+  /** True while the slots of canaries are reconciled. New tasks are then canaries. */
+  readonly isCanary?: true;
   /** Returns whether a task differs from its service's current spec. */
   isDirty(task: Task): boolean;
 }

@@ -44,6 +44,11 @@ export function isDirty(task: Task, service: Service, view: View): boolean {
   }
 }
 
+/** Returns whether two specs run the same tasks on the same nodes. */
+export function isSameTaskSpec(a: TaskSpec, b: TaskSpec): boolean {
+  return cachedDifference(a, b) === "none";
+}
+
 /** Returns whether the task can serve the ports of `spec` without being replaced. */
 function matchesPorts(task: Task, spec: ServiceSpec, view: View): boolean {
   const hostPorts = spec.ports.filter((port) => port.mode === "host");

@@ -3,8 +3,12 @@
  * one up-to-date task.
  */
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
+import { readCanaryPolicy } from "../../model/canary.ts";
+import type { Task } from "../../model/task.ts";
 import { checkRow } from "../../store/actions.ts";
+import type { View } from "../../store/types.ts";
 import { type Controller, inSteps, noChange } from "../controller.ts";
+import { type OtherSlots, stepCanaries } from "./canary.ts";
 import type { ReconcileContext } from "./context.ts";
 import { saveDataLocations } from "./data-location.ts";
 import { isDirty } from "./dirty.ts";
@@ -35,7 +39,9 @@ export const replicatedController: Controller = {
       builder: new DecisionBuilder(),
       isDirty: (task) => isDirty(task, service, view),
     };
-    const slots = yield* groupBySlot(view.table("tasks").by("service", service.id));
+    const slots = yield* groupBySlot(selectTasks(view, service.id, false));
+    const others = yield* planOtherSlots(context, slots);
+    if (others.kind === "skip") return context.builder.decision();
     const homes = recordHomes(service, slots, view);
     if (homes !== null) return { groups: [[homes]], requeueAt: now };
     const existingSlots = yield* filterInSteps(
@@ -47,8 +53,13 @@ export const replicatedController: Controller = {
       existingSlots.length > replicas ? yield* sortByKeepPriority(existingSlots) : existingSlots;
     const locations = saveDataLocations(service, orderedSlots.slice(replicas), view);
     if (locations !== null) return { groups: [[locations]], requeueAt: now };
-    const keptSlots = yield* scale(context, slots, orderedSlots, replicas);
-    yield* stepSlots(context, keptSlots, () => true);
+    if (others.kind === "keep") {
+      const kept = yield* scale(others.context, slots, orderedSlots, replicas, others.takenNumbers);
+      yield* eachInSteps(kept, (slot) => stepWithoutUpdate(others.context, slot, true));
+    } else {
+      const kept = yield* scale(context, slots, orderedSlots, replicas, others.takenNumbers);
+      yield* stepSlots(context, kept, () => true);
+    }
     return context.builder.decision();
   }),
 };
@@ -65,13 +76,38 @@ export function* stepSlots(
   const plan = yield* planUpdate(context, slots.filter(mayReplace));
   if (!plan.rollsBack) {
     yield* eachInSteps(slots, (slot) => {
-      if (stepSuspended(context, slot)) return;
-      if (plan.slotsToReplace.has(slot)) replaceSlotTasks(context, slot);
-      else if (!stepMove(context, slot)) stepSlot(context, slot, mayReplace(slot));
+      if (!plan.slotsToReplace.has(slot)) stepWithoutUpdate(context, slot, mayReplace(slot));
+      else if (!stepSuspended(context, slot)) replaceSlotTasks(context, slot);
     });
   }
   // Write the service last, because the earlier groups check the version that was read.
   if (plan.service !== null) context.builder.add([plan.service]);
+}
+
+function stepWithoutUpdate(context: ReconcileContext, slot: Slot, mayReplace: boolean): void {
+  if (stepSuspended(context, slot) || stepMove(context, slot)) return;
+  stepSlot(context, slot, mayReplace);
+}
+
+function* selectTasks(view: View, serviceId: string, canaries: boolean): Iterable<Task> {
+  for (const task of view.table("tasks").by("service", serviceId)) {
+    if ((task.isCanary === true) === canaries) yield task;
+  }
+}
+
+/** Reconciles the canaries, if the service has or needs any. */
+function* planOtherSlots(
+  context: ReconcileContext,
+  slots: ReadonlyMap<string, Slot>,
+): Steps<OtherSlots> {
+  const { service, view } = context;
+  // The field is null, and not absent, once the service has had canaries.
+  if (service.canary === undefined && readCanaryPolicy(service.spec) === null) {
+    return { kind: "update", takenNumbers: [] };
+  }
+  const canaries = yield* groupBySlot(selectTasks(view, service.id, true));
+  const byNumber = [...canaries.values()].sort((a, b) => a.number - b.number);
+  return stepCanaries(context, { canaries: byNumber, others: [...slots.values()] });
 }
 
 /**
@@ -83,6 +119,7 @@ function* scale(
   slots: ReadonlyMap<string, Slot>,
   existingSlots: readonly Slot[],
   replicas: number,
+  takenNumbers: readonly number[],
 ): Steps<readonly Slot[]> {
   yield* eachInSteps(existingSlots.slice(replicas), (surplusSlot) =>
     removeSlot(context, surplusSlot),
@@ -94,7 +131,7 @@ function* scale(
 
   const missing = Math.max(0, replicas - existingSlots.length);
   const createCount = Math.min(missing, createsPerDecision(existingSlots.length));
-  const usedNumbers = new Set<number>();
+  const usedNumbers = new Set<number>(takenNumbers);
   yield* eachInSteps(existingSlots, ({ number }) => usedNumbers.add(number));
   yield* eachInSteps(freeSlotNumbers(usedNumbers, createCount), (number) => {
     usedNumbers.add(number);

@@ -100,6 +100,7 @@ export function createSuccessor(
     waitsFor,
     pastFailures: inheritedFailures(slot?.newest ?? null, context),
     data: dataLocation(context.service, target.slot, view),
+    isCanary: context.isCanary,
   } as const;
   return createTask(context.service, task, now, context.random);
 }

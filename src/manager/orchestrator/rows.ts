@@ -39,6 +39,7 @@ export interface NewTask {
   readonly pastFailures?: readonly PastFailure[];
   readonly replaces?: string;
   readonly data?: DataLocation | null;
+  readonly isCanary?: true | undefined;
 }
 
 /**
@@ -52,7 +53,17 @@ function needsAllocator({ spec }: Service): boolean {
 /** Creates a task from the service's current spec. */
 export function createTask(
   service: Service,
-  { slot, nodeId, desired, startNotBefore, waitsFor, pastFailures = [], replaces, data }: NewTask,
+  {
+    slot,
+    nodeId,
+    desired,
+    startNotBefore,
+    waitsFor,
+    pastFailures = [],
+    replaces,
+    data,
+    isCanary,
+  }: NewTask,
   now: InstantMs,
   random: Random,
 ): Action {
@@ -72,6 +83,7 @@ export function createTask(
     ...(replaces === undefined ? {} : { replaces }),
     ...(pastFailures.length === 0 ? {} : { pastFailures }),
     ...(data == null ? {} : { data }),
+    ...(isCanary && { isCanary }),
     status: {
       ...(needsAllocator(service)
         ? { state: "new", message: "created" }

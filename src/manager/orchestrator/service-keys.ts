@@ -49,7 +49,7 @@ export function* serviceIdsByMode(view: View, mode: ServiceMode["kind"]): Iterab
 function isRelevantChange(before: Task | null, after: Task | null, view: View): boolean {
   if (before === null || after === null || before.desired !== after.desired) return true;
   if (isSuspended(before) || isSuspended(after)) return true;
-  if (before.isEvicted !== after.isEvicted) return true;
+  if (before.isEvicted !== after.isEvicted || before.isCanary !== after.isCanary) return true;
   // The task is prepared, but its reason for waiting has not been stored yet.
   const isWaitingToStart = after.desired === "ready" && after.status.state === "ready";
   if (isWaitingToStart && after.status.error === null) return true;

@@ -5,6 +5,7 @@
 
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
+import { heldMessagePrefix } from "../../model/canary.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import {
   type Service,
@@ -33,6 +34,7 @@ export interface UpdatePlan {
   /** True if that write changes the spec, which invalidates all other plans for the service. */
   readonly rollsBack: boolean;
 }
+const progressMessage = "update in progress";
 const emptyPlan: UpdatePlan = { slotsToReplace: new Set(), service: null, rollsBack: false };
 
 /** The state of one slot in the current update. */
@@ -60,6 +62,8 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   const { service, now, builder } = context;
   const status = service.updateStatus;
   if (status?.state === "paused" || status?.state === "rollback_paused") return emptyPlan;
+  const pausePlan = planPause(context);
+  if (pausePlan !== null) return pausePlan;
   if (isInProgress(status) && status.startedAt > now) {
     // The clock was set back. Reset the start time, or new tasks would not count toward this update
     // and all slots would be replaced at once.
@@ -335,7 +339,10 @@ function applyFailureAction(
  * Returns the reason why the service cannot roll back, or null. Tasks cannot run if the previous
  * spec's secrets or configs were removed.
  */
-function rollbackBlocker({ service: { previousSpec }, view }: ReconcileContext): string | null {
+export function rollbackBlocker({
+  service: { previousSpec },
+  view,
+}: ReconcileContext): string | null {
   if (previousSpec === null) return "there is no previous spec to roll back to";
   const { secrets, configs } = previousSpec.task.container;
   const secret = secrets.find(({ id }) => view.table("secrets").get(id) === undefined);
@@ -345,15 +352,37 @@ function rollbackBlocker({ service: { previousSpec }, view }: ReconcileContext):
   return `the previous spec uses ${missing}, which was removed`;
 }
 
-function startUpdate({ service, view, now }: ReconcileContext): Action {
-  const status: UpdateStatus = {
+function startUpdate(context: ReconcileContext): Action {
+  const updateStatus = updateInProgress(context, progressMessage);
+  return updateRow("services", context.service, { updateStatus });
+}
+
+export function updateInProgress({ view, now }: ReconcileContext, message: string): UpdateStatus {
+  return {
     state: "updating",
     startedAt: now,
     startedVersion: view.index,
     completedAt: null,
-    message: "update in progress",
+    message,
   };
-  return updateRow("services", service, { updateStatus: status });
+}
+
+/**
+ * Replaces no task while a user has paused the update. The state stays `updating`, because the
+ * Docker CLI takes `paused` for a failure. Returns null if the update may continue.
+ */
+function planPause(context: ReconcileContext): UpdatePlan | null {
+  const { service } = context;
+  const status = service.updateStatus;
+  const message = `${heldMessagePrefix} by a user; run "shoal service resume ${service.spec.name}"`;
+  const isShownAsPaused = status?.message === message;
+  if (service.isUpdatePaused !== true && !isShownAsPaused) return null;
+  if (service.isUpdatePaused === true && isShownAsPaused) return emptyPlan;
+  const active = status ?? updateInProgress(context, message);
+  const changes = isInProgress(active)
+    ? { updateStatus: { ...active, message: isShownAsPaused ? progressMessage : message } }
+    : { isUpdatePaused: false };
+  return { ...emptyPlan, service: updateRow("services", service, changes) };
 }
 
 function setUpdateState(

@@ -36,6 +36,7 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
   const volumeNotices = volumes.flatMap((volume) => volumeNotice(volume, view) ?? []);
   const reason = [
     state,
+    task.isCanary === true ? "it is a canary" : [],
     describeChoice(task, volumes, nodes),
     taskNotice(task) ?? [],
     volumeNotices.flatMap((notice) => notice.split("; ")).filter((part) => !state.includes(part)),

@@ -132,7 +132,7 @@ function movableTask(view: View, service: Service, slot: Slot, now: InstantMs): 
   if (node?.state !== "ready" || node.spec.availability === "drain") return null;
   if (parseAffinityRules(service.spec.labels).binpack || isSticky(service.spec)) return null;
   // A move starts the replacement first, which an exclusive service does not allow.
-  if (isExclusive(service.spec.labels)) return null;
+  if (isExclusive(service.spec.labels) || service.canary != null) return null;
   if (!isRunning || isDirty(task, service, view) || hasNamedVolume(task)) return null;
   // Do not retry a failed move immediately.
   const failedRecently = slot.tasks.some(

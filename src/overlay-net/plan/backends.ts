@@ -19,6 +19,36 @@ export function backendsByService(
   );
 }
 
+/** The number of entries per task in a weighted list, which keeps the tasks' shares close to equal. */
+const entriesPerTask = 4;
+/** The maximum length of a weighted list. Beyond it, some tasks get no entry. */
+const weightedEntriesMax = 10_000;
+
+/**
+ * Returns the order in which the load balancer uses the backends. With a share for canaries, peers
+ * are repeated, and the canaries' entries are spread evenly, so that any run of connections has
+ * that share.
+ */
+export function orderBackends(
+  peers: readonly NetworkPeer[],
+  canaryShare: number | undefined,
+): readonly NetworkPeer[] {
+  const sorted = peers.toSorted((a, b) => (a.address < b.address ? -1 : 1));
+  if (canaryShare === undefined) return sorted;
+  const canaries = sorted.filter((peer) => peer.isCanary);
+  const others = sorted.filter((peer) => !peer.isCanary);
+  if (canaryShare === 0 || canaries.length === 0) return others;
+  if (canaryShare === 100 || others.length === 0) return canaries;
+  const density = Math.max(canaries.length / canaryShare, others.length / (100 - canaryShare));
+  const length = Math.min(weightedEntriesMax, 100 * Math.ceil(density * entriesPerTask));
+  const canariesBefore = (index: number) => Math.floor((index * canaryShare) / 100);
+  return Array.from({ length }, (_, index) => {
+    const count = canariesBefore(index);
+    const isCanary = canariesBefore(index + 1) > count;
+    return isCanary ? canaries[count % canaries.length] : others[(index - count) % others.length];
+  }).filter((peer) => peer !== undefined);
+}
+
 /** Marks the peers on the nodes in `nodeIds` as suspect. */
 export function markSuspects(
   peers: readonly NetworkPeer[],

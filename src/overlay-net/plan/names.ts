@@ -56,15 +56,18 @@ export function buildOverlayZone(
       }
     }
   }
+  const canaryShares = new Map(endpoints.map(({ key, canaryShare }) => [key, canaryShare]));
   for (const peer of peers) {
     if (!peer.named || peer.networkId !== network.id) continue;
+    const getsTraffic = canaryShares.get(peer.serviceId) !== (peer.isCanary ? 0 : 100);
     const ipv6 = peer.ipv6Disabled ? undefined : deriveIpv6Address(network, peer.address);
     for (const address of listAddresses({ address: peer.address, ipv6 })) {
       containers.add(peer.containerName, address, taskTtlSeconds);
       for (const name of [peer.serviceName, ...peer.aliases]) {
         if (name === "") continue;
         if (!servicesWithVip.has(peer.serviceId)) services.add(name, address, taskTtlSeconds);
-        otherNames.add(`tasks.${name}`, address, taskTtlSeconds);
+        if (getsTraffic) otherNames.add(`tasks.${name}`, address, taskTtlSeconds);
+        if (peer.isCanary) otherNames.add(`canary.${name}`, address, taskTtlSeconds);
       }
       otherNames.add(shortContainerId(peer.taskId), address, taskTtlSeconds);
       otherNames.add(peer.hostname, address, taskTtlSeconds);

@@ -9,7 +9,7 @@ import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { NativeHostBridge, NativeSandbox } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { backendsByService } from "./backends.ts";
+import { backendsByService, orderBackends } from "./backends.ts";
 import type { DesiredPort } from "./desired-port.ts";
 import { type DesiredEncryption, encryptedPort, planEncryption } from "./encryption.ts";
 import { getIngressAddress, isDisjoint } from "./gateway-network.ts";
@@ -458,16 +458,16 @@ function planServices(
 ): DesiredSandbox["services"] {
   const services = new Map<string, readonly string[]>();
   const backendsById = backendsByService(peers);
-  for (const { key, virtualAddresses } of endpoints) {
+  for (const { key, virtualAddresses, canaryShare } of endpoints) {
     for (const item of virtualAddresses) {
       if (item.networkId !== network.id) continue;
-      const backends = (backendsById.get(key) ?? []).map((peer) =>
+      const backends = orderBackends(backendsById.get(key) ?? [], canaryShare).map((peer) =>
         peer.ipv6Disabled ? [peer.address] : dualStackAddresses(network, peer.address),
       );
       for (const [index, address] of dualStackAddresses(network, item.address).entries()) {
         services.set(
           address,
-          backends.flatMap((backendAddresses) => backendAddresses[index] ?? []).sort(),
+          backends.flatMap((backendAddresses) => backendAddresses[index] ?? []),
         );
       }
     }

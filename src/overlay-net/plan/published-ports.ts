@@ -2,7 +2,7 @@
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { NativePort, NativeTarget } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { backendsByService } from "./backends.ts";
+import { backendsByService, orderBackends } from "./backends.ts";
 import type { Egress, NetworkUser } from "./network-user.ts";
 
 export interface DesiredPublication extends NativePort {
@@ -29,13 +29,13 @@ export function publishIngress(
   sandbox: string | undefined,
 ): void {
   const backends = backendsByService(peers);
-  for (const { key, ingressPorts } of endpoints) {
+  for (const { key, ingressPorts, canaryShare } of endpoints) {
     for (const port of ingressPorts) {
       if (port.published === 0 || published.has(portKey(port))) continue;
       const isTarget = (peer: NetworkPeer): boolean =>
         port.clientAddress !== "local" || peer.nodeId === nodeId;
-      const addresses = (backends.get(key) ?? []).filter(isTarget).map((peer) => peer.address);
-      const targets = addresses.sort().map((address) => ({ address, port: port.target }));
+      const ordered = orderBackends((backends.get(key) ?? []).filter(isTarget), canaryShare);
+      const targets = ordered.map(({ address }) => ({ address, port: port.target }));
       const keepsClient = port.clientAddress !== undefined;
       published.set(
         portKey(port),

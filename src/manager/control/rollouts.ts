@@ -1,0 +1,113 @@
+/** The operations with which a user controls an update in progress. Each returns the actions to commit. */
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure, type ShoalError } from "../../lib/errors.ts";
+import { readCanaryPolicy, usesCanaryLabels } from "../../model/canary.ts";
+import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
+import type { RolloutOperation, Service, ServiceSpec } from "../../model/service.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
+import { requireLevel } from "../feature-levels.ts";
+import { enterPhase, promote } from "../orchestrator/canary-hold.ts";
+import { isDirty } from "../orchestrator/dirty.ts";
+import { isLive } from "../orchestrator/slots.ts";
+import { lookUp } from "./lookup.ts";
+
+export function controlRollout(
+  view: View,
+  reference: string,
+  operation: RolloutOperation,
+  now: InstantMs,
+): { readonly group: ActionGroup } {
+  const service = lookUp(view, "services", reference);
+  requireLevel(view, featureLevels.delivery, `shoal service ${operation}`);
+  const decide = { pause, resume, promote: promoteCanaries, abort: abortCanaries }[operation];
+  const refuse = (reason: string) =>
+    failure(
+      "failed-precondition",
+      `cannot ${operation} the update of service ${service.spec.name}: ${reason}`,
+    );
+  return { group: [updateRow("services", service, decide({ service, view, now, refuse }))] };
+}
+
+/** Refuses canaries while a node would treat them as ordinary tasks. */
+export function checkCanarySupport(view: View, { labels }: ServiceSpec): void {
+  if (!usesCanaryLabels(labels)) return;
+  requireLevel(view, featureLevels.delivery, "canaries");
+  for (const node of view.table("nodes").all()) {
+    if (node.state === "down" || !isBelowLevel(node, featureLevels.delivery)) continue;
+    throw failure(
+      "failed-precondition",
+      `node ${node.description?.hostname} runs an earlier release that does not support canaries; upgrade it first`,
+    );
+  }
+}
+
+interface Request {
+  readonly service: Service;
+  readonly view: View;
+  readonly now: InstantMs;
+  readonly refuse: (reason: string) => ShoalError;
+}
+
+function pause({ service, view, refuse }: Request): Partial<Service> {
+  const { updateStatus } = service;
+  const isActive = updateStatus?.state === "updating" || updateStatus?.state === "rollback_started";
+  // The leader may not have begun an update that was just requested.
+  const isAboutToBegin = () =>
+    updateStatus === null &&
+    [...view.table("tasks").by("service", service.id)].some(
+      (task) => isLive(task) && isDirty(task, service, view),
+    );
+  if (service.job !== undefined || !(isActive || isAboutToBegin())) {
+    throw refuse("no update is in progress");
+  }
+  return { isUpdatePaused: true };
+}
+
+/** Also continues an update that a failure has paused. Earlier failures then no longer count. */
+function resume({ service, view, now, refuse }: Request): Partial<Service> {
+  const status = service.updateStatus;
+  if (status?.state !== "paused" && status?.state !== "rollback_paused") {
+    if (service.isUpdatePaused !== true) throw refuse("it is not paused");
+    return { isUpdatePaused: false };
+  }
+  const state = status.state === "paused" ? "updating" : "rollback_started";
+  const restart = { startedAt: now, startedVersion: view.index, message: "update resumed" };
+  return { isUpdatePaused: false, updateStatus: { ...status, ...restart, state } };
+}
+
+function promoteCanaries({ service, now, refuse }: Request): Partial<Service> {
+  const { canary = null, updateStatus, spec } = service;
+  const policy = readCanaryPolicy(spec);
+  if (canary?.phase === "starting" || (canary?.phase === "holding" && updateStatus === null)) {
+    throw refuse("its canaries are not all running yet");
+  }
+  if (canary?.phase !== "holding" || policy === null || updateStatus === null) {
+    throw refuse("it has no canaries that are held");
+  }
+  return {
+    canary: promote(canary, policy, now),
+    isUpdatePaused: false,
+    updateStatus: { ...updateStatus, message: "canaries promoted" },
+  };
+}
+
+function abortCanaries({ service, view, now, refuse }: Request): Partial<Service> {
+  const { canary = null, updateStatus, spec } = service;
+  const hasOldTasks = () =>
+    [...view.table("tasks").by("service", service.id)].some(
+      (task) => isLive(task) && task.isCanary !== true,
+    );
+  const canAbort =
+    canary?.phase === "starting" ||
+    canary?.phase === "holding" ||
+    (canary?.phase === "switched" && hasOldTasks());
+  if (canary === null || !canAbort) {
+    throw refuse(`it has no canaries that are held; run "docker service rollback ${spec.name}"`);
+  }
+  const status = { startedAt: now, startedVersion: view.index, completedAt: null, ...updateStatus };
+  return {
+    canary: enterPhase(canary, "aborting", now, "a user requested it"),
+    updateStatus: { ...status, state: "updating", message: "aborting the canaries" },
+  };
+}

@@ -1,0 +1,127 @@
+/** Decides what happens to canaries that are starting or being held: wait, promote or abort. */
+import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
+import { formatGoDuration } from "../../lib/format-duration.ts";
+import { type CanaryPolicy, heldMessagePrefix } from "../../model/canary.ts";
+import { type CanaryState, isJob, type Service } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
+import { isFailure } from "../../scheduler/node-view.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { Action } from "../../store/types.ts";
+import type { ReconcileContext } from "./context.ts";
+import { progressDeadlineMs } from "./limits.ts";
+import { isInFuture, isLive, type Slot } from "./slots.ts";
+
+/** How often the tasks of a check job are examined. */
+const checkPollMs = 500;
+
+export interface HoldDecision {
+  readonly state: CanaryState;
+  readonly message: string;
+  /** The write that starts the check job. It belongs in the same group as the new state. */
+  readonly startsCheck?: Action;
+}
+
+export function enterPhase(
+  state: CanaryState,
+  phase: CanaryState["phase"],
+  now: InstantMs,
+  abortReason: string | null = null,
+): CanaryState {
+  return { ...state, phase, phaseStartedAt: now, abortReason };
+}
+
+export function promote(state: CanaryState, policy: CanaryPolicy, now: InstantMs): CanaryState {
+  return enterPhase(state, policy.isBlueGreen ? "switched" : "promoted", now);
+}
+
+export function decideHold(
+  context: ReconcileContext,
+  state: CanaryState,
+  policy: CanaryPolicy,
+  slots: readonly Slot[],
+): HoldDecision {
+  const { service, now, builder, isDirty } = context;
+  const current = slots.flatMap(({ tasks }) => tasks).filter((task) => !isDirty(task));
+  const hasExited = (task: Task) => isFailure(task) || task.status.state === "complete";
+  const failed = current.find(hasExited);
+  if (failed !== undefined && service.spec.update?.failureAction !== "continue") {
+    return abort(state, `canary task ${failed.id} has ended (${failed.status.state})`, now);
+  }
+  const running = current.filter((task) => isLive(task) && task.status.state === "running").length;
+  const isClockBack = isInFuture(state.phaseStartedAt, now);
+  if (running < policy.count) {
+    const message = `starting ${countCanaries(policy)}`;
+    if (state.phase !== "starting" || isClockBack) {
+      return { state: { ...enterPhase(state, "starting", now), check: null }, message };
+    }
+    const deadline = after(state.phaseStartedAt, progressDeadlineMs);
+    builder.requeueAt(deadline);
+    return deadline > now
+      ? { state, message }
+      : abort(state, `the canaries did not start within ${formatMs(progressDeadlineMs)}`, now);
+  }
+  const held =
+    state.phase === "holding" && !isClockBack ? state : enterPhase(state, "holding", now);
+  if (policy.checkJob !== null && held.check?.hasPassed !== true) {
+    return decideCheck(context, held, policy.checkJob);
+  }
+  const { promoteAfterMs } = policy;
+  if (promoteAfterMs === null || service.isUpdatePaused === true) {
+    const { name } = service.spec;
+    const advice = `run "shoal service promote ${name}" or "shoal service abort ${name}"`;
+    return { state: held, message: `${heldMessagePrefix} at ${countCanaries(policy)}; ${advice}` };
+  }
+  const promoteAt = after(held.phaseStartedAt, promoteAfterMs);
+  if (promoteAt <= now) return { state: promote(held, policy, now), message: "canaries promoted" };
+  builder.requeueAt(promoteAt);
+  const condition = `after ${formatMs(promoteAfterMs)} without a failure`;
+  return { state: held, message: `observing ${countCanaries(policy)}, to promote ${condition}` };
+}
+
+/** A job that is missing or has not finished is no verdict, so the canaries stay held. */
+function decideCheck(
+  { view, now, builder }: ReconcileContext,
+  state: CanaryState,
+  jobName: string,
+): HoldDecision {
+  builder.requeueAt(after(now, checkPollMs));
+  const [service] = view.table("services").by("name", jobName);
+  if (service?.job === undefined || !isJob(service.spec)) {
+    const message = `${heldMessagePrefix}: its check ${jobName} is not a job, or does not exist`;
+    return { state: state.check === null ? state : { ...state, check: null }, message };
+  }
+  const message = `waiting for the check job ${jobName}`;
+  // A later run has also started after the canaries, so it can decide instead.
+  const { iteration } = service.job;
+  if (state.check === null || iteration < state.check.iteration) {
+    const job = { ...service.job, iteration: iteration + 1, startedAt: now };
+    const check = { iteration: job.iteration, hasPassed: false };
+    const startsCheck = updateRow("services", service, { job });
+    return { state: { ...state, check }, message, startsCheck };
+  }
+  const tasks = [...view.table("tasks").by("service", service.id)].filter(
+    ({ jobIteration }) => jobIteration === iteration,
+  );
+  if (tasks.some(isFailure)) return abort(state, `the check job ${jobName} has failed`, now);
+  if (!hasCompleted(service, tasks)) return { state, message };
+  return { state: { ...state, check: { iteration, hasPassed: true } }, message };
+}
+
+function hasCompleted({ spec: { mode } }: Service, tasks: readonly Task[]): boolean {
+  const completed = tasks.filter(({ status }) => status.state === "complete").length;
+  const needed = mode.kind === "replicated-job" ? mode.totalCompletions : 1;
+  return completed >= Math.max(1, needed) && !tasks.some(isLive);
+}
+
+function abort(state: CanaryState, reason: string, now: InstantMs): HoldDecision {
+  const message = `aborting the canaries: ${reason}`;
+  return { state: enterPhase(state, "aborting", now, reason), message };
+}
+
+function countCanaries({ count }: CanaryPolicy): string {
+  return count === 1 ? "1 canary" : `${count} canaries`;
+}
+
+function formatMs(durationMs: number): string {
+  return formatGoDuration(durationMs * nsPerMs);
+}

@@ -1,0 +1,243 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { ShoalError } from "../../lib/errors.ts";
+import { canaryShare } from "../../model/canary.ts";
+import { currentLevel } from "../../model/feature-level.ts";
+import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
+import type { Labels } from "../../model/stored.ts";
+import type { Task } from "../../model/task.ts";
+import { validateServiceSpec } from "../../model/validate.ts";
+import { controlRollout } from "../control/rollouts.ts";
+import { rollBackService, updateService } from "../control/services.ts";
+import { createClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
+import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { testVolumeMount } from "../testing/volume-fixture.ts";
+import { orchestratorControllers } from "./controllers.ts";
+
+const one = { "shoal.canary": "1", "shoal.canary.traffic": "5%" };
+const blueGreen = { "shoal.canary": "100%", "shoal.canary.traffic": "0%" };
+
+function spec(image: string, labels: Labels, replicas = 3): ServiceSpec {
+  const task = testTaskSpec();
+  const mode = { kind: "replicated", replicas } as const;
+  return testServiceSpec({
+    name: "web",
+    labels,
+    mode,
+    task: { ...task, container: { ...task.container, image } },
+  });
+}
+
+/** Starts three tasks of the image v1, and requests an update to v2. */
+async function startUpdate(labels: Labels, settleMs = 2_000) {
+  const fixture = createClusterFixture(orchestratorControllers);
+  const { store, clock, proposer } = fixture;
+  const version = () => fixture.service("web").meta.version;
+  const describeTask = (task: Task) => `${task.spec.container.image}${task.isCanary ? "*" : ""}`;
+  const cluster = {
+    fixture,
+    /** Returns the images of the serving tasks. A canary is marked with an asterisk. */
+    serving: () =>
+      fixture
+        .running("web")
+        .filter(({ desired }) => desired === "running")
+        .map(describeTask)
+        .sort()
+        .join(" "),
+    status: () => fixture.service("web").updateStatus,
+    update(next: ServiceSpec) {
+      proposer.commit(updateService(store.view(), "web", version(), next, clock.now()).group);
+    },
+    rollBack() {
+      proposer.commit(rollBackService(store.view(), "web", version(), clock.now()).group);
+    },
+    control(operation: RolloutOperation) {
+      proposer.commit(controlRollout(store.view(), "web", operation, clock.now()).group);
+    },
+  };
+  fixture.addNodes("n1", "n2");
+  for (const id of ["n1", "n2"]) {
+    const { description } = fixture.node(id);
+    fixture.setNode(id, {
+      description: description && { ...description, featureLevel: currentLevel },
+    });
+  }
+  fixture.createService("web", spec("v1", labels));
+  await clock.advance(1_000);
+  const originalIds = fixture.running("web").map(({ id }) => id);
+  cluster.update(spec("v2", labels));
+  await clock.advance(settleMs);
+  return { ...cluster, clock, originalIds };
+}
+
+const failing = (image: string) => ({
+  ...healthyPlan,
+  end: (task: Task) =>
+    task.spec.container.image === image ? ({ afterMs: 500, state: "failed" } as const) : null,
+});
+
+test("a canary is held for longer than the deadline of a slot, and is then promoted", async () => {
+  const { serving, status, clock, control, fixture } = await startUpdate(one);
+  await clock.advance(3_600_000);
+  expect([serving(), canaryShare(fixture.service("web"))]).toEqual(["v1 v1 v1 v2*", 5]);
+  expect(status()).toMatchObject({ state: "updating", message: expect.stringContaining("held") });
+  control("promote");
+  await clock.advance(60_000);
+  expect([serving(), status()?.state]).toEqual(["v2 v2 v2", "completed"]);
+});
+
+test.for(["abort", "rollback", "revert"])("%s touches no old task", async (way) => {
+  const { serving, clock, control, fixture, originalIds, rollBack, update } =
+    await startUpdate(one);
+  if (way === "abort") control("abort");
+  else if (way === "rollback") rollBack();
+  else update(spec("v1", one));
+  await clock.advance(60_000);
+  expect(fixture.running("web").map(({ id }) => id)).toEqual(originalIds);
+  expect([serving(), fixture.service("web").spec.task.container.image]).toEqual(["v1 v1 v1", "v1"]);
+});
+
+test("during the hold, new replicas have the old spec and an update replaces only the canary", async () => {
+  const { serving, clock, update, fixture, control } = await startUpdate(one);
+  fixture.setNode("n1", { state: "down" });
+  update(spec("v2", one, 4));
+  await clock.advance(20_000);
+  fixture.setNode("n1", { state: "ready" });
+  await clock.advance(20_000);
+  expect(serving()).toBe("v1 v1 v1 v1 v2*");
+  update(spec("v3", one, 4));
+  await clock.advance(20_000);
+  expect(serving()).toBe("v1 v1 v1 v1 v3*");
+  control("abort");
+  await clock.advance(20_000);
+  expect(serving()).toBe("v1 v1 v1 v1");
+});
+
+test("a time promotes healthy canaries, and a failure aborts them", async () => {
+  const labels = { ...one, "shoal.canary.promote": "10m" };
+  const { serving, clock, update, fixture, status } = await startUpdate(labels);
+  await clock.advance(590_000);
+  expect(serving()).toBe("v1 v1 v1 v2*");
+  await clock.advance(60_000);
+  expect(serving()).toBe("v2 v2 v2");
+  fixture.plan = failing("v3");
+  update(spec("v3", labels));
+  await clock.advance(10_000);
+  expect([serving(), status()?.state]).toEqual(["v2 v2 v2", "rollback_completed"]);
+  expect(status()?.message).toMatch(/^canaries aborted: canary task \w+ has ended \(failed\)$/);
+});
+
+test.for([
+  ["complete", "v2 v2 v2"],
+  ["failed", "v1 v1 v1"],
+] as const)("a check job that ends as %s leaves %s", async ([state, expected]) => {
+  const { serving, clock, fixture, status } = await startUpdate({
+    ...one,
+    "shoal.canary.check": "smoke",
+  });
+  expect(status()?.message).toContain("smoke is not a job, or does not exist");
+  fixture.plan = {
+    ...healthyPlan,
+    end: (task) => (task.serviceId === "smoke" ? { afterMs: 1_000, state } : null),
+  };
+  const mode = { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 1 } as const;
+  fixture.createService("smoke", testServiceSpec({ name: "smoke", mode }));
+  await clock.advance(60_000);
+  expect(serving()).toBe(expected);
+});
+
+test("blue-green switches at once, and keeps the old tasks for 30 seconds", async () => {
+  const { serving, clock, control, fixture, status } = await startUpdate(blueGreen);
+  const canaryIds = fixture
+    .running("web")
+    .filter(({ isCanary }) => isCanary)
+    .map(({ id }) => id);
+  control("promote");
+  await clock.advance(29_000);
+  expect([serving(), canaryShare(fixture.service("web"))]).toEqual(["v1 v1 v1 v2* v2* v2*", 100]);
+  await clock.advance(5_000);
+  expect([serving(), status()?.state]).toEqual(["v2 v2 v2", "completed"]);
+  expect(fixture.running("web").map(({ id }) => id)).toEqual(canaryIds);
+});
+
+test("a paused update replaces no further task until it is resumed", async () => {
+  const { serving, clock, control, update, status } = await startUpdate({}, 30);
+  control("pause");
+  await clock.advance(3_600_000);
+  expect([serving(), status()?.state]).toEqual(["v1 v1 v2", "updating"]);
+  update(spec("v2", {}, 4));
+  await clock.advance(60_000);
+  expect(serving()).toBe("v1 v1 v2 v2");
+  control("resume");
+  await clock.advance(60_000);
+  expect([serving(), status()?.state]).toEqual(["v2 v2 v2 v2", "completed"]);
+  expect(() => control("pause")).toThrow("no update is in progress");
+});
+
+test("after any requests, the service ends with its replicas on its own spec", async () => {
+  const request = fc.constantFrom(
+    "promote",
+    "abort",
+    "pause",
+    "resume",
+    "rollback",
+    "scale",
+    "update",
+    "unlabel",
+  );
+  const steps = fc.array(fc.tuple(request, fc.constantFrom(0, 30, 2_000, 31_000)), {
+    maxLength: 8,
+  });
+  const property = fc.asyncProperty(
+    fc.constantFrom(one, blueGreen),
+    steps,
+    async (labels, list) => {
+      const { fixture, clock, control, update, rollBack, serving } = await startUpdate(labels, 30);
+      const attempt = (work: () => void) => {
+        try {
+          work();
+        } catch (error) {
+          if (!(error instanceof ShoalError)) throw error;
+        }
+      };
+      for (const [index, [name, delayMs]] of list.entries()) {
+        const { spec: current } = fixture.service("web");
+        const mode = { kind: "replicated", replicas: 2 + (index % 3) } as const;
+        attempt(() => {
+          if (name === "rollback") rollBack();
+          else if (name === "scale") update({ ...current, mode });
+          else if (name === "update") update(spec(`v${index + 3}`, labels));
+          else if (name === "unlabel") update({ ...current, labels: {} });
+          else control(name);
+        });
+        await clock.advance(delayMs);
+      }
+      for (const operation of ["resume", "promote", "promote", "promote"] as const) {
+        attempt(() => control(operation));
+        await clock.advance(100_000);
+      }
+      const { spec: final, canary } = fixture.service("web");
+      const replicas = final.mode.kind === "replicated" ? final.mode.replicas : 0;
+      expect(serving()).toBe(Array(replicas).fill(final.task.container.image).join(" "));
+      expect(canary ?? null).toBeNull();
+    },
+  );
+  await fc.assert(property, { numRuns: Number(process.env["CANARY_RUNS"] ?? 60), seed: 1 });
+});
+
+describe("the labels are refused", () => {
+  const base = spec("v1", one);
+  const mounts = [testVolumeMount("db", {})];
+  const port = { name: "", protocol: "tcp", target: 80, published: 80, mode: "host" } as const;
+  test.for<[Partial<ServiceSpec>, string]>([
+    [{ labels: { "shoal.canary.traffic": "5%" } }, "requires shoal.canary"],
+    [{ labels: { "shoal.canary": "0" } }, "expected a positive number"],
+    [{ labels: { ...one, "shoal.exclusive": "wait" } }, "shoal.exclusive does not allow"],
+    [{ mode: { kind: "global" } }, "mode global"],
+    [{ endpointMode: "dnsrr" }, "needs a virtual IP"],
+    [{ ports: [port] }, "host ports"],
+    [{ task: { ...base.task, container: { ...base.task.container, mounts } } }, "volume db"],
+  ])("%# with the reason $1", ([changes, reason]) => {
+    expect(() => validateServiceSpec({ ...base, ...changes })).toThrow(reason);
+  });
+});

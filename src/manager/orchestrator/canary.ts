@@ -1,0 +1,256 @@
+/**
+ * Runs the canaries of an update. They have slots of their own, which do not count as replicas. The
+ * phase is stored in the service's row, so that a new leader continues it.
+ */
+import { after, type InstantMs } from "../../lib/clock.ts";
+import { type CanaryPolicy, readCanaryPolicy } from "../../model/canary.ts";
+import {
+  type CanaryState,
+  type Service,
+  specVersionOfThisWrite,
+  type UpdateStatus,
+} from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
+import { checkRow, updateRow } from "../../store/actions.ts";
+import type { Action } from "../../store/types.ts";
+import { decideHold, enterPhase } from "./canary-hold.ts";
+import type { ReconcileContext } from "./context.ts";
+import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
+import { setDesiredState } from "./rows.ts";
+import { freeSlotNumbers } from "./scale.ts";
+import { isInFuture, type Slot } from "./slots.ts";
+import { stepSuspended } from "./suspension.ts";
+import { replaceSlotTasks, rollbackBlocker, updateInProgress } from "./update.ts";
+
+/** How long the old tasks stay after a blue-green switch, so that a rollback takes effect immediately. */
+const keepOldTasksMs = 30_000;
+
+export interface CanarySlots {
+  readonly canaries: readonly Slot[];
+  readonly others: readonly Slot[];
+}
+
+/** How the service's other slots are reconciled in this pass. */
+export type OtherSlots =
+  /** The pass has written the service's row, or the slots must be left alone. */
+  | { readonly kind: "skip" }
+  /** `takenNumbers` are the numbers of the canaries' slots. */
+  | { readonly kind: "update"; readonly takenNumbers: readonly number[] }
+  /** They keep their spec. */
+  | {
+      readonly kind: "keep";
+      readonly context: ReconcileContext;
+      readonly takenNumbers: readonly number[];
+    };
+
+const skip: OtherSlots = { kind: "skip" };
+const update: OtherSlots = { kind: "update", takenNumbers: [] };
+
+export function stepCanaries(context: ReconcileContext, slots: CanarySlots): OtherSlots {
+  const { service, now } = context;
+  const state = service.canary ?? null;
+  const policy = readCanaryPolicy(service.spec);
+  if (state === null) {
+    removeSlots(context, slots.canaries);
+    const isDue = policy !== null && service.updateStatus === null && !hasTasks(slots.canaries);
+    return isDue ? begin(context, slots.others) : hasTasks(slots.canaries) ? skip : update;
+  }
+  if (state.phase === "aborting") return finishAbort(context, state, slots.canaries);
+  if (state.phase === "adopting") return adopt(context, slots.canaries);
+  if (state.phase === "promoted") return followPromotion(context, state, slots);
+  const oldTasks = slots.others.flatMap(({ live }) => live);
+  const isRolledBack = service.updateStatus?.state.startsWith("rollback") === true;
+  const isReverted = oldTasks.length > 0 && (isRolledBack || !oldTasks.some(context.isDirty));
+  if (isReverted) return write(context, { canary: enterPhase(state, "aborting", now) });
+  if (state.phase === "switched") return followSwitch(context, state, slots);
+  // Without the label, the update continues as an ordinary one.
+  if (policy === null) return write(context, { canary: enterPhase(state, "promoted", now) });
+  return hold(context, state, policy, slots);
+}
+
+/** Starts the canaries if the update would replace a running task. */
+function begin(context: ReconcileContext, others: readonly Slot[]): OtherSlots {
+  const { service, now, isDirty } = context;
+  const stable = others
+    .flatMap(({ live }) => live)
+    .find((task) => task.status.state === "running" && isDirty(task));
+  if (stable === undefined) return update;
+  const canary: CanaryState = {
+    phase: "starting",
+    phaseStartedAt: now,
+    stableSpec: { ...(service.previousSpec ?? service.spec), task: stable.spec },
+    stableSpecVersion: stable.specVersion,
+    check: null,
+    abortReason: null,
+  };
+  return write(context, { canary, updateStatus: updateInProgress(context, "starting canaries") });
+}
+
+function hold(
+  context: ReconcileContext,
+  state: CanaryState,
+  policy: CanaryPolicy,
+  slots: CanarySlots,
+): OtherSlots {
+  const { service } = context;
+  const canaries = slots.canaries.filter((slot) => slot.live.length > 0 || isFinished(slot));
+  const { state: canary, message, startsCheck } = decideHold(context, state, policy, canaries);
+  const status = service.updateStatus;
+  if (canary !== state || status?.message !== message) {
+    // The time of the hold does not count toward the deadlines of the rolling update.
+    const isFresh = status === null || canary.phase === "promoted";
+    const updateStatus = isFresh ? updateInProgress(context, message) : { ...status, message };
+    return write(context, { canary, updateStatus }, startsCheck);
+  }
+  removeSlots(context, canaries.slice(policy.count));
+  const canaryContext = { ...context, isCanary: true } as const;
+  for (const slot of canaries.slice(0, policy.count)) {
+    const tasks = slot.live.length > 0 ? slot.live : slot.tasks.slice(-1);
+    if (stepSuspended(canaryContext, slot)) continue;
+    if (tasks.every(context.isDirty)) replaceSlotTasks(canaryContext, slot);
+    else stepSlot(canaryContext, slot, true);
+  }
+  const taken = new Set([...slots.others, ...slots.canaries].map(({ number }) => number));
+  const added = freeSlotNumbers(taken, Math.max(0, policy.count - canaries.length));
+  for (const slot of added) {
+    const task = createSuccessor(canaryContext, undefined, { slot, nodeId: null }, [], null);
+    context.builder.add([checkRow("services", service), task]);
+  }
+  return keepOthers(context, state, [...slots.canaries.map(({ number }) => number), ...added]);
+}
+
+/** The canaries are removed once the rolling update has ended, or a newer spec has replaced theirs. */
+function followPromotion(
+  context: ReconcileContext,
+  { phaseStartedAt }: CanaryState,
+  { canaries, others }: CanarySlots,
+): OtherSlots {
+  const { service, isDirty } = context;
+  const status = service.updateStatus;
+  const hasOldTasks = others.some(({ live }) => live.some(isDirty));
+  const isOutdated = canaries.some(({ live }) => live.some(isDirty));
+  if (isOutdated || (status === null ? !hasOldTasks : status.state !== "updating")) {
+    return write(context, { canary: null });
+  }
+  // A change such as scaling has reset the status, and must not start the canaries again.
+  if (status === null || status.startedAt < phaseStartedAt) {
+    if (isInFuture(phaseStartedAt, context.now)) return write(context, { canary: null });
+    return write(context, { updateStatus: updateInProgress(context, "canaries promoted") });
+  }
+  for (const slot of canaries) stepSlot({ ...context, isCanary: true }, slot, false);
+  return { kind: "update", takenNumbers: canaries.map(({ number }) => number) };
+}
+
+function followSwitch(
+  context: ReconcileContext,
+  state: CanaryState,
+  { canaries, others }: CanarySlots,
+): OtherSlots {
+  const { now, builder } = context;
+  const removeAt = after(state.phaseStartedAt, keepOldTasksMs);
+  const canaryContext = { ...context, isCanary: true, isDirty: () => false } as const;
+  for (const slot of canaries) {
+    if (!stepSuspended(canaryContext, slot)) stepSlot(canaryContext, slot, true);
+  }
+  if (removeAt > now && !isInFuture(state.phaseStartedAt, now)) {
+    builder.requeueAt(removeAt);
+    return skip;
+  }
+  if (!hasTasks(others)) return write(context, { canary: enterPhase(state, "adopting", now) });
+  removeSlots(context, others);
+  return skip;
+}
+
+function adopt(context: ReconcileContext, canaries: readonly Slot[]): OtherSlots {
+  const { service, now, builder } = context;
+  const tasks = canaries
+    .flatMap((slot) => slot.tasks)
+    .filter(({ desired }) => desired !== "remove");
+  for (const task of tasks) builder.add([updateRow("tasks", task, { isCanary: false })]);
+  builder.requeueAt(now);
+  if (tasks.length > 0) return skip;
+  // Without a status, a newer spec is waiting for its own update.
+  const updateStatus = endUpdate(service.updateStatus, "completed", "update completed", now);
+  return write(context, { canary: null, updateStatus });
+}
+
+/** The spec is restored only after the canaries have left the load balancers. No other task is touched. */
+function finishAbort(
+  context: ReconcileContext,
+  { stableSpec, abortReason }: CanaryState,
+  canaries: readonly Slot[],
+): OtherSlots {
+  const { service, now } = context;
+  if (hasTasks(canaries)) {
+    removeSlots(context, canaries);
+    return skip;
+  }
+  const status = service.updateStatus;
+  // A user has changed the spec since, so it is kept.
+  if (abortReason === null || status?.state !== "updating") return write(context, { canary: null });
+  const message = `canaries aborted: ${abortReason}`;
+  const blocker = rollbackBlocker({
+    ...context,
+    service: { ...service, previousSpec: stableSpec },
+  });
+  if (blocker !== null) {
+    const updateStatus = { ...status, state: "paused", message: `${message}; ${blocker}` } as const;
+    return write(context, { canary: null, updateStatus });
+  }
+  return write(context, {
+    canary: null,
+    isUpdatePaused: false,
+    spec: { ...stableSpec, mode: service.spec.mode },
+    specVersion: specVersionOfThisWrite,
+    previousSpec: null,
+    previousSpecVersion: null,
+    updateStatus: endUpdate(status, "rollback_completed", message, now),
+  });
+}
+
+function keepOthers(
+  context: ReconcileContext,
+  { stableSpec, stableSpecVersion }: CanaryState,
+  takenNumbers: readonly number[],
+): OtherSlots {
+  const { service } = context;
+  const spec = { ...service.spec, task: stableSpec.task };
+  const stable = { ...service, spec, specVersion: stableSpecVersion, updateStatus: null };
+  return {
+    kind: "keep",
+    context: { ...context, service: stable, isDirty: () => false },
+    takenNumbers,
+  };
+}
+
+function endUpdate(
+  status: UpdateStatus | null,
+  state: UpdateStatus["state"],
+  message: string,
+  completedAt: InstantMs,
+): UpdateStatus | null {
+  return status?.state === "updating" ? { ...status, state, message, completedAt } : status;
+}
+
+function write(
+  { service, builder }: ReconcileContext,
+  changes: Partial<Service>,
+  other?: Action,
+): OtherSlots {
+  builder.add([updateRow("services", service, changes), ...(other === undefined ? [] : [other])]);
+  return skip;
+}
+
+function isKept({ desired }: Task): boolean {
+  return desired !== "remove";
+}
+
+function hasTasks(slots: readonly Slot[]): boolean {
+  return slots.some(({ tasks }) => tasks.some(isKept));
+}
+
+function removeSlots({ builder, now }: ReconcileContext, slots: readonly Slot[]): void {
+  for (const { tasks } of slots) {
+    builder.add(tasks.filter(isKept).map((task) => setDesiredState(task, "remove", now)));
+  }
+}

@@ -1,0 +1,87 @@
+/** Canaries are additional tasks with a new spec, which an update starts before it replaces any task. */
+import { isExclusive } from "./exclusive.ts";
+import { invalidLabel, labelText, readLabel, shoalLabels } from "./labels.ts";
+import { isSticky } from "./placement-labels.ts";
+import type { Service, ServiceSpec } from "./service.ts";
+import type { Labels } from "./stored.ts";
+import { localVolumes } from "./task-volumes.ts";
+
+export interface CanaryPolicy {
+  readonly count: number;
+  /** True if there are at least as many canaries as replicas, so that they can take over at once. */
+  readonly isBlueGreen: boolean;
+  /** The time without a failure after which the canaries are promoted, or null for a manual promotion. */
+  readonly promoteAfterMs: number | null;
+  /** The name of the job that must succeed before a promotion, or null. */
+  readonly checkJob: string | null;
+}
+
+/** The status message of an update that waits for an operator begins with this text. */
+export const heldMessagePrefix = "update held";
+
+/** Returns null if the service does not use canaries. */
+export function readCanaryPolicy({ labels, mode }: ServiceSpec): CanaryPolicy | null {
+  const size = readLabel(shoalLabels.canary, labels);
+  if (size === null || mode.kind !== "replicated" || mode.replicas === 0) return null;
+  const wanted = size.isPercent ? Math.ceil((mode.replicas * size.value) / 100) : size.value;
+  const checkJob = readLabel(shoalLabels.canaryCheck, labels);
+  // A check job promotes by itself unless a time or `manual` is set as well.
+  const promote = readLabel(shoalLabels.canaryPromote, labels) ?? (checkJob ? 0 : "manual");
+  return {
+    count: Math.min(wanted, mode.replicas),
+    isBlueGreen: wanted >= mode.replicas,
+    promoteAfterMs: promote === "manual" ? null : promote,
+    checkJob,
+  };
+}
+
+/** Returns the percentage of new connections for the canaries, or null if every task gets an equal share. */
+export function canaryShare({ canary, spec }: Service): number | null {
+  switch (canary?.phase) {
+    case "starting":
+    case "holding":
+      return readLabel(shoalLabels.canaryTraffic, spec.labels);
+    case "switched":
+    case "adopting":
+      return 100;
+    case "aborting":
+      return 0;
+    default:
+      return null;
+  }
+}
+
+export function usesCanaryLabels(labels: Labels): boolean {
+  return findCanaryLabel(labels) !== undefined;
+}
+
+/** Throws ShoalError("invalid") if a service with a canary label cannot run additional tasks. */
+export function validateCanary(spec: ServiceSpec): void {
+  const label = findCanaryLabel(spec.labels);
+  const conflict = label === undefined ? null : findConflict(spec);
+  if (label === undefined || conflict === null) return;
+  throw invalidLabel(label.key, labelText(label, spec.labels) ?? "", conflict);
+}
+
+function findCanaryLabel(labels: Labels) {
+  const { canary, canaryTraffic, canaryPromote, canaryCheck } = shoalLabels;
+  return [canaryTraffic, canaryPromote, canaryCheck, canary].find(
+    (label) => labelText(label, labels) !== undefined,
+  );
+}
+
+function findConflict(spec: ServiceSpec): string | null {
+  const { labels, mode, ports, task, endpointMode } = spec;
+  if (labelText(shoalLabels.canary, labels) === undefined) return "it requires shoal.canary";
+  if (mode.kind !== "replicated") return `a service with the mode ${mode.kind} has no canaries`;
+  const additional = "canaries are additional tasks";
+  if (isExclusive(labels)) return `${additional}, which shoal.exclusive does not allow`;
+  if (isSticky(spec)) return `${additional}, which have no data of a sticky slot`;
+  if (ports.some((port) => port.mode === "host")) return `${additional}, which need the host ports`;
+  const [volume] = localVolumes({ mounts: task.container.mounts.filter((one) => !one.readOnly) });
+  if (volume !== undefined) return `${additional}, which would write to volume ${volume}`;
+  const hasShare = labelText(shoalLabels.canaryTraffic, labels) !== undefined;
+  return hasShare && endpointMode === "dnsrr"
+    ? "a share of the traffic needs a virtual IP, and the endpoint mode is dnsrr"
+    : null;
+}
