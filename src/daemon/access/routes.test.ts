@@ -25,6 +25,8 @@ const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).rou
 /** The allowed requests of users that are audited although they change no row. */
 const auditedReads = /\/(logs|export)$|^GET .*\/archive$/;
 const unauditedPosts = /\/(wait|resize)$|\/exec\/:id\//;
+/** These pass the access check and then fail, because the fixture has no update in progress. */
+const needsUpdate = /services\/:id\/(resume|promote|abort)$/;
 
 let fixture: AccessFixture;
 beforeAll(async () => {
@@ -100,6 +102,9 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
         expect([status, results], `${name}: ${text}`).toEqual([expected, [`${role} denied`]]);
         expect([fixture.store.digest(), fixture.state.calls.length], name).toEqual([rows, calls]);
         if (route.method !== "HEAD") expect(text, name).toMatch(/the role \w+|stacks/);
+      } else if (needsUpdate.test(name)) {
+        expect(text, name).toMatch(/cannot \w+ the update of service shop_a/);
+        expect(results, name).toEqual([`${role} failed`]);
       } else {
         expect(status, `${name}: ${text}`).toBeLessThan(300);
         const isChange = !["GET", "HEAD"].includes(route.method) && !unauditedPosts.test(name);
