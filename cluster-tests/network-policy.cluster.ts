@@ -360,6 +360,27 @@ test("the policy holds while the daemon of the receiving node restarts", {
   await Promise.all([checking, restarting]);
 });
 
+test("a daemon that starts without a manager keeps the stored policy", {
+  timeout: timeoutMs,
+}, async () => {
+  const client = await findContainer("edge_proxy", worker);
+  const server = getAddress(await findContainer("shop_web", worker), "shared");
+  const managerPids = await pidsOf(swarm.storage, manager, "shoald");
+  for (const pid of managerPids) process.kill(pid, "SIGSTOP");
+  try {
+    kill(await pidsOf(swarm.storage, worker, "shoald"));
+    await swarm.answers(worker);
+    // Creating a network waits until the daemon has reconciled the kernel's state.
+    await swarm.docker(worker, "network", "create", "local");
+    expect(await check(client, `tcp,${server},80`, `tcp,${server},81`)).toEqual([
+      "allowed",
+      "denied",
+    ]);
+  } finally {
+    for (const pid of managerPids) process.kill(pid, "SIGCONT");
+  }
+});
+
 test.runIf(process.env["POLICY_COST"] === "1")(
   "the cost of a policy",
   { timeout: 170_000 },

@@ -122,6 +122,10 @@ export class NetworkReconciler {
     return this.#assignment.places !== undefined || this.#assignment.networks.length > 0;
   }
 
+  get policyWarnings(): readonly string[] {
+    return this.#policy.warnings;
+  }
+
   /** The reason why `docker_gwbridge` could not be created, or null. */
   get gatewayProblem(): string | null {
     return this.#gatewayProblem;

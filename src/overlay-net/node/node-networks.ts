@@ -94,7 +94,7 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
     },
     applyLocal: (networkId) => reconciler.applyLocal(networkId),
     hostGateway: () => hostGatewayAddress(options.locals(), reconciler.current),
-    warnings: () => layoutWarnings(options.locals(), reconciler),
+    warnings: () => [...layoutWarnings(options.locals(), reconciler), ...reconciler.policyWarnings],
     createTaskNetworks() {
       tasks?.releaseAll();
       tasks = new TaskNetworks(reconciler, users, options.locals);

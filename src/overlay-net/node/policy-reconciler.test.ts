@@ -66,7 +66,9 @@ test("a task that is no longer assigned keeps its filter", async () => {
 });
 
 test("a filter that failed is reported for its container and sent again", async () => {
-  const { apply } = setUp();
+  const { reconciler, apply } = setUp();
   expect(await apply("api", true)).toEqual(["put guard", "put filter", "failed c1"]);
+  expect(reconciler.warnings).toEqual([expect.stringContaining("applying: refused")]);
   expect(await apply("api")).toEqual(["put filter"]);
+  expect(reconciler.warnings).toEqual([]);
 });

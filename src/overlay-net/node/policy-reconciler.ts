@@ -14,6 +14,8 @@ export class PolicyReconciler {
   /** True if the kernel may have filters that an earlier daemon created. */
   #hasUnknownFilters = false;
 
+  #failures: ReadonlyMap<string, string> = new Map();
+
   constructor(native: NativeCore) {
     this.#native = native;
   }
@@ -27,10 +29,17 @@ export class PolicyReconciler {
     for (const key of this.#applied.keys()) this.#applied.set(key, null);
   }
 
+  /** A warning for `docker info` while the kernel's filters differ from the policy. */
+  get warnings(): readonly string[] {
+    const [reason] = this.#failures.values();
+    return reason === undefined ? [] : [`WARNING: network policy is not fully applied: ${reason}`];
+  }
+
   /** Applies the changed filters. Returns the errors by container ID or sandbox. */
   async apply(input: PolicyInput, state: NetworkState): Promise<ReadonlyMap<string, string>> {
     const desired = new Map(planPolicy(input, state).map((op) => [getKey(op), op]));
     const failures = new Map<string, string>();
+    this.#failures = failures;
     if (desired.size === 0 && this.#applied.size === 0 && !this.#hasUnknownFilters) return failures;
     const removals = new Map(listRemovals(input, state).map((op) => [getKey(op), op]));
     if (this.#hasUnknownFilters) for (const key of removals.keys()) this.#applied.set(key, null);
