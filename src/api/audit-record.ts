@@ -133,9 +133,13 @@ export class AuditRecord {
   }
 
   #findTarget(): Target {
-    const row: { spec?: { name: string; labels?: Labels }; stack?: string; id: string } | null =
-      this.#change?.before ?? this.#change?.after ?? null;
-    if (row?.stack !== undefined) return { name: row.stack, stack: row.stack };
+    const row: {
+      spec?: { name: string; labels?: Labels };
+      stack?: string;
+      host?: string;
+      id: string;
+    } | null = this.#change?.before ?? this.#change?.after ?? null;
+    if (row?.stack !== undefined) return { name: row.host ?? row.stack, stack: row.stack };
     if (row?.spec?.name)
       return { name: row.spec.name, stack: getStack(row.spec.labels ?? {}) ?? "" };
     if (this.#target !== null) return this.#target;

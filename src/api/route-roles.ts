@@ -66,6 +66,7 @@ const routesByRole: Readonly<Record<Exclude<Role, "admin">, readonly string[]>> 
     "DELETE /volumes/:name",
     "GET /distribution/*",
     "POST /auth",
+    "GET /shoal/v1/registry-logins",
     "POST /containers/:id/exec",
     "POST /containers/:id/attach",
     "POST /containers/:id/resize",

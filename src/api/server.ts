@@ -42,6 +42,7 @@ import { nodeRoutes } from "./routes/nodes.ts";
 import { placementRoutes } from "./routes/placement.ts";
 import { pluginRoutes } from "./routes/plugins.ts";
 import { registryRoutes } from "./routes/registry.ts";
+import { registryLoginRoutes } from "./routes/registry-logins.ts";
 import { rolloutRoutes } from "./routes/rollouts.ts";
 import { secretRoutes } from "./routes/secrets.ts";
 import { serviceRoutes } from "./routes/services.ts";
@@ -75,6 +76,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   networkRoutes,
   imageRoutes,
   registryRoutes,
+  registryLoginRoutes,
   buildRoutes,
   containerRoutes,
   containerControlRoutes,

@@ -1,7 +1,9 @@
 /** The backend contracts for users, quotas, the audit log and the access check. */
+
 import type { InstantMs } from "../lib/clock.ts";
 import type { AuditEntry, AuditPage, AuditQuery } from "../model/audit.ts";
 import type { Quota, QuotaLimits, QuotaUsage } from "../model/quota.ts";
+import type { RegistryLogin, RegistryLoginSpec } from "../model/registry-login.ts";
 import type { Stored } from "../model/stored.ts";
 import type { User, UserSpec } from "../model/user.ts";
 import type { Principal, UserCredential } from "./requests.ts";
@@ -38,6 +40,21 @@ export interface QuotaBackend {
   /** Sets the given limits and keeps the others. */
   set(stack: string, limits: Partial<QuotaLimits>): Promise<void>;
   remove(stack: string): Promise<void>;
+}
+
+export interface RegistryLoginBackend {
+  list(): Promise<readonly RegistryLogin[]>;
+  /** Creates or replaces a login. Returns its normalized host. */
+  set(
+    spec: RegistryLoginSpec,
+  ): Promise<{ readonly host: string; readonly warnings: readonly string[] }>;
+  /** `stack` is an empty string for the login of the whole swarm. */
+  remove(host: string, stack: string): Promise<void>;
+  /**
+   * Returns the logins with which the caller may resolve an image. Such a request names no stack, so
+   * they are the logins of the caller's stacks, followed by the swarm's.
+   */
+  findForRegistry(domain: string): Promise<readonly RegistryLoginSpec[]>;
 }
 
 export interface AuditBackend {

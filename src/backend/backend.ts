@@ -3,7 +3,13 @@
  * implements it on top of the engine, worker and manager.
  */
 
-import type { AccessBackend, AuditBackend, QuotaBackend, UserBackend } from "./access.ts";
+import type {
+  AccessBackend,
+  AuditBackend,
+  QuotaBackend,
+  RegistryLoginBackend,
+  UserBackend,
+} from "./access.ts";
 import type { BuildBackend } from "./builds.ts";
 import type { ContainerBackend } from "./containers.ts";
 import type { ImageBackend } from "./images.ts";
@@ -50,6 +56,7 @@ export interface Backend {
   readonly dashboard: DashboardBackend;
   readonly users: UserBackend;
   readonly quotas: QuotaBackend;
+  readonly registryLogins: RegistryLoginBackend;
   readonly audit: AuditBackend;
   readonly access: AccessBackend<Backend>;
 }

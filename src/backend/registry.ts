@@ -1,4 +1,5 @@
 /** The registry section of the backend interface (see backend.ts). */
+
 import type {
   Distribution,
   PullProgress,
@@ -6,6 +7,7 @@ import type {
   RegistryCredentials,
   SearchResult,
 } from "../model/registry.ts";
+import type { RegistryLoginSpec } from "../model/registry-login.ts";
 
 /** Null credentials mean anonymous access. */
 export interface RegistryBackend {
@@ -39,6 +41,7 @@ export interface RegistryBackend {
     name: string,
     credentials: RegistryCredentials | null,
     signal: AbortSignal,
+    findLogins?: (domain: string) => Promise<readonly RegistryLoginSpec[]>,
   ): Promise<Distribution>;
   /**
    * Downloads an HTTP or HTTPS URL through the daemon's proxies. On failure, it rejects with
@@ -50,6 +53,8 @@ export interface RegistryBackend {
    * none.
    */
   login(credentials: RegistryCredentials, signal: AbortSignal): Promise<string>;
+  /** Rejects unless this node can log in with a stored login. */
+  verifyLogin(login: RegistryLoginSpec, signal: AbortSignal): Promise<void>;
   search(
     term: string,
     limit: number,

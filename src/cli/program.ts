@@ -22,6 +22,7 @@ import { imageCommands, imageGroup } from "./commands/image.ts";
 import { networkGroup } from "./commands/network.ts";
 import { nodeGroup } from "./commands/node.ts";
 import { quotaCommands } from "./commands/quota.ts";
+import { registryCommands } from "./commands/registry.ts";
 import { serviceGroup } from "./commands/service.ts";
 import { simulate } from "./commands/simulate.ts";
 import { swarmGroup } from "./commands/swarm.ts";
@@ -87,6 +88,11 @@ const groups: readonly (GroupSpec | LazyGroup)[] = [
   nodeGroup,
   { name: "quota", summary: "Manage the quotas of stacks", commands: quotaCommands },
   raftGroup,
+  {
+    name: "registry",
+    summary: "Manage the registry logins of the swarm",
+    commands: registryCommands,
+  },
   serviceGroup,
   stackGroup,
   swarmGroup,

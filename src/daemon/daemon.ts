@@ -32,6 +32,7 @@ import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import { AccessControl } from "./access/access-backend.ts";
 import { AuditLog } from "./access/audit-log.ts";
+import { serveRegistryLogins } from "./access/registry-logins.ts";
 import { TaskSockets } from "./access/task-sockets.ts";
 import { UserListener } from "./access/user-listener.ts";
 import { openApiSockets } from "./api-sockets.ts";
@@ -195,6 +196,7 @@ async function openNode(
       serveApi(connection, { kind: "task", credential: { kind: "task", nodeId, taskId } }),
     volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
+    registryLogins: (body, { nodeId }) => serveRegistryLogins(swarm, body, nodeId),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
     beforeLeave: () => networks.leaveCluster(),
     onFatal,

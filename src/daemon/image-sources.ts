@@ -1,4 +1,5 @@
 /** Connects the node's image store to its sources: registries, and the managers of its swarm. */
+
 import type { RegistryBackend } from "../backend/registry.ts";
 import { findOnManagers, managersAsPeers } from "../image/distribution/peers.ts";
 import { createTaskImages } from "../image/distribution/task-images.ts";
@@ -13,6 +14,7 @@ import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { AgentOptions } from "../membership/agent-contract.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
+import { fetchRegistryLogins } from "./access/registry-logins.ts";
 import { createRegistryBackend } from "./backend/registry.ts";
 
 export interface ImageSources {
@@ -52,6 +54,7 @@ export function imageSources(
     }),
     forTasks: createTaskImages({
       ...common,
+      logins: (request) => fetchRegistryLogins(swarm(), request),
       peers: (digest, signal) => findPeers(peers, digest, signal),
       named: (name, signal) => names.find(name, platform, signal),
     }),

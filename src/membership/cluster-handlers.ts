@@ -26,6 +26,7 @@ export function createClusterHandlers(options: {
   readonly taskApi: ClusterHandlers["taskApi"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
+  readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly snapshots: ClusterHandlers["snapshots"];
 }): Omit<ClusterHandlers, "access"> {
   function requireManager(): Manager {
@@ -80,6 +81,7 @@ export function createClusterHandlers(options: {
     taskApi: options.taskApi,
     volumeCopy: options.volumeCopy,
     networkCheck: options.networkCheck,
+    registryLogins: options.registryLogins,
     snapshots: options.snapshots,
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {
       const { raft, store } = requireManager();

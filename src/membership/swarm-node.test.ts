@@ -81,6 +81,7 @@ function open(dataRoot: string): SwarmNode {
     taskApi: () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
+    registryLogins: async () => ({ logins: [] }),
     snapshots: async () => [],
     engine: () => {},
     onFatal: (error) => {

@@ -56,6 +56,7 @@ export interface SwarmNodeOptions
   readonly taskApi: ClusterHandlers["taskApi"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
+  readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly snapshots: ClusterHandlers["snapshots"];
   /**
    * Releases the swarm resources of standalone containers while the managers are still reachable.
@@ -141,6 +142,7 @@ class DefaultSwarmNode implements SwarmNode {
         taskApi: options.taskApi,
         volumeCopy: options.volumeCopy,
         networkCheck: options.networkCheck,
+        registryLogins: options.registryLogins,
         snapshots: options.snapshots,
       }),
       changes: this.#changes,

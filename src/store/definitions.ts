@@ -108,6 +108,13 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.quotas,
     name: (row) => row.stack,
   },
+  registryLogins: {
+    noun: "registry login",
+    level: featureLevels.accessControl,
+    feature: "stored registry logins",
+    indexes: tableIndexes.registryLogins,
+    name: (row) => row.host,
+  },
 };
 
 export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];

@@ -137,6 +137,11 @@ export const tableIndexes: TableIndexes = {
       indexValues: ({ certificates }) => certificates.map(({ fingerprint }) => fingerprint),
     },
   },
+  registryLogins: {
+    key: { unique: "stale", indexValues: ({ host, stack }) => [`${host}/${stack}`] },
+    host: { unique: null, indexValues: ({ host }) => [host] },
+    stack: { unique: null, indexValues: ({ stack }) => [`/${stack}`] },
+  },
   quotas: {
     stack: { unique: "stale", indexValues: ({ stack }) => [stack] },
   },

@@ -8,6 +8,7 @@ import type { ManagedVolume } from "../model/managed-volume.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import type { Quota } from "../model/quota.ts";
+import type { RegistryLogin } from "../model/registry-login.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
@@ -26,6 +27,7 @@ export interface Tables {
   volumes: ManagedVolume;
   users: User;
   quotas: Quota;
+  registryLogins: RegistryLogin;
 }
 export type TableName = keyof Tables;
 
@@ -91,6 +93,8 @@ export interface Indexes {
   volumes: "name" | "node" | "state";
   users: "name" | "certificate";
   quotas: "stack";
+  /** `key` is `HOST/STACK` and `stack` is `/STACK`. STACK is empty for the logins of the whole swarm. */
+  registryLogins: "key" | "host" | "stack";
 }
 export interface TableView<T extends TableName> {
   readonly size: number;

@@ -363,6 +363,11 @@ export const clusterPaths = {
    * releases return 404.
    */
   nodeRights: "/shoal/v1/node-rights",
+  /**
+   * POST a LoginsRequest (see registry-logins.ts) to a manager, with any node's certificate. Returns
+   * a LoginsReply. Earlier releases return 404.
+   */
+  registryLogins: "/shoal/v1/registry-logins",
 } as const;
 /** Asks a node to test its connectivity to other nodes. */
 export interface NetworkCheckRequest {

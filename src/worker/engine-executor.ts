@@ -10,6 +10,7 @@ import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
 import { parseTaskDevices } from "../model/task-devices.ts";
+import { getStack } from "../model/user.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
@@ -46,7 +47,12 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       renew: (taskId, deadlineMs, graceMs) =>
         engine.deadlines.renewLease(taskContainerId(taskId), deadlineMs, graceMs),
     },
-    fetch: (task, onProgress, signal) => images.fetch(task.spec.container, onProgress, signal),
+    fetch: (task, onProgress, signal) =>
+      images.fetch(task.spec.container, onProgress, signal, {
+        kind: "task",
+        id: task.id,
+        scope: getStack(task.serviceLabels) ?? "",
+      }),
     async prepare(task, signal) {
       signal.throwIfAborted();
       await engine.check(toContainerRequest(task, noNetworking, () => []));

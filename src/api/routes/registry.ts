@@ -9,6 +9,7 @@ import { writeProgress } from "../convert/progress.ts";
 import { booleanFilter, parseFilters } from "../filters.ts";
 import { clientSignal, sendJson } from "../reply.ts";
 import { getQuery, getRegistryAuth, pathParameter, readJson } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { sendLines } from "../stream-lines.ts";
 
@@ -35,7 +36,10 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
       if (!path.endsWith("/json")) return reply.callNotFound();
       const name = path.slice(0, -"/json".length);
       const signal = clientSignal(request, reply, context.closing);
-      const found = await registry.distribution(name, getCredentials(request), signal);
+      const { registryLogins } = getBackend(request);
+      const found = await registry.distribution(name, getCredentials(request), signal, (domain) =>
+        registryLogins.findForRegistry(domain),
+      );
       return sendJson(reply, {
         Descriptor: found.descriptor,
         Platforms: found.platforms.map(writePlatform),

@@ -2,7 +2,10 @@
 import type { Backend } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 
-export function fakeAccessControl(): Pick<Backend, "users" | "quotas" | "audit" | "access"> {
+export function fakeAccessControl(): Pick<
+  Backend,
+  "users" | "quotas" | "registryLogins" | "audit" | "access"
+> {
   const refuse = (): never => {
     throw failure("not-found", "the fake backend has no users or quotas");
   };
@@ -17,6 +20,12 @@ export function fakeAccessControl(): Pick<Backend, "users" | "quotas" | "audit" 
       revoke: refuse,
     },
     quotas: { list: async () => [], set: refuse, remove: refuse },
+    registryLogins: {
+      list: async () => [],
+      set: refuse,
+      remove: refuse,
+      findForRegistry: async () => [],
+    },
     audit: {
       write: () => {},
       read: async () => ({ Entries: [], Truncated: false, Unreachable: [] }),

@@ -15,6 +15,7 @@ import { runInSlices } from "../../lib/time-slices.ts";
 import {
   checkFile,
   checkNetwork,
+  checkRegistryLogin,
   checkService,
   prepareServiceSpec,
   requireOwnObject,
@@ -54,6 +55,17 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
     secrets: restrictFiles(backend.secrets, "secret", scope),
     configs: restrictFiles(backend.configs, "config", scope),
     managedVolumes: restrictManagedVolumes(backend.managedVolumes, scope),
+    registryLogins: {
+      ...backend.registryLogins,
+      async set(spec) {
+        checkRegistryLogin(user, spec.stack, spec.source);
+        return await backend.registryLogins.set(spec);
+      },
+      async remove(host, stack) {
+        checkRegistryLogin(user, stack, null);
+        await backend.registryLogins.remove(host, stack);
+      },
+    },
     ...restrictNodeObjects(backend, user, view),
   };
 }

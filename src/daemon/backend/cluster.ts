@@ -18,6 +18,7 @@ import { isDirty } from "../../manager/orchestrator/dirty.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
+import { createRegistryLoginBackend } from "../access/registry-logins.ts";
 import type { UserListener } from "../access/user-listener.ts";
 import { createQuotaBackend, createUserBackend } from "../access/users.ts";
 import { simulateLoss } from "./forecast.ts";
@@ -68,6 +69,7 @@ export function createClusterBackend(
   | "configs"
   | "users"
   | "quotas"
+  | "registryLogins"
 > {
   const { swarm, clock, random, logs, localNetworks } = options;
 
@@ -192,6 +194,7 @@ export function createClusterBackend(
     ...secretAndConfigBackends,
     users: createUserBackend({ clock, random, change, view }, options.userListener),
     quotas: createQuotaBackend({ clock, random, change, view }),
+    registryLogins: createRegistryLoginBackend({ clock, random, change, view }, swarm),
   };
 }
 

@@ -1,4 +1,5 @@
 /** Resolves an image name to the digest that a service is pinned to (`GET /distribution`). */
+
 import type { RegistryBackend } from "../../backend/registry.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
 import { isFromRegistry } from "../../image/format/origin.ts";
@@ -7,6 +8,7 @@ import type { RegistryClient } from "../../image/registry-client/client.ts";
 import { inspectDistribution } from "../../image/registry-client/distribution.ts";
 import { UnknownImage } from "../../image/registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
+import { type LoginOptions, tryLogins } from "../../image/registry-client/logins.ts";
 import { type LocalBlobs, Repository } from "../../image/registry-client/repository.ts";
 import { abortable } from "../../image/store/content/abortable.ts";
 import { after, type Clock } from "../../lib/clock.ts";
@@ -15,6 +17,7 @@ import type { Log } from "../../lib/log.ts";
 import type { PinnedImage } from "../../manager/control/pinned-images.ts";
 import type { Image } from "../../model/image.ts";
 import type { Distribution, RegistryCredentials } from "../../model/registry.ts";
+import type { RegistryLoginSpec } from "../../model/registry-login.ts";
 import type { NamedImage } from "../../wire/session.ts";
 
 /** The media type that is reported for an image that no registry has described. */
@@ -48,16 +51,24 @@ export async function resolveImage(
   reference: Reference,
   credentials: RegistryCredentials | null,
   signal: AbortSignal,
+  findLogins: (domain: string) => Promise<readonly RegistryLoginSpec[]> = async () => [],
 ): ReturnType<RegistryBackend["distribution"]> {
   const { client, images, clock, log } = options;
   const { domain, digest, tag } = reference;
   const fallback = await findFallback(options, reference, signal);
   if (fallback?.isIndependent && client.isUnreachable(domain)) return fallback.distribution;
-  const repository = new Repository(client, reference, credentials, images);
+  const logins: LoginOptions = {
+    credentials,
+    findLogins: () => findLogins(domain),
+    openRepository: (candidate) => new Repository(client, reference, candidate, images),
+    signal,
+  };
   const timeoutMs = fallback?.isIndependent ? localLookupMs : lookupMs;
   try {
-    return await withTimeout(clock, timeoutMs, signal, (limitedSignal) =>
-      inspectDistribution(repository, digest ?? tag ?? "", limitedSignal),
+    return await tryLogins(logins, (repository) =>
+      withTimeout(clock, timeoutMs, signal, (limitedSignal) =>
+        inspectDistribution(repository, digest ?? tag ?? "", limitedSignal),
+      ),
     );
   } catch (cause) {
     signal.throwIfAborted();

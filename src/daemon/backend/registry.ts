@@ -1,4 +1,5 @@
 /** The backend operations for registries. Image resolution falls back to the swarm's own images. */
+
 import type { RegistryBackend } from "../../backend/registry.ts";
 import { isDigest } from "../../image/format/content-store.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
@@ -10,9 +11,11 @@ import {
   type Reference,
   withDefaultTag,
 } from "../../image/format/reference.ts";
+import { resolveLogin } from "../../image/registry-client/logins.ts";
 import { PushTarget } from "../../image/registry-client/push-target.ts";
 import { Repository } from "../../image/registry-client/repository.ts";
 import { searchRegistry } from "../../image/registry-client/search.ts";
+import { present } from "../../lib/assert.ts";
 import { failure } from "../../lib/errors.ts";
 import { type ImageResolverOptions, resolveImage } from "./image-resolver.ts";
 
@@ -42,16 +45,21 @@ export function createRegistryBackend(
       const target = new PushTarget(client, reference, credentials);
       yield* images.push(familiarReference(reference), target, signal);
     },
-    distribution: async (name, credentials, signal) =>
+    distribution: async (name, credentials, signal, findLogins) =>
       await resolveImage(
         dependencies,
         withDefaultTag(buildReference(name, null)),
         credentials,
         signal,
+        findLogins,
       ),
     download: async (url, signal) => (await client.downloader.open(url, signal)).body,
     login: (credentials, signal) =>
       client.login(parseRegistryDomain(credentials.serverAddress), credentials, signal),
+    async verifyLogin(login, signal) {
+      const credentials = present(await resolveLogin(login, signal), "valid credentials");
+      await client.login(login.host, credentials, signal);
+    },
     search: (term, limit, credentials, signal) =>
       searchRegistry(client, term, limit, credentials, signal),
   };

@@ -86,6 +86,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "volumes":
     case "users":
     case "quotas":
+    case "registryLogins":
     case "hostedManifests":
     case "clusters":
       return null;

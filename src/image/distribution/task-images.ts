@@ -8,6 +8,8 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Image } from "../../model/image.ts";
 import { readRegistryAuth } from "../../model/registry-auth.ts";
+import type { RegistryLoginSpec } from "../../model/registry-login.ts";
+import type { LoginsRequest } from "../../wire/registry-logins.ts";
 import type { NamedImage } from "../../wire/session.ts";
 import type { ImageStore } from "../format/image-store.ts";
 import { isFromRegistry } from "../format/origin.ts";
@@ -19,9 +21,10 @@ import {
   withDefaultTag,
 } from "../format/reference.ts";
 import type { BlobSource } from "../format/registry.ts";
-import type { TaskImages } from "../format/task-images.ts";
+import type { PullOwner, TaskImages } from "../format/task-images.ts";
 import type { RegistryClient } from "../registry-client/client.ts";
 import { localLookupMs, lookupMs } from "../registry-client/limits.ts";
+import { type LoginOptions, LoginsUnavailable, tryLogins } from "../registry-client/logins.ts";
 import { Repository } from "../registry-client/repository.ts";
 import { abortable } from "../store/content/abortable.ts";
 
@@ -49,6 +52,8 @@ export interface TaskImagesOptions {
   ) => AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
   /** Looks up an image by name on the managers, for this node's platform. */
   readonly named: (name: string, signal: AbortSignal) => Promise<NamedImage | null>;
+  /** Requests the stored registry logins for a pull from the managers. */
+  readonly logins?: (request: LoginsRequest) => Promise<readonly RegistryLoginSpec[]>;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -70,6 +75,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     container: Container,
     report: ReportProgress,
     signal: AbortSignal,
+    owner: PullOwner | undefined,
   ): Promise<"current" | "stale"> {
     const reference = withDefaultTag(parseReference(container.image));
     const name = familiarReference({ ...reference, digest: null, tag: reference.tag });
@@ -87,22 +93,30 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       await fetchFromNodes(options, reference, localImage, report, signal);
       return "current";
     }
-    const credentials = readRegistryAuth(container.registryAuth);
-    const source = new Repository(client, reference, credentials, images);
+    const logins: LoginOptions = {
+      credentials: readRegistryAuth(container.registryAuth),
+      findLogins: () => findLogins(options, container.image, owner, signal),
+      openRepository: (credentials) => new Repository(client, reference, credentials, images),
+      signal,
+    };
     try {
       const manifestTimeoutMs = localImage === null ? null : isLocalOnly ? localLookupMs : lookupMs;
-      await pullFromSource(
-        options,
-        familiarReference(reference),
-        { source, manifestTimeoutMs },
-        report,
-        signal,
+      await tryLogins(logins, (source) =>
+        pullFromSource(
+          options,
+          familiarReference(reference),
+          { source, manifestTimeoutMs },
+          report,
+          signal,
+        ),
       );
       return "current";
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof ShoalError)) throw error;
-      if (error.code === "unavailable") client.markUnreachable(reference.domain);
+      if (error instanceof LoginsUnavailable) {
+        if (localImage === null) throw error;
+      } else if (error.code === "unavailable") client.markUnreachable(reference.domain);
       if (localImage === null) {
         const reason = `registry: ${error.message}; nodes: ${peerError}`;
         throw failure("not-found", `No such image: ${name} (${reason})`, error);
@@ -120,14 +134,14 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
   }
 
   return {
-    async fetch(container, report, signal) {
+    async fetch(container, report, signal, owner) {
       const { image, registryAuth } = container;
       const isPinned = /^[0-9a-f]{64}$|sha256:/.test(image);
       if (isPinned && images.find(image) !== null) return;
       if (/^(?:sha256:)?[0-9a-f]{64}$/.test(image)) {
         throw failure("not-found", `No such image: ${image}`);
       }
-      const key = JSON.stringify([image, registryAuth]);
+      const key = JSON.stringify([image, registryAuth, owner?.scope]);
       for (;;) {
         const isRecentlyChecked =
           clock.now() < after(checkedAt.get(key) ?? (0 as InstantMs), checkValidityMs);
@@ -145,7 +159,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
         if (pullError instanceof ShoalError) throw pullError;
         if (pullError === null && images.find(image) !== null) return;
       }
-      const ownPull = pull(container, report, signal);
+      const ownPull = pull(container, report, signal, owner);
       pullsInFlight.set(key, ownPull);
       try {
         if ((await ownPull) === "current") checkedAt.set(key, clock.now());
@@ -156,6 +170,16 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       }
     },
   };
+}
+
+async function findLogins(
+  { logins }: TaskImagesOptions,
+  image: string,
+  owner: PullOwner | undefined,
+  signal: AbortSignal,
+): Promise<readonly RegistryLoginSpec[]> {
+  if (logins === undefined || owner === undefined) return [];
+  return await abortable(logins({ kind: owner.kind, id: owner.id, image }), signal);
 }
 
 /**

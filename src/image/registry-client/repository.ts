@@ -1,7 +1,7 @@
 /** Pulls manifests and blobs from one repository of a registry. */
 
 import { createHash } from "node:crypto";
-import { failure } from "../../lib/errors.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Descriptor, RegistryCredentials } from "../../model/registry.ts";
 import { type Digest, isDigest } from "../format/content-store.ts";
@@ -36,6 +36,8 @@ export class Repository implements BlobSource {
   /** The remaining endpoints, starting with the one that responded last. */
   #endpoints: readonly Endpoint[] | null = null;
 
+  #wasRefused = false;
+
   /** The tag of `reference` is ignored. */
   constructor(
     client: RegistryClient,
@@ -47,6 +49,11 @@ export class Repository implements BlobSource {
     this.#reference = reference;
     this.#credentials = credentials;
     this.#localBlobs = localBlobs;
+  }
+
+  /** True if the registry or its token server has refused the credentials, or required some. */
+  get wasRefused(): boolean {
+    return this.#wasRefused;
   }
 
   async manifest(reference: string, signal: AbortSignal): Promise<Manifest> {
@@ -162,7 +169,13 @@ export class Repository implements BlobSource {
     const { path } = this.#reference;
     const access = { credentials: this.#credentials, scope: `repository:${path}:pull` };
     const fullRequest = { ...request, path: `/v2/${path}/${request.path}` };
-    const result = await this.#client.send(this.#endpoints, fullRequest, access);
+    const result = await this.#client
+      .send(this.#endpoints, fullRequest, access)
+      .catch((error: unknown) => {
+        this.#wasRefused ||=
+          error instanceof ShoalError && ["unauthorized", "forbidden"].includes(error.code);
+        throw error;
+      });
     this.#endpoints = this.#endpoints.slice(this.#endpoints.indexOf(result.endpoint));
     return result;
   }
@@ -171,6 +184,7 @@ export class Repository implements BlobSource {
   async #requireSuccess(result: EndpointResponse, path: string): Promise<EndpointResponse> {
     const { response, endpoint } = result;
     if (response.status < 400) return result;
+    this.#wasRefused ||= response.status === 401 || response.status === 403;
     const text = await readText(response.body, responseBytesMax, this.#buildUrl(endpoint, path));
     const tag = /^manifests\/(.*)$/.exec(path)?.[1] ?? null;
     const pullError = toPullError(

@@ -14,13 +14,14 @@ import {
   type SecureContext,
 } from "node:tls";
 import { WebSocket } from "ws";
-import { type ErrorCode, errorMessage, failure } from "../../lib/errors.ts";
+import { type ErrorCode, errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Identity } from "../../manager/ca/authority.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { connectTimeoutMs, messageBytesMax, requestTimeoutMs } from "../../wire/limits.ts";
 import type { NodeRights, NodeRightsReply } from "../../wire/node-rights.ts";
+import type { LoginsReply, LoginsRequest } from "../../wire/registry-logins.ts";
 import {
   type AttachmentRequest,
   clusterPaths,
@@ -162,6 +163,28 @@ export async function requestNodeRights(
     return (reply as NodeRightsReply).rights;
   } catch (error) {
     throw failure("unavailable", errorMessage(error), error);
+  }
+}
+
+/** Requests the registry logins for a pull from the manager at `address`. */
+export async function requestRegistryLogins(
+  address: string,
+  identity: TlsIdentity,
+  request: LoginsRequest,
+): Promise<LoginsReply> {
+  const path = clusterPaths.registryLogins;
+  const options = {
+    ...clientOptions(identity, "manager"),
+    ...splitAddress(address),
+    path,
+    method: "POST",
+  };
+  try {
+    return (await requestJson(options, request, `asking ${address}`)) as LoginsReply;
+  } catch (error) {
+    // A swarm has no logins while one of its managers runs an earlier release.
+    if (error instanceof ShoalError && error.code === "not-found") return { logins: [] };
+    throw error;
   }
 }
 

@@ -93,6 +93,7 @@ beforeAll(async () => {
       taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      registryLogins: async () => ({ logins: [] }),
       snapshots: async () => [],
       engine: () => {},
       relay: (socket) => socket.close(),

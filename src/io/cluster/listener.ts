@@ -45,6 +45,8 @@ export interface ClusterHandlers {
   renew(body: unknown, peer: Identity): Promise<unknown>;
   /** Handles network attachment requests for the peer's containers. */
   attachments(body: unknown, peer: Identity): Promise<unknown>;
+  /** Returns the registry logins for an image that the peer has to pull. */
+  registryLogins(body: unknown, peer: Identity): Promise<unknown>;
   /** Tests this node's connectivity to other nodes on behalf of a manager. */
   networkCheck(body: unknown): Promise<unknown>;
   /** Lists the snapshots in a backup repository on behalf of a manager. */
@@ -92,6 +94,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.join]: "nothing",
   [clusterPaths.renew]: "node",
   [clusterPaths.attachments]: "node",
+  [clusterPaths.registryLogins]: "node",
   [clusterPaths.networkCheck]: "manager",
   [clusterPaths.snapshots]: "manager",
   [clusterPaths.session]: "node",
@@ -317,6 +320,9 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.attachments && peer !== null) {
       return reply(response, 200, await handlers.attachments(await readBody(request), peer));
+    }
+    if (path === clusterPaths.registryLogins && peer !== null) {
+      return reply(response, 200, await handlers.registryLogins(await readBody(request), peer));
     }
     if (path === clusterPaths.networkCheck) {
       return reply(response, 200, await handlers.networkCheck(await readBody(request)));

@@ -187,6 +187,7 @@ async function open(
       taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      registryLogins: async () => ({ logins: [] }),
       snapshots: async () => [],
       engine: () => {},
       relay: () => {},

@@ -139,7 +139,8 @@ export class DiskVolumeHost implements VolumeHost {
     }
     await checkSpace(session, true);
     for (const image of assignment.images) {
-      await this.#options.images.fetch(image, () => {}, signal);
+      const { volumeId: id } = assignment;
+      await this.#options.images.fetch(image, () => {}, signal, { kind: "volume", id, scope: id });
     }
     await runLivePasses(session, onProgress);
   }

@@ -7,14 +7,17 @@ import { ShoalError } from "../../lib/errors.ts";
 import { findChangedPaths } from "../../model/changed-paths.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import type { NetworkSpec } from "../../model/network.ts";
+import type { LoginSource } from "../../model/registry-login.ts";
 import type { SecretSpec } from "../../model/secret.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import {
   deny,
+  formatStacks,
   getStack,
   hasRole,
+  ownsStack,
   requireRole,
   stackLabel,
   type UserSpec,
@@ -51,6 +54,12 @@ export function checkActions(user: UserSpec, view: View, group: ActionGroup): vo
 
 function checkAction(user: UserSpec, view: View, action: Action): void {
   if (action.kind === "check") return;
+  if (action.table === "registryLogins") {
+    const login = action.kind === "put" ? action.row : view.table("registryLogins").get(action.id);
+    if (login !== undefined)
+      checkRegistryLogin(user, login.stack, action.kind === "put" ? login.source : null);
+    return;
+  }
   const { table } = action;
   if (table !== "services" && table !== "networks" && table !== "secrets" && table !== "configs") {
     throw deny(user, "role admin", `change ${table}: this requires the role admin`);
@@ -121,6 +130,33 @@ export function checkFile(
 export function checkNewVolume(user: UserSpec, view: View, driver: string, spec: VolumeSpec): void {
   requireRole(user, "deployer", "create a volume");
   checkFields(volumeRules, { ...spec, driver }, checkOwnership(user, view, "volume", null, spec));
+}
+
+/** Checks a change to the registry login of `stack`. `source` is null if the login is removed. */
+export function checkRegistryLogin(
+  user: UserSpec,
+  stack: string,
+  source: LoginSource | null,
+): void {
+  requireRole(user, "deployer", "change a registry login");
+  if (stack === "") {
+    throw deny(
+      user,
+      "role admin",
+      "change a registry login of the whole swarm: this requires the role admin; name one of the user's stacks with --stack",
+    );
+  }
+  if (!ownsStack(user, stack)) {
+    throw deny(
+      user,
+      "stack",
+      `change a registry login outside the user's stacks (${formatStacks(user)})`,
+    );
+  }
+  // A credential helper runs as root, and returns the node's own credentials.
+  if (source?.kind === "program") {
+    throw deny(user, "role admin", "name a credential helper: this requires the role admin");
+  }
 }
 
 /** Checks exec, attach and copy, which give the user all the privileges of the task. */

@@ -23,6 +23,8 @@ const rules: { readonly [T in TableName]?: VisibilityRule<T> } = {
     return ownsStack(user, stack) || isShared(user, "volume", name);
   },
   quotas: (user, { stack }) => ownsStack(user, stack),
+  // The services of every stack use the logins of the whole swarm.
+  registryLogins: (user, { stack }) => stack === "" || ownsStack(user, stack),
 };
 
 export function ownsLabels(user: UserSpec, labels: Labels): boolean {

@@ -98,6 +98,7 @@ export class LoopbackNodes {
       taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      registryLogins: async () => ({ logins: [] }),
       snapshots: async () => [],
       engine: () => {},
       onFatal: (error) => {

@@ -103,6 +103,7 @@ async function listen(store: PeerStore): Promise<string> {
     taskApi: () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
+    registryLogins: async () => ({ logins: [] }),
     snapshots: async () => [],
     engine: () => {},
     relay: () => {},

@@ -1,0 +1,84 @@
+/** Stores registry logins, and selects the ones that a node may receive. */
+import { failure } from "../../lib/errors.ts";
+import type { Random } from "../../lib/random.ts";
+import {
+  describeLoginScope,
+  type RegistryLogin,
+  type RegistryLoginSpec,
+  validateRegistryLogin,
+} from "../../model/registry-login.ts";
+import type { Labels } from "../../model/stored.ts";
+import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { getStack } from "../../model/user.ts";
+import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
+import type { LoginsRequest } from "../../wire/registry-logins.ts";
+import { getTaskLabels } from "../access/visibility.ts";
+
+const stackLoginsMax = 100;
+
+/** Returns the action that creates the login, or replaces the one for the same host and stack. */
+export function setRegistryLogin(view: View, spec: RegistryLoginSpec, random: Random): ActionGroup {
+  validateRegistryLogin(spec);
+  const existing = findLogin(view, spec.host, spec.stack);
+  if (existing !== undefined) return [updateRow("registryLogins", existing, spec)];
+  if ([...view.table("registryLogins").by("stack", `/${spec.stack}`)].length >= stackLoginsMax) {
+    throw failure(
+      "invalid",
+      `${describeLoginScope(spec)} already has ${stackLoginsMax} registry logins; remove one with \`shoal registry logout\``,
+    );
+  }
+  return [insertRow("registryLogins", { id: random.id(), ...spec })];
+}
+
+export function removeRegistryLogin(view: View, host: string, stack: string): ActionGroup {
+  const login = findLogin(view, host, stack);
+  if (login !== undefined) return [removeRow("registryLogins", login)];
+  throw failure("not-found", `${describeLoginScope({ stack })} has no login for registry ${host}`);
+}
+
+/**
+ * Returns the stack's login and then the swarm's login for `host`, which is the registry of the
+ * requested image. Throws "forbidden" unless the rows show that the node has to pull that image.
+ */
+export function selectLoginsForNode(
+  view: View,
+  nodeId: string,
+  request: LoginsRequest,
+  host: string,
+): readonly RegistryLogin[] {
+  const owners = findImageOwners(view, nodeId, request);
+  if (owners.length === 0) {
+    throw failure(
+      "forbidden",
+      `node ${nodeId} has no ${request.kind} for which it has to pull this image`,
+    );
+  }
+  const stacks = new Set([...owners.flatMap((labels) => getStack(labels) || []), ""]);
+  return [...stacks].flatMap((stack) => findLogin(view, host, stack) ?? []);
+}
+
+/** Returns the labels of the services for which the node has to pull the image. */
+function findImageOwners(
+  view: View,
+  nodeId: string,
+  { kind, id, image }: LoginsRequest,
+): readonly Labels[] {
+  if (kind === "task") {
+    const task = view.table("tasks").get(id);
+    if (task?.nodeId !== nodeId || task.serviceId === "") return [];
+    const isPreparing = !isTerminal(task.desired) && isBefore(task.status.state, "starting");
+    return isPreparing && task.spec.container.image === image ? [getTaskLabels(view, task)] : [];
+  }
+  const transfer = view.table("volumes").get(id)?.transfer;
+  if (transfer?.kind !== "move" || transfer.nodeId !== nodeId) return [];
+  return transfer.serviceIds
+    .flatMap((serviceId) => view.table("services").get(serviceId)?.spec ?? [])
+    .filter(({ task }) => task.container.image === image)
+    .map(({ labels }) => labels);
+}
+
+function findLogin(view: View, host: string, stack: string): RegistryLogin | undefined {
+  const [login] = view.table("registryLogins").by("key", `${host}/${stack}`);
+  return login;
+}
