@@ -146,7 +146,7 @@ function toLimitedServiceSpec(spec: ServiceSpec): ServiceSpec {
     ...(spec.hasLegacyNetworks && { hasLegacyNetworks: true }),
     update: null,
     rollback: null,
-    endpointMode: spec.endpointMode,
+    endpointMode: spec.endpointMode ?? "vip",
     ports: spec.ports,
   };
 }

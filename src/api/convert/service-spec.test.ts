@@ -316,3 +316,9 @@ test.each([
 ])("a client library reads back what it sent: %j", (body) => {
   expect(writeServiceSpec(readServiceSpec(body, "service create"), false)).toMatchObject(body);
 });
+
+test("an endpoint spec without a mode, as in a stack's service, is reported with the mode vip", () => {
+  const body = { Name: "a", TaskTemplate: { ContainerSpec: { Image: "a" } }, EndpointSpec: {} };
+  const written = writeServiceSpec(readServiceSpec(body, "service create"), false);
+  expect(written).toHaveProperty("EndpointSpec", { Mode: "vip" });
+});

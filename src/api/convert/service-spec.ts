@@ -158,9 +158,10 @@ function readEndpointSpec(fields: GoJsonReader): Pick<ServiceSpec, "endpointMode
   const ports = endpoint.objects("Ports").map(readPort);
   const mode = endpoint.text("Mode");
   endpoint.rejectUnknownFields();
+  // dockerd reports the default mode too, and Traefik ignores virtual IPs without it.
   const endpointMode =
     mode === ""
-      ? null
+      ? "vip"
       : parseChoice<"vip" | "dnsrr">(
           mode,
           ["vip", "dnsrr"],

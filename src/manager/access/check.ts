@@ -225,7 +225,12 @@ function checkOwnership(
 }
 
 function isOperationalChange(before: ServiceSpec, after: ServiceSpec): boolean {
-  const paths = findChangedPaths(withSortedMounts(before), withSortedMounts(after));
+  // Earlier releases stored no endpoint mode unless the client named one.
+  const normalize = (spec: ServiceSpec) => ({
+    ...withSortedMounts(spec),
+    endpointMode: spec.endpointMode ?? "vip",
+  });
+  const paths = findChangedPaths(normalize(before), normalize(after));
   return paths.every((path) => operationalPaths.includes(path));
 }
 
