@@ -5,6 +5,10 @@
  * (1.5 MiB).
  */
 export const jsonBodyBytesMax: number = 2 * 1024 * 1024;
+/** The maximum size of the request that plans or deploys a whole stack. */
+export const stackBodyBytesMax: number = 32 * 1024 * 1024;
+/** The maximum number of services, networks, secrets or configs in that request. */
+export const stackObjectsMax = 2_000;
 /** The maximum length of a path parameter, in characters. */
 export const pathParameterLengthMax = 4096;
 /** The maximum combined size of the URL and headers. Filters are sent in the URL. */

@@ -83,12 +83,13 @@ export function readJson(request: FastifyRequest): Promise<unknown> {
 export async function readJsonBody(
   headers: IncomingHttpHeaders,
   body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  bytesMax: number = jsonBodyBytesMax,
 ): Promise<unknown> {
   const hasNoBody =
     headers["transfer-encoding"] === undefined && Number(headers["content-length"] ?? 0) === 0;
   const contentType = headers["content-type"] ?? "";
   if (!(hasNoBody && contentType === "")) requireJson(contentType);
-  const text = await readText(body);
+  const text = await readText(body, bytesMax);
   if (text.trim() === "") {
     if (hasNoBody) return null;
     throw failure("invalid", "invalid JSON: got EOF while reading request body");
@@ -112,16 +113,16 @@ function requireJson(contentType: string): void {
   );
 }
 
-async function readText(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<string> {
+async function readText(
+  body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  bytesMax: number,
+): Promise<string> {
   const chunks: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of body) {
     bytes += chunk.length;
-    if (bytes > jsonBodyBytesMax) {
-      throw failure(
-        "invalid",
-        `invalid JSON: the request body is longer than ${jsonBodyBytesMax} bytes`,
-      );
+    if (bytes > bytesMax) {
+      throw failure("invalid", `invalid JSON: the request body is longer than ${bytesMax} bytes`);
     }
     chunks.push(chunk);
   }

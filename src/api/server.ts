@@ -46,6 +46,7 @@ import { registryLoginRoutes } from "./routes/registry-logins.ts";
 import { rolloutRoutes } from "./routes/rollouts.ts";
 import { secretRoutes } from "./routes/secrets.ts";
 import { serviceRoutes } from "./routes/services.ts";
+import { serviceRevisionRoutes, stackRoutes } from "./routes/stacks.ts";
 import { swarmRoutes } from "./routes/swarm.ts";
 import { swarmRecoveryRoutes } from "./routes/swarm-recovery.ts";
 import { systemRoutes } from "./routes/system.ts";
@@ -68,6 +69,8 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   auditRoutes,
   nodeRoutes,
   serviceRoutes,
+  serviceRevisionRoutes,
+  stackRoutes,
   placementRoutes,
   rolloutRoutes,
   managedVolumeRoutes,

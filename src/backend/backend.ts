@@ -25,6 +25,7 @@ import type {
   TaskBackend,
   TaskContainerLocator,
 } from "./services.ts";
+import type { StackBackend } from "./stacks.ts";
 import type { SwarmBackend } from "./swarm.ts";
 import type { DashboardBackend, SystemBackend } from "./system.ts";
 import type { VolumeBackupBackend } from "./volume-backups.ts";
@@ -40,6 +41,7 @@ export interface Backend {
   readonly nodes: NodeBackend;
   readonly services: ServiceBackend;
   readonly placement: PlacementBackend;
+  readonly stacks: StackBackend;
   readonly tasks: TaskBackend;
   readonly networks: NetworkBackend;
   readonly secrets: SecretBackend;

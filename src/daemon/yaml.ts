@@ -3,4 +3,4 @@
  * third-party package.
  */
 export { readLocatedYaml } from "../io/files/located-yaml.ts";
-export { readYaml } from "../io/files/yaml.ts";
+export { readKeyLines, readYaml } from "../io/files/yaml.ts";

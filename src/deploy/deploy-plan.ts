@@ -95,6 +95,23 @@ export function planDeploy(
   return { problems, steps };
 }
 
+/** Returns the body for the manager's routes that plan and deploy a whole stack. */
+export function toStackRequest(
+  stack: DesiredStack,
+  steps: readonly DeployStep[],
+  prune: boolean,
+): object {
+  const listFiles = (kind: SecretOrConfig) =>
+    stack.files.filter((file) => file.kind === kind).map(({ body }) => body);
+  return {
+    Networks: stack.networks.map(({ body }) => body),
+    Secrets: listFiles("secret"),
+    Configs: listFiles("config"),
+    Services: steps.flatMap((step) => (step.kind === "write-service" ? [step.spec] : [])),
+    Prune: prune,
+  };
+}
+
 /** Returns the images whose digests must be looked up before the deployment is planned. */
 export function listImagesToResolve(
   stack: DesiredStack,

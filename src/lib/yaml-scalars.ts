@@ -85,3 +85,15 @@ function parseTimestamp(text: string): YamlTimestamp | null {
     `${date} ${time}${decimals} ${offset} ${offset === "+0000" ? "UTC" : offset}`,
   );
 }
+
+/** The keys of each parsed mapping whose values have Compose's tag `!reset` or `!override`. */
+const mergeTags = new WeakMap<object, ReadonlySet<string>>();
+
+export function setMergeTags(mapping: object, keys: ReadonlySet<string>): void {
+  mergeTags.set(mapping, keys);
+}
+
+/** Returns the keys whose values from earlier files are discarded instead of merged. */
+export function getMergeTags(mapping: object): ReadonlySet<string> {
+  return mergeTags.get(mapping) ?? new Set();
+}

@@ -101,6 +101,20 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.users,
     name: specName,
   },
+  serviceRevisions: {
+    noun: "revision",
+    level: featureLevels.delivery,
+    feature: "revisions",
+    indexes: tableIndexes.serviceRevisions,
+    name: (row) => row.id,
+  },
+  stackRevisions: {
+    noun: "revision",
+    level: featureLevels.delivery,
+    feature: "revisions",
+    indexes: tableIndexes.stackRevisions,
+    name: (row) => row.id,
+  },
   quotas: {
     noun: "quota",
     level: featureLevels.accessControl,

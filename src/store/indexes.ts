@@ -14,6 +14,7 @@ import type { Service } from "../model/service.ts";
 import { slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import { localVolumes } from "../model/task-volumes.ts";
+import { getStack } from "../model/user.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
 export interface IndexDefinition<R> {
@@ -55,6 +56,10 @@ export const tableIndexes: TableIndexes = {
   services: {
     name: { unique: "name-taken", indexValues: (row: Service) => [row.spec.name.toLowerCase()] },
     mode: { unique: null, indexValues: (row: Service) => [row.spec.mode.kind] },
+    stack: {
+      unique: null,
+      indexValues: (row: Service) => [getStack(row.spec.labels) ?? ""].filter(Boolean),
+    },
     // This includes networks on which the service has only a virtual IP.
     network: { unique: null, indexValues: serviceNetworkIds },
     secret: {
@@ -141,6 +146,12 @@ export const tableIndexes: TableIndexes = {
     key: { unique: "stale", indexValues: ({ host, stack }) => [`${host}/${stack}`] },
     host: { unique: null, indexValues: ({ host }) => [host] },
     stack: { unique: null, indexValues: ({ stack }) => [`/${stack}`] },
+  },
+  serviceRevisions: {
+    service: { unique: null, indexValues: ({ serviceId }) => [serviceId] },
+  },
+  stackRevisions: {
+    stack: { unique: null, indexValues: ({ stack }) => [stack] },
   },
   quotas: {
     stack: { unique: "stale", indexValues: ({ stack }) => [stack] },

@@ -9,6 +9,7 @@ import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import type { Quota } from "../model/quota.ts";
 import type { RegistryLogin } from "../model/registry-login.ts";
+import type { ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
@@ -27,6 +28,8 @@ export interface Tables {
   volumes: ManagedVolume;
   users: User;
   quotas: Quota;
+  serviceRevisions: ServiceRevision;
+  stackRevisions: StackRevision;
   registryLogins: RegistryLogin;
 }
 export type TableName = keyof Tables;
@@ -77,6 +80,7 @@ export interface Indexes {
   services:
     | "name"
     | "mode"
+    | "stack"
     | "network"
     | "secret"
     | "config"
@@ -93,6 +97,8 @@ export interface Indexes {
   volumes: "name" | "node" | "state";
   users: "name" | "certificate";
   quotas: "stack";
+  serviceRevisions: "service";
+  stackRevisions: "stack";
   /** `key` is `HOST/STACK` and `stack` is `/STACK`. STACK is empty for the logins of the whole swarm. */
   registryLogins: "key" | "host" | "stack";
 }

@@ -15,6 +15,7 @@ import { fakeImages } from "./fake-images.ts";
 import { fakeManagedVolumes, fakeVolumeBackups } from "./fake-managed-volumes.ts";
 import { fakePlugins } from "./fake-plugins.ts";
 import { fakeRegistry } from "./fake-registry.ts";
+import { fakeStacks } from "./fake-stacks.ts";
 import { type FakeState, ids, now } from "./fake-state.ts";
 
 /** Creates a backend that reads from `state`. Later changes to `state` are visible. */
@@ -40,6 +41,7 @@ export function fakeBackend(state: FakeState): Backend {
     ...fakeAccessControl(),
     managedVolumes: fakeManagedVolumes,
     volumeBackups: fakeVolumeBackups,
+    stacks: fakeStacks,
     dashboard: {
       createSignInLink: async () => "http://192.0.2.1:8080/#link",
       signOutAll: async () => {},

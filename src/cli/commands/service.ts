@@ -46,6 +46,7 @@ import {
 } from "./common-flags.ts";
 import { forEach } from "./each.ts";
 import { rebalance } from "./rebalance.ts";
+import { parseRevisionFlag, restoreServiceRevision, serviceHistory } from "./revisions.ts";
 import { rolloutCommands } from "./rollout.ts";
 import { dryRunFlag, showDryRun } from "./trial.ts";
 
@@ -334,11 +335,17 @@ const rollback: CommandSpec = {
   usage: "[OPTIONS] SERVICE",
   summary: "Revert changes to a service's configuration",
   arguments: [1, 1],
-  flags: [detachFlag, quietFlag("Suppress progress output")],
+  flags: [
+    detachFlag,
+    quietFlag("Suppress progress output"),
+    { name: "to", kind: "string", help: "Revision to restore (see `shoal service history`)" },
+  ],
   run: async ({ cli, args, flags }) => {
     const reference = args[0] ?? "";
+    const revision = parseRevisionFlag(flags);
     const service = await getService(cli, reference);
-    await postUpdate(cli, service, service.Spec, { rollback: "previous" });
+    if (revision === null) await postUpdate(cli, service, service.Spec, { rollback: "previous" });
+    else await restoreServiceRevision(cli, service.ID, revision);
     printLine(cli, reference);
     if (!flags.isEnabled("detach")) await waitForService(cli, service.ID, flags.isEnabled("quiet"));
     return 0;
@@ -393,6 +400,7 @@ export const serviceGroup: GroupSpec = {
   commands: [
     create,
     explain,
+    serviceHistory,
     inspect,
     logs,
     ls,

@@ -3,10 +3,13 @@ import type { FixtureEngine } from "./fixture-engine.ts";
 
 /**
  * Returns the bodies of the POST requests, starting at `startIndex`. They are keyed by path and
- * object name, and empty fields are removed.
+ * object name, and empty fields are removed. The fixture lacks the route that deploys a whole stack,
+ * so the command sends the objects one by one.
  */
 export function recordedWrites({ requests }: FixtureEngine, from = 0): Record<string, unknown> {
-  const writes = requests.slice(from).filter(({ method }) => method === "POST");
+  const writes = requests
+    .slice(from)
+    .filter(({ method, path }) => method === "POST" && !path.startsWith("/shoal/"));
   return Object.fromEntries(
     writes.map(({ path, body }) => [
       `${path} ${(body as { Name: string }).Name}`,

@@ -119,6 +119,7 @@ export class AccessControl implements AccessBackend<Backend> {
     const { clock, createBackend } = this.#options;
     const isAdmin = user.spec.role === "admin";
     const backend = createBackend({
+      user: user.spec,
       isSynchronized: true,
       ...(onCommit && { onCommit }),
       ...(!isAdmin && { restrict: (view: View) => restrictView(view, user.spec) }),

@@ -9,6 +9,7 @@ import type { ManagedVolumeBackend, ManagedVolumeView } from "../../backend/mana
 import type { NetworkBackend } from "../../backend/networks.ts";
 import type { SecretBackend } from "../../backend/secrets.ts";
 import type { ServiceBackend, TaskBackend } from "../../backend/services.ts";
+import type { StackBackend } from "../../backend/stacks.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { mapInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
@@ -50,6 +51,7 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
   return {
     ...backend,
     services: restrictServices(backend.services, scope),
+    stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),
     networks: restrictNetworks(backend.networks, scope),
     secrets: restrictFiles(backend.secrets, "secret", scope),
@@ -118,6 +120,18 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
         }
       })();
     },
+  };
+}
+
+/** The stack backend applies the user's rights itself. This adds the audited error for a hidden service. */
+function restrictServiceRevisions(stacks: StackBackend, scope: Scope): StackBackend {
+  const findId = (reference: string) => findVisible(scope, "services", reference).id;
+  return {
+    ...stacks,
+    planService: async (reference, ...rest) => stacks.planService(findId(reference), ...rest),
+    serviceHistory: async (reference) => stacks.serviceHistory(findId(reference)),
+    rollBackService: async (reference, revision) =>
+      stacks.rollBackService(findId(reference), revision),
   };
 }
 

@@ -24,7 +24,7 @@ const backend = fakeBackend(aFakeState());
 const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).routes.list();
 /** The allowed requests of users that are audited although they change no row. */
 const auditedReads = /\/(logs|export)$|^GET .*\/archive$/;
-const unauditedPosts = /\/(wait|resize)$|\/exec\/:id\//;
+const unauditedPosts = /\/(wait|resize|plan)$|\/exec\/:id\//;
 /** These pass the access check and then fail, because the fixture has no update in progress. */
 const needsUpdate = /services\/:id\/(resume|promote|abort)$/;
 
@@ -47,12 +47,17 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     task: `${stack}task`,
     container: containerIds[stack],
     node: "w1",
+    stack,
     exec: "e".repeat(64),
   };
   const exec = { Cmd: [marker] };
   if (resource === "exec") {
     const creator = stack === "shop" ? user : "root";
     await fixture.call(creator, "POST", `/containers/${containerIds[stack]}/exec`, exec);
+  }
+  const stackBody = { Services: [aServiceBody(stack, "a", stackPorts[stack])] };
+  if (resource === "stack") {
+    await fixture.call("root", "POST", `/shoal/v1/stacks/${stack}/deploy`, stackBody);
   }
   const named = { Name, Labels: { [stackLabel]: stack } };
   const isCreate = path.endsWith("/create");
@@ -65,6 +70,7 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     secret: { ...named, Data: btoa(marker) },
     config: { ...named, Data: btoa(marker) },
     volume: named,
+    stack: path.includes("/rollback") ? {} : stackBody,
     container: exec,
     exec: { Detach: true },
     registry: { username: "a", password: marker, serveraddress: "registry.example" },
@@ -72,7 +78,7 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
   const table =
     resource === "secret" || resource === "config" ? (`${resource}s` as const) : "services";
   const { version } = lookUp(fixture.store.view(), table, `${stack}_a`).meta;
-  const query = `version=${version}&path=/a&stdout=1&h=1&w=1&stream=0&since=0&until=2&verbose=1&all=1`;
+  const query = `version=${version}&path=/a&stdout=1&h=1&w=1&stream=0&since=0&until=2&verbose=1&all=1&to=1`;
   const url = path.replace(/:\w+/g, references[resource] ?? Name).replace("*", "shop/web/json");
   const reach = path.endsWith("/reach") ? `&source=shop_a&target=${Name}` : "";
   return {

@@ -32,6 +32,7 @@ import { createPlacementBackend } from "./placement.ts";
 import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
 import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
+import { createStackBackend } from "./stacks.ts";
 import { createStoreAccess, type RequestHooks } from "./store-access.ts";
 import { createVolumeBackupBackend } from "./volume-backups.ts";
 
@@ -61,6 +62,7 @@ export function createClusterBackend(
   | "nodes"
   | "services"
   | "placement"
+  | "stacks"
   | "managedVolumes"
   | "volumeBackups"
   | "tasks"
@@ -73,7 +75,8 @@ export function createClusterBackend(
 > {
   const { swarm, clock, random, logs, localNetworks } = options;
 
-  const { linearizedState, view, read, change } = createStoreAccess(swarm, options.hooks ?? {});
+  const store = createStoreAccess(swarm, options.hooks ?? {});
+  const { linearizedState, view, read, change } = store;
 
   const swarmBackend: SwarmBackend = {
     init: (request) => swarm.init(request),
@@ -187,6 +190,7 @@ export function createClusterBackend(
     nodes,
     services,
     placement,
+    stacks: createStackBackend({ store, clock, random, localNetworks, networks }),
     managedVolumes: createManagedVolumeBackend({ clock, random, change, read }),
     volumeBackups: createVolumeBackupBackend({ swarm, clock, random, change, view }),
     tasks,

@@ -6,12 +6,20 @@ import { commit } from "../../manager/control/commit.ts";
 import { enforceQuotas } from "../../manager/control/quotas.ts";
 import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../../manager/manager.ts";
+import {
+  recordRevisions,
+  removeEmptyStackHistory,
+} from "../../manager/stacks/service-revisions.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
+import type { RevisionSource } from "../../model/revision.ts";
+import type { UserSpec } from "../../model/user.ts";
 import { readPinned } from "../../store/pinned-reads.ts";
 import type { ActionGroup, Committed, View } from "../../store/types.ts";
 
 /** The hooks through which access control takes part in one request. */
 export interface RequestHooks {
+  /** The user who sent the request. It is absent for a caller with full access. */
+  readonly user?: UserSpec;
   /** True if the store has caught up with the leader since the request arrived. */
   readonly isSynchronized?: boolean;
   /** Returns the view that the request reads. Changes are still computed from all rows. */
@@ -21,7 +29,19 @@ export interface RequestHooks {
   readonly onCommit?: (change: RowChange) => void;
 }
 
+interface Decision {
+  readonly group: ActionGroup;
+  /** Set if the change is a step of a deployment or a rollback. */
+  readonly revisionSource?: Omit<RevisionSource, "user">;
+}
+
 export interface StoreAccess {
+  /** The caller's name, which revisions record. */
+  readonly userName: string;
+  /** The user whose rights limit the request, or null for an admin. */
+  readonly restrictedUser: UserSpec | null;
+  /** Like `read`, but on all rows. The caller must filter the result for `restrictedUser`. */
+  readAll<T>(steps: (view: View) => Steps<T>, signal?: AbortSignal): Promise<T>;
   /** Returns the manager and all rows, including everything that was committed before the call. */
   linearizedState(): Promise<{ readonly manager: Manager; readonly view: View }>;
   /** Returns the rows that the caller may read. */
@@ -32,7 +52,7 @@ export interface StoreAccess {
    * Computes a change from the current view and commits it. Retries if it conflicts with a
    * concurrent write.
    */
-  change<T extends { readonly group: ActionGroup }>(
+  change<T extends Decision>(
     name: string,
     buildActions: (view: View, manager: Manager) => T,
   ): Promise<T>;
@@ -40,14 +60,21 @@ export interface StoreAccess {
 
 export function createStoreAccess(
   swarm: Pick<SwarmNode, "manager">,
-  { isSynchronized = false, restrict = (view) => view, review, onCommit }: RequestHooks,
+  { user, isSynchronized = false, restrict = (view) => view, review, onCommit }: RequestHooks,
 ): StoreAccess {
   const linearize = async (): Promise<Manager> => {
     const manager = swarm.manager();
     if (!isSynchronized) await manager.raft.linearize();
     return manager;
   };
+  const userName = user?.name ?? "root";
   return {
+    userName,
+    restrictedUser: user === undefined || user.role === "admin" ? null : user,
+    async readAll(steps, signal) {
+      const { view, release } = (await linearize()).store.pin();
+      return await runInSlices(steps(view), signal).finally(release);
+    },
     async linearizedState() {
       const manager = await linearize();
       return { manager, view: manager.store.view() };
@@ -62,8 +89,12 @@ export function createStoreAccess(
           const view = manager.store.view();
           const decision = buildActions(view, manager);
           const { group } = decision;
-          const checks = review?.(view, group) ?? [];
-          return { decision, actions: [...checks, ...group, ...enforceQuotas(view, group)] };
+          // The stack backend has checked that the user owns the stack of a revision.
+          const reviewed = group.filter(({ table }) => table !== "stackRevisions");
+          const checks = review?.(view, reviewed) ?? [];
+          const history = updateHistory(view, decision, userName);
+          const actions = [...checks, ...group, ...enforceQuotas(view, group), ...history];
+          return { decision, actions };
         },
         async ({ decision, actions }) => {
           const committed = await commit(swarm.manager().raft, actions, name);
@@ -74,6 +105,13 @@ export function createStoreAccess(
       return decision;
     },
   };
+}
+
+function updateHistory(view: View, { group, revisionSource }: Decision, user: string): ActionGroup {
+  const source = { user, message: "", rollbackTo: null, ...revisionSource };
+  // A deployment may prune all services of a stack before it creates the new ones.
+  const removals = revisionSource === undefined ? removeEmptyStackHistory(view, group) : [];
+  return [...recordRevisions(view, group, source), ...removals];
 }
 
 /** Returns the change to the row that a request is about, which is the first row of its group. */

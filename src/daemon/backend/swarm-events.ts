@@ -86,6 +86,8 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "volumes":
     case "users":
     case "quotas":
+    case "serviceRevisions":
+    case "stackRevisions":
     case "registryLogins":
     case "hostedManifests":
     case "clusters":

@@ -4,17 +4,19 @@ import {
   type CST,
   isAlias,
   isMap,
+  isNode,
   isScalar,
   isSeq,
   Lexer,
   LineCounter,
   type Node,
   Parser,
+  parseDocument,
   type Scalar,
   type YAMLMap,
 } from "yaml";
 import { failure } from "../../lib/errors.ts";
-import { resolvePlainScalar, YamlTimestamp } from "../../lib/yaml-scalars.ts";
+import { resolvePlainScalar, setMergeTags, YamlTimestamp } from "../../lib/yaml-scalars.ts";
 import { normalizeLineEndings } from "../../lib/yaml-text.ts";
 import { indentContinuationLines } from "./yaml-indentation.ts";
 
@@ -45,6 +47,37 @@ export function readYaml(text: string, warn: (message: string) => void = () => {
     warn("Ignoring all YAML documents after the first; pass each one with its own --compose-file");
   }
   return reader.read(document.contents);
+}
+
+/**
+ * Returns the line of each key, by its dotted path. A list item has two paths: its index and its
+ * text. `readYaml` must have accepted the text, so that its aliases are known to be bounded.
+ */
+export function readKeyLines(text: string): ReadonlyMap<string, number> {
+  const lineCounter = new LineCounter();
+  const source = indentContinuationLines(normalizeLineEndings(text));
+  const document = parseDocument(source, { lineCounter, schema: "failsafe", uniqueKeys: false });
+  const lines = new Map<string, number>();
+  const anchors = new Map<string, unknown>();
+  const record = (path: string, node: unknown) =>
+    lines.set(path, lineCounter.linePos((node as Node | null)?.range?.[0] ?? 0).line);
+  const visit = (item: unknown, prefix: string, isMerged = false): void => {
+    const node = isAlias(item) ? anchors.get(item.source) : item;
+    if (isNode(node) && node.anchor !== undefined && node === item) anchors.set(node.anchor, node);
+    for (const [index, child] of isSeq(node) ? node.items.entries() : []) {
+      if (!isMerged) record(prefix + index, child);
+      if (isScalar(child)) record(prefix + child.source, child);
+      visit(child, isMerged ? prefix : `${prefix}${index}.`);
+    }
+    const pairs = isMap(node) ? node.items : [];
+    for (const { key, value } of pairs) {
+      const name = isScalar(key) ? String(key.source) : "";
+      if (name !== "<<") record(prefix + name, key);
+      visit(value, name === "<<" ? prefix : `${prefix}${name}.`, name === "<<");
+    }
+  };
+  visit(document.contents, "");
+  return lines;
 }
 
 /**
@@ -137,7 +170,7 @@ class DocumentReader {
 
   #readScalar(node: Scalar): unknown {
     const text = node.source ?? "";
-    if (node.tag === undefined || node.tag === "!") {
+    if (node.tag === undefined || node.tag === "!" || node.tag === "!override") {
       return node.type === "PLAIN" ? resolvePlainScalar(text) : text;
     }
     const tag = node.tag.replace(standardTag, "");
@@ -158,6 +191,7 @@ class DocumentReader {
   #readMapping(node: YAMLMap): object {
     const entries = new Map<string, unknown>();
     const keyNodes = new Map<string, unknown>();
+    const taggedKeys = new Set<string>();
     let merged: unknown[] = [];
     for (const { key: keyNode, value: valueNode } of node.items) {
       const key = this.read(keyNode);
@@ -174,6 +208,9 @@ class DocumentReader {
       }
       keyNodes.set(key, keyNode);
       const value = this.read(valueNode);
+      const tag = (valueNode as Node | null)?.tag;
+      if (tag === "!reset" || tag === "!override") taggedKeys.add(key);
+      if (tag === "!reset") continue;
       if (key === "<<" && isScalar(keyNode) && keyNode.type === "PLAIN") {
         merged = isSeq(valueNode) ? (value as unknown[]) : [value];
       } else entries.set(key, value);
@@ -187,9 +224,11 @@ class DocumentReader {
         );
       }
       for (const [key, value] of Object.entries(source as object)) {
-        if (!entries.has(key)) entries.set(key, value);
+        if (!entries.has(key) && !taggedKeys.has(key)) entries.set(key, value);
       }
     }
-    return Object.fromEntries(entries);
+    const mapping = Object.fromEntries(entries);
+    if (taggedKeys.size > 0) setMergeTags(mapping, taggedKeys);
+    return mapping;
   }
 }

@@ -264,3 +264,28 @@ export const stackFileSchema: Schema = extensible({
   secrets: since(1, mapByName(extensible(secretKeys))),
   configs: since(3, mapByName(extensible(configKeys))),
 });
+
+const envFile = record({ path: string, required: castableBoolean }, { required: ["path"] });
+const composePort: Schema = { ...port, others: "ignored" };
+const dependency = record({ condition: string, required: castableBoolean }, { others: "ignored" });
+const includedProject = record(
+  { path: stringOrList, env_file: stringOrList, project_directory: string },
+  { required: ["path"] },
+);
+
+/** The schema of a file that uses features of Docker Compose. */
+export const composeFileSchema: Schema = extensible({
+  ...stackFileSchema.keys,
+  name: string,
+  include: list(either(string, includedProject)),
+  services: mapByName(
+    extensible({
+      ...serviceKeys,
+      profiles: strings,
+      extends: either(string, record({ service: string, file: string }, { required: ["service"] })),
+      env_file: either(string, list(either(string, envFile))),
+      depends_on: either(strings, mapByName(nullable(dependency))),
+      ports: list(either({ kinds: ["number", "string"] }, composePort)),
+    }),
+  ),
+});

@@ -20,7 +20,6 @@ import { type Dict, isDict, YamlNode } from "./yaml-node.ts";
 const portsMax = 2 * 65_536;
 
 const forbiddenKeys: ReadonlyMap<string, string> = new Map([
-  ["extends", "Support for `extends` is not implemented yet."],
   ["volume_driver", "Define a volume with its driver under the top-level `volumes`."],
   ["volumes_from", "Define a volume under the top-level `volumes`, and name it in each service."],
   ...["cpu_quota", "cpu_shares", "cpuset", "mem_limit", "memswap_limit"].map(
@@ -35,7 +34,7 @@ export interface LoadedStack {
   readonly warnings: readonly string[];
 }
 
-interface Context extends ValidationContext {
+export interface LoadContext extends ValidationContext {
   readEnvFile(path: string): readonly string[];
   portCount: number;
 }
@@ -45,9 +44,10 @@ export function readStack(
   documents: readonly unknown[],
   environment: Environment,
   readEnvFile: (path: string) => readonly string[],
+  withLocation: <T>(documentIndex: number, work: () => T) => T = (_index, work) => work(),
 ): LoadedStack {
   const [ignored, warnings] = [new Set<string>(), new Set<string>()];
-  const context: Context = {
+  const context: LoadContext = {
     environment,
     readEnvFile,
     portCount: 0,
@@ -56,7 +56,7 @@ export function readStack(
   };
   const merged = new Map(sections.map((section) => [section, new Map<string, unknown>()]));
   let firstVersion: string | undefined;
-  for (const document of documents) {
+  const addDocument = (document: unknown): void => {
     if (!isDict(document)) throw failure("invalid", "top-level object must be a mapping");
     const version = parseVersion(document);
     firstVersion ??= version;
@@ -77,6 +77,9 @@ export function readStack(
         }
       }
     }
+  };
+  for (const [index, document] of documents.entries()) {
+    withLocation(index, () => addDocument(document));
   }
   const file = Object.fromEntries(
     [...merged].map(([section, definitions]) => [section, Object.fromEntries(definitions)]),
@@ -85,7 +88,7 @@ export function readStack(
   return { file: { ...file, services }, ignored: [...ignored].sort(), warnings: [...warnings] };
 }
 
-function refuseForbiddenKeys(services: unknown): void {
+export function refuseForbiddenKeys(services: unknown): void {
   const definitions = isDict(services) ? Object.values(services).filter(isDict) : [];
   const lines = [...forbiddenKeys]
     .filter(([key]) => definitions.some((service) => Object.hasOwn(service, key)))
@@ -96,7 +99,7 @@ function refuseForbiddenKeys(services: unknown): void {
 }
 
 /** Rejects conflicting keys in a network, volume, secret or config definition. */
-function checkDefinition(kind: string, name: string, definition: YamlNode): void {
+export function checkDefinition(kind: string, name: string, definition: YamlNode): void {
   const hasValue = (key: string) => Object.keys(definition.child(key).value ?? "").length > 0;
   const conflict = (first: string, second: string, preferred: string) =>
     failure(
@@ -118,7 +121,7 @@ function checkDefinition(kind: string, name: string, definition: YamlNode): void
 }
 
 /** Converts values that have several syntaxes to the long syntax, so that files can be merged. */
-function normalizeService(service: YamlNode, context: Context): Dict {
+export function normalizeService(service: YamlNode, context: LoadContext): Dict {
   for (const [key] of service.entries())
     if (Object.hasOwn(unsupportedKeys, key)) context.ignore(key);
   const listToMapping = (node: YamlNode) =>
@@ -155,7 +158,7 @@ function normalizeService(service: YamlNode, context: Context): Dict {
   return { ...normalized, environment: resolveEnvironment(service, context) };
 }
 
-function toLongSyntaxPorts(port: YamlNode, context: Context): Dict[] {
+function toLongSyntaxPorts(port: YamlNode, context: LoadContext): Dict[] {
   const ports = isDict(port.value) ? [port.value] : expandPort(port, context.warn);
   context.portCount += ports.length;
   if (context.portCount > portsMax)
@@ -164,7 +167,7 @@ function toLongSyntaxPorts(port: YamlNode, context: Context): Dict[] {
 }
 
 /** Returns `extra_hosts` as lines of /etc/hosts. */
-function hostLines(hosts: YamlNode, context: Context): string[] {
+function hostLines(hosts: YamlNode, context: LoadContext): string[] {
   const entries = Array.isArray(hosts.value)
     ? hosts.stringList().map((text) => text.replace("=", ":"))
     : hosts
@@ -183,7 +186,7 @@ function hostLines(hosts: YamlNode, context: Context): string[] {
  * Returns the variables from `env_file`, overridden by `environment`. A variable without a value
  * takes the caller's value.
  */
-function resolveEnvironment(service: YamlNode, context: Context): Dict {
+function resolveEnvironment(service: YamlNode, context: LoadContext): Dict {
   const environmentNode = service.child("environment");
   const split = (entry: string): [string, string | null] => {
     const [name = "", value = null] = entry.split(/=(.*)/s);
@@ -206,7 +209,9 @@ function resolveEnvironment(service: YamlNode, context: Context): Dict {
   return Object.fromEntries(
     [...fromFiles, ...inline].map(([name, value]) => [
       name,
-      value || (getVariable(context.environment, name) ?? value),
+      context.isCompose && value === ""
+        ? ""
+        : value || (getVariable(context.environment, name) ?? value),
     ]),
   );
 }

@@ -2,12 +2,22 @@
 import { failure } from "../../lib/errors.ts";
 import { goDurationNs } from "../../lib/go-duration.ts";
 import { resolvePlainScalar, YamlTimestamp } from "../../lib/yaml-scalars.ts";
-import { newestMinorVersion, type Schema, stackFileSchema, type ValueKind } from "./schema.ts";
+import { parseByteSize } from "../values.ts";
+import { substituteCompose } from "./compose-variables.ts";
+import {
+  composeFileSchema,
+  newestMinorVersion,
+  type Schema,
+  stackFileSchema,
+  type ValueKind,
+} from "./schema.ts";
 import { type Environment, substitute } from "./substitute.ts";
 import { type Dict, isDict } from "./yaml-node.ts";
 
 export interface ValidationContext {
   readonly environment: Environment;
+  /** True if the rules of Docker Compose apply instead of those of the Docker CLI. */
+  readonly isCompose?: true;
   /** Called with the path of each key that is accepted but has no effect. */
   ignore(key: string): void;
   warn(message: string): void;
@@ -33,13 +43,23 @@ export function validateDocument(document: Dict, context: ValidationContext): Di
   return validateValue(document, stackFileSchema, "", { ...context, minorVersion }) as Dict;
 }
 
+/** Like `validateDocument`, for Docker Compose, which ignores the version. */
+export function validateComposeDocument(document: Dict, context: ValidationContext): Dict {
+  const { version: _version, ...rest } = document;
+  const minorVersion = newestMinorVersion;
+  return validateValue(rest, composeFileSchema, "", { ...context, minorVersion }) as Dict;
+}
+
 function validationError(path: string, problem: string): Error {
   return failure("invalid", `${path || "(root)"} ${problem}`);
 }
 
 function validateValue(rawValue: unknown, schema: Schema, path: string, context: Context): unknown {
-  const value =
+  const interpolated =
     typeof rawValue === "string" ? interpolate(rawValue, schema, path, context) : rawValue;
+  const value = context.isCompose ? convertComposeScalar(interpolated, schema, path) : interpolated;
+  if (context.isCompose && value === null && /^services\.[^.]+\.(command|entrypoint)$/.test(path))
+    return [];
   if (!schema.kinds.some((kind) => isKind(value, kind, schema))) {
     const [first, ...others] = schema.kinds;
     const kinds =
@@ -63,6 +83,19 @@ function validateValue(rawValue: unknown, schema: Schema, path: string, context:
     throw validationError(path, `must be one of the following: ${choices}`);
   }
   return value;
+}
+
+/** Docker Compose accepts a quoted number or boolean, and an unquoted one where text is expected. */
+function convertComposeScalar(value: unknown, schema: Schema, path: string): unknown {
+  const isScalar = ["string", "number", "bigint", "boolean"].includes(typeof value);
+  if (!isScalar || schema.kinds.some((kind) => isKind(value, kind, schema))) return value;
+  if (typeof value !== "string") {
+    const isText = schema.isStringified || /\.(cpus|memory|shm_size)$/.test(path);
+    return isText ? String(value) : value;
+  }
+  if (path.endsWith(".tmpfs.size")) return parseByteSize(value) ?? value;
+  const parsed = resolvePlainScalar(value);
+  return parsed === null ? value : parsed;
 }
 
 function isKind(value: unknown, kind: ValueKind, schema: Schema): boolean {
@@ -90,7 +123,9 @@ function isKind(value: unknown, kind: ValueKind, schema: Schema): boolean {
 }
 
 function interpolate(text: string, schema: Schema, path: string, context: Context): unknown {
-  const result = substitute(text, context.environment, path, context.warn);
+  const replaceVariables = context.isCompose ? substituteCompose : substitute;
+  const result = replaceVariables(text, context.environment, path, context.warn);
+  if (context.isCompose && /^0\d+$/.test(result)) return result;
   if (result === text || !schema.castsInterpolated) return result;
   const [kind] = schema.kinds;
   if (kind === "boolean" && /^(y|yes|true|on)$/i.test(result)) return true;
@@ -151,7 +186,7 @@ function validateMapping(mapping: Dict, schema: Schema, path: string, context: C
       throw validationError(path, notAllowed);
     }
     if (schema.others === "ignored") context.ignore(childPath);
-    checkVariables(value, childPath, context.environment ?? {});
+    if (!context.isCompose) checkVariables(value, childPath, context.environment ?? {});
     return [];
   });
   const missing = schema.required?.find((key) => !Object.hasOwn(mapping, key));

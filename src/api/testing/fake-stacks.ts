@@ -1,0 +1,19 @@
+/** A stack backend without stacks. The tests of stacks use the real one. */
+import type { StackBackend } from "../../backend/stacks.ts";
+import { failure } from "../../lib/errors.ts";
+
+const notFound = async (): Promise<never> => {
+  throw failure("not-found", "nothing found in stack");
+};
+
+export const fakeStacks: StackBackend = {
+  plan: notFound,
+  deploy: notFound,
+  planRollback: notFound,
+  rollBack: notFound,
+  history: notFound,
+  file: notFound,
+  planService: notFound,
+  serviceHistory: notFound,
+  rollBackService: notFound,
+};

@@ -1,0 +1,51 @@
+/** The backend contract for plans, deployments and revisions. */
+import type { NetworkSpec } from "../model/network.ts";
+import type { SecretSpec } from "../model/secret.ts";
+import type { ServiceSpec } from "../model/service.ts";
+import type { DeploymentJson, PlanJson, RevisionJson, StackFileJson } from "../model/stack-plan.ts";
+
+/** The objects that a stack file defines. Services refer to the others by name. */
+export interface StackDefinition {
+  readonly name: string;
+  readonly networks: readonly NetworkSpec[];
+  readonly secrets: readonly SecretSpec[];
+  readonly configs: readonly SecretSpec[];
+  readonly services: readonly ServiceSpec[];
+  /** Removes the stack's services that the definition does not contain. */
+  readonly prune: boolean;
+}
+
+export interface PlanOptions {
+  /** Includes the values of environment variables and driver options. */
+  readonly showValues: boolean;
+  readonly signal: AbortSignal;
+}
+
+export interface DeploymentOptions {
+  /** The token of a plan that must still be valid, or null. */
+  readonly ifUnchanged: string | null;
+  readonly message: string;
+  /** The text of the stack file, to store with the revision. */
+  readonly file: string | null;
+}
+
+/** A revision of null selects the one before the current revision. */
+export interface StackBackend {
+  /** Throws the same errors as `deploy`, and changes nothing. */
+  plan(stack: StackDefinition, options: PlanOptions): Promise<PlanJson>;
+  /** Validates all objects, and then writes them one by one. */
+  deploy(stack: StackDefinition, options: DeploymentOptions): Promise<DeploymentJson>;
+  planRollback(name: string, revision: number | null, options: PlanOptions): Promise<PlanJson>;
+  rollBack(
+    name: string,
+    revision: number | null,
+    options: DeploymentOptions,
+  ): Promise<DeploymentJson>;
+  history(name: string): Promise<readonly RevisionJson[]>;
+  /** Returns the file of the last deployment, or an export if there is none or `isExport` is true. */
+  file(name: string, isExport: boolean): Promise<StackFileJson>;
+  planService(reference: string, spec: ServiceSpec, options: PlanOptions): Promise<PlanJson>;
+  serviceHistory(reference: string): Promise<readonly RevisionJson[]>;
+  /** Restores a revision of a service, and returns warnings. The service keeps its scale. */
+  rollBackService(reference: string, revision: number): Promise<readonly string[]>;
+}

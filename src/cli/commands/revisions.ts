@@ -1,0 +1,165 @@
+/** The commands for revisions: `stack history`, `stack rollback`, `stack export` and `service history`. */
+import { failure } from "../../lib/errors.ts";
+import type {
+  DeploymentJson,
+  PlanJson,
+  RevisionJson,
+  StackFileJson,
+} from "../../model/stack-plan.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
+import type { CommandSpec } from "../command.ts";
+import type { Flags } from "../flag.ts";
+import { escapeLine } from "../output/escape.ts";
+import { type ListLayout, renderList } from "../output/list.ts";
+import { formatPlan, planExitCode } from "../output/plan.ts";
+import { timeAgo } from "../output/units.ts";
+import { printDeployment, stackPath } from "../stack/deploy.ts";
+import { messageFlag, parseWaitFlags, waitFlags } from "../stack/flags.ts";
+import { listFormatFlag } from "./common-flags.ts";
+
+const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
+
+export const stackHistory: CommandSpec = {
+  name: "history",
+  usage: "[OPTIONS] STACK",
+  summary: "List the revisions of a stack",
+  arguments: [1, 1],
+  flags: [listFormatFlag],
+  run: ({ cli, args, flags }) =>
+    printHistory(cli, stackPath(args[0] ?? "", "history"), flags, "Services"),
+};
+
+export const serviceHistory: CommandSpec = {
+  name: "history",
+  usage: "[OPTIONS] SERVICE",
+  summary: "List the revisions of a service",
+  arguments: [1, 1],
+  flags: [listFormatFlag],
+  run: ({ cli, args, flags }) =>
+    printHistory(cli, servicePath(args[0] ?? "", "history"), flags, "Image"),
+};
+
+export const stackRollback: CommandSpec = {
+  name: "rollback",
+  usage: "[OPTIONS] STACK",
+  summary: "Restore the services of an earlier revision of a stack",
+  arguments: [1, 1],
+  flags: [
+    { name: "dry-run", kind: "bool", help: "Show the plan of the rollback, and change nothing" },
+    messageFlag,
+    { name: "to", kind: "string", help: "Revision to restore (default: the previous one)" },
+    ...waitFlags,
+  ],
+  run: async ({ cli, args, flags }) => {
+    const name = args[0] ?? "";
+    const query = { to: parseRevisionFlag(flags) };
+    const wait = parseWaitFlags(flags);
+    const engine = cli.engine();
+    if (flags.isEnabled("dry-run")) {
+      const plan = await engine.unversionedJson<PlanJson>(
+        "POST",
+        stackPath(name, "rollback/plan"),
+        { query },
+      );
+      cli.out.write(formatPlan(plan));
+      return planExitCode(plan);
+    }
+    const result = await engine.unversionedJson<DeploymentJson>(
+      "POST",
+      stackPath(name, "rollback"),
+      {
+        query,
+        body: { Message: flags.text("message") },
+      },
+    );
+    printDeployment(cli, {
+      ...result,
+      Steps: result.Steps.filter(({ Action }) => Action !== "none"),
+    });
+    printLine(
+      cli,
+      `Revision ${result.Revision} of stack ${name} restores revision ${result.RollbackTo}`,
+    );
+    printLine(cli, dataNotice);
+    await wait(cli, name);
+    return 0;
+  },
+};
+
+export const stackExport: CommandSpec = {
+  name: "export",
+  usage: "STACK",
+  summary: "Print a stack file that describes the running services of a stack",
+  arguments: [1, 1],
+  run: async ({ cli, args }) => {
+    const { File, Warnings } = await cli
+      .engine()
+      .unversionedJson<StackFileJson>("GET", stackPath(args[0] ?? "", "file"), {
+        query: { export: "1" },
+      });
+    for (const warning of Warnings) warn(cli, `Warning: ${escapeLine(warning)}`);
+    cli.out.write(File);
+    return 0;
+  },
+};
+
+/** Returns the value of `--to`, or null if the flag is absent. */
+export function parseRevisionFlag(flags: Flags): string | null {
+  const text = flags.text("to");
+  if (text === null || /^[1-9]\d*$/.test(text)) return text;
+  throw failure(
+    "invalid",
+    `invalid revision ${JSON.stringify(text)} for --to: expected a positive number`,
+  );
+}
+
+export async function restoreServiceRevision(cli: Cli, id: string, to: string): Promise<void> {
+  const { Warnings } = await cli
+    .engine()
+    .unversionedJson<{ Warnings: string[] }>("POST", servicePath(id, "rollback"), {
+      query: { to },
+    });
+  for (const warning of [...Warnings, dataNotice]) warn(cli, escapeLine(warning));
+}
+
+function servicePath(reference: string, operation: string): string {
+  return `/shoal/v1/services/${encodeURIComponent(reference)}/${operation}`;
+}
+
+async function printHistory(cli: Cli, path: string, flags: Flags, detail: "Services" | "Image") {
+  const revisions = await cli.engine().unversionedJson<RevisionJson[]>("GET", path);
+  const detailColumns = {
+    Services: {
+      header: "SERVICES",
+      value: ({ Services }: RevisionJson) => String(Services.length),
+    },
+    Image: {
+      header: "IMAGE",
+      value: ({ Services }: RevisionJson) => shortenDigest(Services[0]?.Image ?? ""),
+    },
+  };
+  const layout: ListLayout<RevisionJson> = {
+    columns: {
+      Revision: { header: "REVISION", value: ({ Revision }) => String(Revision) },
+      CreatedAt: { header: "CREATED AT", value: ({ CreatedAt }) => CreatedAt },
+      Created: { header: "CREATED", value: ({ CreatedAt }) => timeAgo(CreatedAt, cli.now()) },
+      User: { header: "USER", value: ({ User }) => User },
+      Outcome: { header: "OUTCOME", value: ({ Outcome }) => Outcome },
+      [detail]: detailColumns[detail],
+      Message: { header: "MESSAGE", value: describeRevision },
+    },
+    table: ["Revision", "Created", "User", "Outcome", detail, "Message"],
+    quiet: "Revision",
+  };
+  cli.out.write(renderList(layout, revisions, { format: flags.text("format"), quiet: false }));
+  return 0;
+}
+
+function describeRevision({ Message, RollbackTo }: RevisionJson): string {
+  const rollback = RollbackTo === null ? "" : `rollback to revision ${RollbackTo}`;
+  return [rollback, Message].filter(Boolean).join(": ");
+}
+
+function shortenDigest(image: string): string {
+  return image.replace(/(@sha256:[0-9a-f]{12})[0-9a-f]+$/, "$1");
+}

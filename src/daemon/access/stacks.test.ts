@@ -1,0 +1,76 @@
+/** Checks that plans and deployments apply a user's rights, and reveal nothing about other stacks. */
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { stackLabel } from "../../model/user.ts";
+import {
+  type AccessFixture,
+  aServiceBody,
+  marker,
+  openAccessFixture,
+  stackPorts,
+} from "./testing/access-fixture.ts";
+
+let fixture: AccessFixture;
+beforeAll(async () => {
+  fixture = await openAccessFixture();
+});
+beforeEach(() => fixture.reset());
+afterAll(() => fixture.close());
+
+const Labels = { [stackLabel]: "shop" };
+const valid = aServiceBody("shop", "first");
+const withContainer = (fields: object) => ({
+  ...aServiceBody("shop", "b"),
+  TaskTemplate: { ...valid.TaskTemplate, ContainerSpec: { Image: "busybox", ...fields } },
+});
+const send = (operation: string, body: object) =>
+  fixture.call("deployer", "POST", `/shoal/v1/stacks/shop/${operation}`, body);
+
+test.each([
+  [withContainer({ Mounts: [{ Type: "bind", Source: "/srv", Target: "/srv" }] }), 403, "bind:/srv"],
+  [aServiceBody("shop", "b", stackPorts.blog), 400, "a service of another stack"],
+  [aServiceBody("shop", "b", 9_000), 403, "9000"],
+])("a refused service stops the whole stack: %#", async (service, status, message) => {
+  const digest = fixture.store.digest();
+  for (const operation of ["plan", "deploy"]) {
+    const reply = await send(operation, { Services: [valid, service] });
+    expect(reply).toEqual({ status, text: expect.stringContaining(message) });
+    expect(reply.text).not.toContain("blog");
+  }
+  expect(fixture.store.digest()).toBe(digest);
+});
+
+test.each<[string, (name: string) => object]>([
+  ["service", (Name) => ({ Services: [{ ...valid, Name }] })],
+  ["secret", (Name) => ({ Secrets: [{ Name, Labels, Data: btoa(marker) }] })],
+  ["network", (Name) => ({ Networks: [{ Name, Labels, Driver: "overlay" }] })],
+  [
+    "secret reference",
+    (SecretName) => ({
+      Services: [withContainer({ Secrets: [{ SecretName, File: { Name: "s" } }] })],
+    }),
+  ],
+])("a plan does not reveal whether another stack has a %s", async (_kind, createBody) => {
+  const [existing, absent] = [
+    await send("plan", createBody("blog_a")),
+    await send("plan", createBody("blog_z")),
+  ];
+  expect(existing.status).toBeGreaterThan(400);
+  expect({ ...existing, text: existing.text.replaceAll("blog_a", "blog_z") }).toEqual(absent);
+});
+
+test("the quota counts all services of the file before any is written", async () => {
+  await fixture.call("root", "POST", "/shoal/v1/quotas/shop", { Tasks: 2 });
+  const digest = fixture.store.digest();
+  const reply = await send("deploy", { Services: [valid, aServiceBody("shop", "b")] });
+  expect(reply).toEqual({ status: 403, text: expect.stringContaining("would exceed its quota") });
+  expect(fixture.store.digest()).toBe(digest);
+});
+
+test("revisions and the audit log record the user", async () => {
+  await send("deploy", { Services: [valid], Message: "first" });
+  expect(fixture.audit).toMatchObject([{ User: "deployer", Kind: "stack", Stack: "shop" }]);
+  for (const path of ["stacks/shop", "services/shop_first"]) {
+    const { text } = await fixture.call("viewer", "GET", `/shoal/v1/${path}/history`);
+    expect(JSON.parse(text)).toMatchObject([{ Revision: 1, User: "deployer", Message: "first" }]);
+  }
+});

@@ -1,0 +1,226 @@
+/**
+ * Turns a stack into steps, and each step into actions. A plan applies these actions to a copy of
+ * the store and a deployment commits them, so both reach the same result.
+ */
+import type { StackDefinition } from "../../backend/stacks.ts";
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import type { Random } from "../../lib/random.ts";
+import { isClusterNetwork } from "../../model/endpoint.ts";
+import type { NetworkSpec } from "../../model/network.ts";
+import { scheduleLabel } from "../../model/schedule.ts";
+import type { SecretSpec } from "../../model/secret.ts";
+import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
+import { isEquivalentSpec, keepEquivalentParts } from "../../model/spec-comparison.ts";
+import type { PlanAction } from "../../model/stack-plan.ts";
+import { getStack, stackLabel, type UserSpec } from "../../model/user.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
+import { checkFile, checkNetwork, checkService, prepareServiceSpec } from "../access/check.ts";
+import { restrictView } from "../access/visibility.ts";
+import { lookUp } from "../control/lookup.ts";
+import { createNetwork } from "../control/networks.ts";
+import { createFile, updateFile } from "../control/secrets.ts";
+import { createService, removeService, updateService } from "../control/services.ts";
+import { isDeepEqual } from "../orchestrator/dirty.ts";
+
+export type DeploymentStep = { readonly name: string } & (
+  | { readonly kind: "remove-service" }
+  | { readonly kind: "network"; readonly spec: NetworkSpec }
+  | { readonly kind: "secret" | "config"; readonly spec: SecretSpec }
+  | {
+      readonly kind: "service";
+      readonly spec: ServiceSpec;
+      /**
+       * A `file` names its secrets and configs without IDs. A `revision` does not run an unchanged
+       * job again. An `update` is written literally, as by `docker service update`.
+       */
+      readonly origin: "file" | "revision" | "update";
+    }
+);
+
+export interface StepContext {
+  /** The stack that the services belong to. It is null for a step that changes any one service. */
+  readonly stack: string | null;
+  /** The user whose rights limit the deployment, or null for an admin. */
+  readonly user: UserSpec | null;
+  readonly random: Random;
+  readonly now: InstantMs;
+  /** Throws if a spec uses a network that exists only on this node. */
+  readonly checkNetworks: (view: View, spec: ServiceSpec) => void;
+}
+
+export interface StepDecision {
+  readonly id: string;
+  readonly action: PlanAction;
+  /** It can contain writes even if `action` is `none`, such as new registry credentials. */
+  readonly group: ActionGroup;
+}
+
+/** Orders the steps as the Docker CLI does: removals, networks, secrets, configs and services. */
+export function listSteps(view: View, stack: StackDefinition): readonly DeploymentStep[] {
+  for (const kind of ["networks", "secrets", "configs", "services"] as const) {
+    const seen = new Map<string, unknown>();
+    for (const spec of stack[kind]) {
+      const object = `${kind.slice(0, -1)} ${spec.name}`;
+      if (getStack(spec.labels) !== stack.name) {
+        throw failure("invalid", `${object} must have the label ${stackLabel}=${stack.name}`);
+      }
+      if (!isDeepEqual(seen.get(spec.name.toLowerCase()) ?? spec, spec)) {
+        throw failure("invalid", `${object} is defined twice with different settings`);
+      }
+      seen.set(spec.name.toLowerCase(), spec);
+    }
+  }
+  if (stack.prune && stack.services.length === 0) {
+    throw failure(
+      "invalid",
+      `the file defines no services, so pruning would remove all of stack ${stack.name}; use \`shoal stack rm\` for that`,
+    );
+  }
+  const names = new Set(stack.services.map(({ name }) => name));
+  const pruned = stack.prune ? [...view.table("services").by("stack", stack.name)] : [];
+  return [
+    ...pruned
+      .filter(({ spec }) => !names.has(spec.name))
+      .map(({ spec }) => ({ kind: "remove-service", name: spec.name }) as const),
+    ...stack.networks.map((spec) => ({ kind: "network", name: spec.name, spec }) as const),
+    ...stack.secrets.map((spec) => ({ kind: "secret", name: spec.name, spec }) as const),
+    ...stack.configs.map((spec) => ({ kind: "config", name: spec.name, spec }) as const),
+    ...stack.services.map(
+      (spec) => ({ kind: "service", name: spec.name, spec, origin: "file" }) as const,
+    ),
+  ];
+}
+
+/** Returns the service of this name, unless it belongs to another stack. */
+export function findStackService(
+  view: View,
+  stack: string | null,
+  name: string,
+): Service | undefined {
+  const [service] = view.table("services").by("name", name.toLowerCase());
+  return stack === null || getStack(service?.spec.labels ?? {}) === stack ? service : undefined;
+}
+
+/** Returns the actions of a step. Throws the same errors as the Engine API's route for the object. */
+export function decideStep(view: View, step: DeploymentStep, context: StepContext): StepDecision {
+  switch (step.kind) {
+    case "remove-service": {
+      const service = findStackService(view, context.stack, step.name);
+      if (service === undefined) return { id: "", action: "none", group: [] };
+      return { id: service.id, action: "remove", group: removeService(view, service.id).group };
+    }
+    case "network":
+      return decideNetwork(view, step.spec, context);
+    case "secret":
+    case "config":
+      return decideFile(view, step.kind, step.spec, context);
+    case "service":
+      return decideService(view, step, context);
+  }
+}
+
+function decideNetwork(view: View, spec: NetworkSpec, context: StepContext): StepDecision {
+  const { stack, user, random } = context;
+  const [existing] = view.table("networks").by("name", spec.name.toLowerCase());
+  if (existing !== undefined && getStack(existing.spec.labels) === stack) {
+    return { id: existing.id, action: "none", group: [] };
+  }
+  if (user !== null) checkNetwork(user, view, null, spec);
+  return { ...createNetwork(view, spec, random), action: "create" };
+}
+
+function decideFile(
+  view: View,
+  noun: "secret" | "config",
+  spec: SecretSpec,
+  { user, random, now }: StepContext,
+): StepDecision {
+  const table = `${noun}s` as const;
+  const [existing] = visibleRows(view, user).table(table).by("name", spec.name.toLowerCase());
+  if (user !== null) checkFile(user, view, noun, existing?.spec ?? null, spec);
+  if (existing === undefined) return { ...createFile(view, table, spec, random), action: "create" };
+  const { id, meta } = existing;
+  const { group } = updateFile(view, table, id, meta.version, spec, random, now);
+  const isUnchanged = listFileChanges(existing.spec, spec).length === 0;
+  return isUnchanged ? { id, action: "none", group: [] } : { id, action: "update", group };
+}
+
+export function listFileChanges(before: SecretSpec, after: SecretSpec): ("Labels" | "Data")[] {
+  return [
+    ...(isDeepEqual(before.labels, after.labels) ? [] : (["Labels"] as const)),
+    ...(after.data === "" || after.data === before.data ? [] : (["Data"] as const)),
+  ];
+}
+
+function decideService(
+  view: View,
+  { spec: requested, origin }: Extract<DeploymentStep, { kind: "service" }>,
+  { stack, user, random, now, checkNetworks }: StepContext,
+): StepDecision {
+  const before = findStackService(view, stack, requested.name) ?? null;
+  let spec = origin === "file" ? withFileIds(visibleRows(view, user), requested) : requested;
+  if (before !== null && origin !== "update") spec = withStoredValues(spec, before.spec);
+  if (user !== null) spec = prepareServiceSpec(user, view, before, spec);
+  checkNetworks(view, spec);
+  if (before !== null && origin !== "update") {
+    spec = keepEquivalentParts(withNetworkIds(view, spec), before.spec);
+  }
+  if (user !== null) checkService(user, view, before, spec);
+  if (before === null) return { ...createService(view, spec, random, now), action: "create" };
+
+  const { id, meta, updateStatus } = before;
+  const { group } = updateService(view, id, meta.version, spec, now);
+  if (!isEquivalentSpec(withNetworkIds(view, spec), before.spec)) {
+    return { id, action: "update", group };
+  }
+  const { registryAuth } = spec.task.container;
+  const needsWrite =
+    origin === "update" ||
+    !isDeepEqual(spec.labels, before.spec.labels) ||
+    (registryAuth !== null && registryAuth !== before.spec.task.container.registryAuth) ||
+    // The write resumes a paused update, and clears the status of an earlier rollback.
+    !["updating", "completed"].includes(updateStatus?.state ?? "completed") ||
+    (origin === "file" && isJob(spec) && spec.labels[scheduleLabel] === undefined);
+  return { id, action: "none", group: needsWrite ? group : [] };
+}
+
+function visibleRows(view: View, user: UserSpec | null): View {
+  return user === null ? view : restrictView(view, user);
+}
+
+function withFileIds(view: View, spec: ServiceSpec): ServiceSpec {
+  const { task } = spec;
+  const resolve = (noun: "secret" | "config") =>
+    task.container[`${noun}s`].map((reference) => {
+      const [row] = view.table(`${noun}s`).by("name", reference.name.toLowerCase());
+      if (row === undefined) throw failure("not-found", `${noun} not found: ${reference.name}`);
+      return { ...reference, id: row.id };
+    });
+  const container = { ...task.container, secrets: resolve("secret"), configs: resolve("config") };
+  return { ...spec, task: { ...task, container } };
+}
+
+function withNetworkIds(view: View, spec: ServiceSpec): ServiceSpec {
+  const networks = spec.task.networks.map((attachment) =>
+    isClusterNetwork(attachment)
+      ? { ...attachment, target: lookUp(view, "networks", attachment.target).id }
+      : attachment,
+  );
+  return { ...spec, task: { ...spec.task, networks } };
+}
+
+/**
+ * Keeps the values that a stack file cannot contain: the counter of `service update --force`, and
+ * the platforms of an unchanged image.
+ */
+function withStoredValues(spec: ServiceSpec, { task: stored }: ServiceSpec): ServiceSpec {
+  const { task } = spec;
+  const isSameImage = task.container.image === stored.container.image;
+  const keepsPlatforms = isSameImage && task.placement?.platforms.length === 0;
+  const placement =
+    keepsPlatforms && task.placement !== null
+      ? { ...task.placement, platforms: stored.placement?.platforms ?? [] }
+      : task.placement;
+  return { ...spec, task: { ...task, placement, forceUpdate: stored.forceUpdate } };
+}

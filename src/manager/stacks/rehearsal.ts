@@ -1,0 +1,151 @@
+/** Applies the steps of a deployment to a copy of the store. Nothing is written to the cluster. */
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
+import { mapInSteps, type Steps } from "../../lib/steps.ts";
+import { AccessDenied } from "../../model/user.ts";
+import { removeRow } from "../../store/actions.ts";
+import { tableNames } from "../../store/definitions.ts";
+import { createStore } from "../../store/store.ts";
+import type { ActionGroup, Store, StoreSnapshot, TableName, View } from "../../store/types.ts";
+import { encodeBody } from "../../wire/codec.ts";
+import { checkActions } from "../access/check.ts";
+import { redactText } from "../access/redact.ts";
+import { findBlockingRemovedNetwork } from "../allocator/plan-network.ts";
+import { enforceQuotas } from "../control/quotas.ts";
+import { entryBytesMax } from "../limits.ts";
+import {
+  type DeploymentStep,
+  decideStep,
+  findStackService,
+  type StepContext,
+  type StepDecision,
+} from "./deployment-steps.ts";
+
+/** The tables that no step and no scheduling decision reads. */
+const unusedTables: readonly TableName[] = [
+  "serviceRevisions",
+  "stackRevisions",
+  "hostedManifests",
+];
+
+export interface RehearsedStep extends StepDecision {
+  readonly step: DeploymentStep;
+}
+
+/** A private copy of the store. */
+export class ScratchStore {
+  readonly #store: Store;
+  readonly #now: InstantMs;
+
+  private constructor(store: Store, now: InstantMs) {
+    this.#store = store;
+    this.#now = now;
+  }
+
+  static *copy(view: View, now: InstantMs, includesTasks: boolean): Steps<ScratchStore> {
+    const tables: Record<string, unknown> = {};
+    for (const name of tableNames) {
+      if (unusedTables.includes(name) || (name === "tasks" && !includesTasks)) continue;
+      tables[name] = yield* mapInSteps(view.table(name).all(), (row) => row);
+    }
+    const store = createStore();
+    (yield* store.prepareLoad({ index: view.index, tables } as StoreSnapshot))();
+    return new ScratchStore(store, now);
+  }
+
+  view(): View {
+    return this.#store.view();
+  }
+
+  /** Applies the groups as one entry, and returns whether all of them succeeded. */
+  write(groups: readonly ActionGroup[]): boolean {
+    const body = { proposalId: "rehearsal", at: this.#now, groups };
+    return this.#store.apply(this.view().index + 1, body).results.every(({ ok }) => ok);
+  }
+}
+
+/**
+ * Applies the steps, and returns them in an order in which they succeed. A service that fails is
+ * tried again after the others, which may release the port or the quota that it needs.
+ */
+export function* rehearseSteps(
+  scratch: ScratchStore,
+  steps: readonly DeploymentStep[],
+  context: StepContext,
+): Steps<readonly RehearsedStep[]> {
+  const rehearsed: RehearsedStep[] = [];
+  const deferred: DeploymentStep[] = [];
+  for (const step of steps) {
+    try {
+      rehearsed.push(rehearseStep(scratch, step, context));
+    } catch (error) {
+      if (step.kind !== "service" || !(error instanceof ShoalError)) throw error;
+      deferred.push(step);
+    }
+    yield;
+  }
+  for (const step of deferred) {
+    rehearsed.push(rehearseStep(scratch, step, context));
+    yield;
+  }
+  return rehearsed;
+}
+
+function rehearseStep(
+  scratch: ScratchStore,
+  step: DeploymentStep,
+  context: StepContext,
+): RehearsedStep {
+  if (step.kind === "network") releaseSubnet(scratch, step);
+  const view = scratch.view();
+  try {
+    const decision = decideStep(view, step, context);
+    const { group } = decision;
+    if (group.length === 0) return { ...decision, step };
+    if (context.user !== null) checkActions(context.user, view, group);
+    enforceQuotas(view, group);
+    const bytes = encodeBody({ proposalId: "", at: context.now, groups: [group] }).byteLength;
+    if (bytes > entryBytesMax) {
+      throw failure(
+        "invalid",
+        `the change cannot be stored (raft message is too large): it has ${bytes} bytes, and the limit is ${entryBytesMax}`,
+      );
+    }
+    if (!scratch.write([group])) throw failure("conflict", "it conflicts with an existing object");
+    return { ...decision, step };
+  } catch (error) {
+    throw describeStepError(error, scratch.view(), step, context);
+  }
+}
+
+/** Removes the networks that only wait for their last tasks. The deployment waits for them. */
+function releaseSubnet(
+  scratch: ScratchStore,
+  { spec }: Extract<DeploymentStep, { kind: "network" }>,
+): void {
+  for (;;) {
+    const blocking = findBlockingRemovedNetwork(scratch.view(), spec);
+    if (blocking === null || !scratch.write([[removeRow("networks", blocking)]])) return;
+  }
+}
+
+/** Adds the step's object to an error as the Docker CLI does, and hides the names of other stacks. */
+export function describeStepError(
+  error: unknown,
+  view: View,
+  step: DeploymentStep,
+  { stack, user }: Pick<StepContext, "stack" | "user">,
+): unknown {
+  if (!(error instanceof ShoalError) || error instanceof AccessDenied) return error;
+  const reason = user === null ? error.message : redactText(error.message, user, view);
+  if (step.kind === "remove-service") {
+    return failure(error.code, `failed to remove service ${step.name}: ${reason}`);
+  }
+  const exists =
+    step.kind === "service"
+      ? findStackService(view, stack, step.name) !== undefined
+      : step.kind !== "network" &&
+        view.table(`${step.kind}s`).by("name", step.name.toLowerCase()).next().done !== true;
+  const verb = exists ? "update" : "create";
+  return failure(error.code, `failed to ${verb} ${step.kind} ${step.name}: ${reason}`);
+}

@@ -1,0 +1,94 @@
+/** The JSON responses of the API's routes for plans, deployments and revisions. */
+
+export type PlanAction = "create" | "update" | "remove" | "none";
+
+/** One field that differs. A side is null if the field is not set there. */
+export interface FieldChangeJson {
+  /** The path in the Engine API's service spec, such as `TaskTemplate.ContainerSpec.Env.MODE`. */
+  readonly Field: string;
+  readonly Old: string | null;
+  readonly New: string | null;
+  /** True if the values are replaced by a placeholder. */
+  readonly Hidden: boolean;
+}
+
+export interface PlannedTaskJson {
+  readonly Action: "create" | "replace" | "remove";
+  /** The ID of the existing task. It is null for a task that is created. */
+  readonly ID: string | null;
+  /** The name of the slot, such as `shop_web.1`. */
+  readonly Name: string;
+  /** The hostname of the existing task's node. */
+  readonly Node: string | null;
+  /** The hostname of the node that the scheduler would choose for the new task. */
+  readonly NewNode: string | null;
+}
+
+export interface PlanWarningJson {
+  readonly Kind: "image-moved" | "replicas" | "data" | "job" | "other";
+  readonly Message: string;
+}
+
+export interface ServicePlanJson {
+  readonly Name: string;
+  readonly Action: PlanAction;
+  readonly Changes: readonly FieldChangeJson[];
+  readonly Tasks: readonly PlannedTaskJson[];
+  /** The number of new tasks that would fit on no node, by the scheduler's reason. */
+  readonly Unschedulable: readonly { readonly Tasks: number; readonly Reason: string }[];
+  readonly Warnings: readonly PlanWarningJson[];
+}
+
+export interface ObjectPlanJson {
+  readonly Kind: "network" | "secret" | "config";
+  readonly Name: string;
+  readonly Action: PlanAction;
+  /** The parts that an update changes. The content itself is never returned. */
+  readonly Changes: readonly ("Labels" | "Data")[];
+}
+
+export interface PlanJson {
+  /** The value for `IfUnchanged`. */
+  readonly Token: string;
+  readonly HasChanges: boolean;
+  /** False if a new task would fit on no node. */
+  readonly Fits: boolean;
+  readonly Services: readonly ServicePlanJson[];
+  readonly Objects: readonly ObjectPlanJson[];
+  readonly Warnings: readonly string[];
+}
+
+export interface DeploymentJson {
+  /** The stack's revision after the deployment, or null if none could be recorded. */
+  readonly Revision: number | null;
+  /** The revision that a rollback restored. */
+  readonly RollbackTo: number | null;
+  readonly Steps: readonly {
+    readonly Kind: "service" | ObjectPlanJson["Kind"];
+    readonly Name: string;
+    readonly ID: string;
+    readonly Action: PlanAction;
+  }[];
+  readonly Warnings: readonly string[];
+}
+
+export interface RevisionJson {
+  readonly Revision: number;
+  readonly CreatedAt: string;
+  readonly User: string;
+  readonly Message: string;
+  readonly Outcome: string;
+  readonly RollbackTo: number | null;
+  readonly Services: readonly { readonly Name: string; readonly Image: string }[];
+}
+
+export interface StackFileJson {
+  readonly File: string;
+  readonly Source: "deployed" | "export";
+  /** The revision that the file was deployed with. It is null for an export. */
+  readonly Revision: number | null;
+  /** True if the services have changed since the file was deployed. */
+  readonly Drifted: boolean;
+  /** The settings that an export cannot express. */
+  readonly Warnings: readonly string[];
+}
