@@ -53,7 +53,12 @@ const mutants: readonly (readonly [string, string, Change])[] = [
   ["a task that may run on a manager", "check.ts", skip("checkPlacement(spec, context)")],
   ["a port outside the range", "spec-rules.ts", { find: "from <= published && ", replace: "" }],
   ["a positive priority", "label-rules.ts", { find: "<= 0", replace: "<= 1" }],
-  ["anti-affinity with another stack", "label-rules.ts", free("antiAffinity", "checkAntiAffinity")],
+  [
+    "anti-affinity with another stack",
+    "label-rules.ts",
+    { find: 'requireOwnServices(text, "shoal.anti-affinity", context)', replace: "{}" },
+  ],
+  ["a socket with another user's rights", "label-rules.ts", free("api", "checkTaskApi")],
   [
     "another stack's alias",
     "names.ts",
