@@ -24,7 +24,6 @@ const adminRoutes: readonly RegExp[] = [
   /^GET \/(system\/df|shoal\/v1\/(audit|networks\/doctor))$/,
   /^DELETE \/shoal\/v1\/dashboard\/sign-ins$/,
   /^PUT \/volumes\/:name$/,
-  /^(POST|DELETE) \/shoal\/v1\/registry-logins/,
   /^OPTIONS /,
 ];
 

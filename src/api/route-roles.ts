@@ -76,6 +76,8 @@ const routesByRole: Readonly<Record<Exclude<Role, "admin">, readonly string[]>> 
     "GET /distribution/*",
     "POST /auth",
     "GET /shoal/v1/registry-logins",
+    "POST /shoal/v1/registry-logins",
+    "DELETE /shoal/v1/registry-logins/:name",
     "POST /containers/:id/exec",
     "POST /containers/:id/attach",
     "POST /containers/:id/resize",

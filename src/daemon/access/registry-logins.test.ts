@@ -36,11 +36,29 @@ test.each<[string, object, number, string]>([
   ["root", { Host: "ghcr.io", Username: "ci" }, 400, "a password are required"],
   ["root", { Host: "ghcr.io", Program: "../sh" }, 400, "without a path"],
   ["root", { Host: "ghcr.io", Program: "a", ...password }, 400, "either a program"],
+  ["deployer", { Host: "docker.io", Stack: "shop", ...password }, 200, "docker.io"],
+  ["deployer", { Host: "docker.io", Stack: "blog", ...password }, 403, "the user's stacks"],
+  ["deployer", { Host: "docker.io", ...password }, 403, "the role admin"],
+  ["deployer", { Host: "docker.io", Stack: "shop", Program: "a" }, 403, "the role admin"],
 ])("%s logs in with %j", async (user, body, status, text) => {
   const reply = await fixture.call(user, "POST", path, body);
   expect(reply).toEqual({ status, text: expect.stringContaining(text) });
   expect(fixture.audit).toHaveLength(1);
   expect(JSON.stringify([reply, fixture.audit])).not.toContain(marker);
+});
+
+test("a deployer lists and removes no login of another stack", async () => {
+  const { text } = await fixture.call("deployer", "GET", path);
+  const stacks = JSON.parse(text).map(({ Stack }: { Stack: string }) => Stack);
+  expect(stacks.sort()).toEqual(["", "", "shop"]);
+  expect(text).not.toContain(marker);
+  const statuses = [];
+  for (const stack of ["", "blog", "missing", "shop", "shop"]) {
+    statuses.push(
+      (await fixture.call("deployer", "DELETE", `${path}/docker.io?stack=${stack}`)).status,
+    );
+  }
+  expect(statuses).toEqual([403, 403, 403, 200, 404]);
 });
 
 function select(nodeId: string, request: Partial<LoginsRequest>): readonly string[] {

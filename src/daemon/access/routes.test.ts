@@ -36,7 +36,8 @@ beforeEach(() => fixture.reset());
 afterAll(() => fixture.close());
 
 /** Returns whether the route's request names an object of a stack. */
-function hasTarget({ path }: Route): boolean {
+function hasTarget({ method, path }: Route): boolean {
+  if (path.endsWith("/registry-logins")) return method === "POST";
   return /:id|:name|\/(create|reach)$/.test(path) && !path.startsWith("/nodes");
 }
 
@@ -50,6 +51,7 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     stack,
     exec: "e".repeat(64),
   };
+  if (path.includes("/registry-logins")) return await buildLoginRequest(method, path, stack);
   const exec = { Cmd: [marker] };
   if (resource === "exec") {
     const creator = stack === "shop" ? user : "root";
@@ -87,6 +89,14 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
   };
 }
 
+/** The stack of a registry login is in the body or in the query, and not in its name. */
+async function buildLoginRequest(method: string, path: string, Stack: Stack) {
+  const body = { Host: "ghcr.io", Stack, Username: "a", Password: marker };
+  await fixture.call("root", "POST", "/shoal/v1/registry-logins", body);
+  const url = `${path.replace(":name", body.Host)}?stack=${Stack}`;
+  return { url, body: method === "POST" ? body : undefined };
+}
+
 describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
   test.each(["shop", "blog"] as const)("on the objects of stack %s", async (stack) => {
     for (const route of routes) {
@@ -104,7 +114,8 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
       const results = fixture.audit.map(({ User, Result }) => `${User} ${Result}`);
       const hasRequiredRole = hasRole({ role }, getRequiredRole(route));
       if (!hasRequiredRole || (stack === "blog" && hasTarget(route))) {
-        const expected = hasRequiredRole && !route.path.endsWith("/create") ? 404 : 403;
+        const expected =
+          hasRequiredRole && !/\/create$|\/registry-logins/.test(route.path) ? 404 : 403;
         expect([status, results], `${name}: ${text}`).toEqual([expected, [`${role} denied`]]);
         expect([fixture.store.digest(), fixture.state.calls.length], name).toEqual([rows, calls]);
         if (route.method !== "HEAD") expect(text, name).toMatch(/the role \w+|stacks/);
