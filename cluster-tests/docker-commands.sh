@@ -307,7 +307,7 @@ expect 0 'State:[[:space:]]+rollback_completed' docker service inspect --pretty 
 refused() { local what=$1; shift; expect 1 "$what" "${create[@]}" --name x "$@" busybox sleep 1d; }
 refused 'credential specs are not supported yet' --credential-spec file://x
 refused 'isolation hyperv is not supported' --isolation hyperv
-refused 'log driver syslog is not supported' --log-driver syslog
+refused 'log driver awslogs is not supported' --log-driver awslogs
 expect 0 '^once$' docker run --rm busybox echo once
 expect 125 'network front not manually attachable' docker run --network front busybox true
 mkdir -p "$folder/context" && printf 'FROM busybox\n' > "$folder/context/Dockerfile"

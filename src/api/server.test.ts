@@ -160,12 +160,12 @@ test.each(refused)("rejects %s %s with an error that names it", async (method, p
 test("a request with a rejected option has no effect", async () => {
   const answer = await served.call("POST", "/services/create", {
     Name: "web",
-    TaskTemplate: { ContainerSpec: { Image: "a" }, LogDriver: { Name: "syslog" } },
+    TaskTemplate: { ContainerSpec: { Image: "a" }, LogDriver: { Name: "awslogs" } },
   });
   expect(answer.status).toBe(501);
   expect(answer.json()).toEqual({
     message:
-      "service create: log driver syslog is not supported (journald, json-file, local and none are)",
+      "service create: log driver awslogs is not supported (fluentd, gelf, journald, json-file, local, syslog and none are)",
   });
   expect(served.state.calls).toEqual([]);
 });

@@ -37,7 +37,7 @@ test.each([
 });
 
 test.each([
-  [{ name: "syslog", options: {} }, "error looking up logging plugin syslog"],
+  [{ name: "awslogs", options: {} }, "error looking up logging plugin awslogs"],
   [{ name: "", options: { x: "1" } }, "unknown log opt 'x' for json-file log driver"],
   [{ name: "", options: { "max-size": "ten" } }, "invalid size: 'ten'"],
   [{ name: "", options: { "max-file": "0" } }, "max-file cannot be less than 1"],

@@ -1,11 +1,10 @@
-/**
- * Parses the options of the log drivers json-file, local, journald and none, with Docker's error
- * messages (moby daemon/logger).
- */
+/** Parses the options of the log drivers, with Docker's error messages (moby daemon/logger). */
 import { failure } from "../lib/errors.ts";
 import { compileTemplate } from "../lib/go-template.ts";
 import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
 import { goFunctions } from "../lib/go-values.ts";
+import { forwardingDrivers, type LogForward, type LogSource } from "./log-forwarding.ts";
+import { type LogOptionValues, parseBool, parseBytes } from "./log-option-values.ts";
 import type { Labels } from "./stored.ts";
 import type { TaskSpec } from "./task.ts";
 
@@ -17,8 +16,13 @@ export interface LogOptions {
   readonly compress: boolean;
 }
 
-/** The log drivers that store a container's output. */
-export const logDrivers: readonly string[] = ["journald", "json-file", "local"];
+/** The log drivers other than `none`. */
+export const logDrivers: readonly string[] = [
+  ...forwardingDrivers.keys(),
+  "journald",
+  "json-file",
+  "local",
+].sort();
 
 /** Docker's default for max-buffer-size. */
 const bufferBytesDefault: number = 1024 * 1024;
@@ -30,6 +34,9 @@ const rotationOptions = ["max-size", "max-file", "compress"];
 const details = ["labels", "labels-regex", "env", "env-regex", "tag"];
 /** Options that every driver accepts. */
 const commonOptions = ["mode", "max-buffer-size"];
+/** Options for the local copy that `docker logs` reads if a driver sends the lines elsewhere. */
+const cacheOptions = ["disabled", ...rotationOptions].map((name) => `cache-${name}`);
+const noContainer = { id: "", name: "", imageId: "", imageRef: "" };
 
 /**
  * Applies the node's default log driver if the request names none. If the request uses that driver,
@@ -46,7 +53,7 @@ export function withDefaultLog<R extends { readonly logDriver: TaskSpec["logDriv
 }
 
 /**
- * Parses a driver's options. Returns null for the `none` driver. Throws ShoalError("invalid") with
+ * Parses a driver's options. Returns null if no log is stored. Throws ShoalError("invalid") with
  * Docker's message for an unsupported driver or option.
  */
 export function parseLogOptions(driver: TaskSpec["logDriver"]): LogOptions | null {
@@ -58,9 +65,11 @@ export function parseLogOptions(driver: TaskSpec["logDriver"]): LogOptions | nul
     // Client libraries compare this message with Docker's exact text.
     throw failure("invalid", `error looking up logging plugin ${name}: plugin "${name}" not found`);
   }
+  const forwarding = forwardingDrivers.get(name);
   const supported = new Set([
     ...commonOptions,
-    ...(name === "journald" ? [] : rotationOptions),
+    ...(forwarding === undefined ? [] : [...forwarding.options, ...cacheOptions]),
+    ...(name === "json-file" || name === "local" ? rotationOptions : []),
     ...(name === "local" ? [] : details),
   ]);
   const unknown = Object.keys(options).find((key) => !supported.has(key));
@@ -68,22 +77,60 @@ export function parseLogOptions(driver: TaskSpec["logDriver"]): LogOptions | nul
     const driverDescription = name === "local" ? "log driver local" : `${name} log driver`;
     throw failure("invalid", `unknown log opt '${unknown}' for ${driverDescription}`);
   }
-  expandTag(options["tag"] ?? "", { id: "", name: "", imageId: "", imageRef: "" });
-  // With journald, `docker logs` reads a local copy.
-  const defaults = name === "json-file" ? jsonFileDefaults : localDefaults;
+  expandTag(options["tag"] ?? "", noContainer);
+  if (forwarding === undefined) {
+    // With journald, `docker logs` reads a local copy.
+    const defaults = name === "json-file" ? jsonFileDefaults : localDefaults;
+    return { ...delivery, ...parseRotation(options, defaults) };
+  }
+  const noSource = { ...noContainer, command: "", createdAt: "", tag: "", attributes: {} };
+  forwarding.parse(options, delivery, noSource);
+  if (parseBool(options["cache-disabled"] || "false")) return null;
+  const cache = Object.entries(options)
+    .filter(([key]) => cacheOptions.includes(key))
+    .map(([key, value]) => [key.slice("cache-".length), value]);
+  return { ...delivery, ...parseRotation(Object.fromEntries(cache), localDefaults) };
+}
+
+/** Returns true if the driver, or an option for the node's default driver, names a log receiver. */
+export function forwardsLogs(driver: TaskSpec["logDriver"]): boolean {
+  const names = [
+    driver?.name,
+    ...Object.keys(driver?.options ?? {}).map((key) => key.split("-")[0]),
+  ];
+  return driver?.name !== "none" && names.some((name) => forwardingDrivers.has(name ?? ""));
+}
+
+/**
+ * Returns where and how a container's lines are sent, or null if its driver has no receiver.
+ * `details` is the result of `selectLogDetails`.
+ */
+export function buildLogForward(
+  { name, options }: NonNullable<TaskSpec["logDriver"]>,
+  container: Omit<LogSource, "tag" | "attributes">,
+  details: Readonly<Record<string, string>>,
+): LogForward | null {
+  const { tag = container.id.slice(0, 12), ...attributes } = details;
+  const source = { ...container, tag, attributes };
+  return forwardingDrivers.get(name)?.parse(options, parseDeliveryMode(options), source) ?? null;
+}
+
+type Rotation = Pick<LogOptions, "maxSizeBytes" | "maxFiles" | "compress">;
+
+function parseRotation(options: LogOptionValues, defaults: Rotation): Rotation {
   const maxSizeBytes =
     options["max-size"] === undefined ? defaults.maxSizeBytes : parseMaxSize(options["max-size"]);
   const maxFiles =
     options["max-file"] === undefined ? defaults.maxFiles : parseMaxFiles(options["max-file"]);
   const compress =
-    options["compress"] === undefined ? defaults.compress : parseCompress(options["compress"]);
+    options["compress"] === undefined ? defaults.compress : parseBool(options["compress"]);
   if (compress && options["compress"] !== undefined && (maxSizeBytes === null || maxFiles < 2)) {
     throw failure(
       "invalid",
       "compress cannot be true when max-file is less than 2 or max-size is not set",
     );
   }
-  return { ...delivery, maxSizeBytes, maxFiles, compress: compress && maxFiles > 1 };
+  return { maxSizeBytes, maxFiles, compress: compress && maxFiles > 1 };
 }
 
 export type LogPatternOption = "labels-regex" | "env-regex";
@@ -209,24 +256,9 @@ function parseDeliveryMode(
   return { mode, maxBufferBytes: parseBytes(buffer, 1024) };
 }
 
-function parseCompress(text: string): boolean {
-  if (["1", "t", "T", "true", "TRUE", "True"].includes(text)) return true;
-  if (["0", "f", "F", "false", "FALSE", "False"].includes(text)) return false;
-  throw failure("invalid", `strconv.ParseBool: parsing "${text}": invalid syntax`);
-}
-
 /** Parses max-size. Returns null for no limit. As in Docker, the units are powers of 1000. */
 function parseMaxSize(text: string): number | null {
   return text === "-1" ? null : parseBytes(text, 1000);
-}
-
-function parseBytes(text: string, unit: 1000 | 1024): number {
-  const match = /^(\d+(?:\.\d+)?)\s*([kmgt]?)i?b?$/i.exec(text.trim());
-  const power = " kmgt".indexOf((match?.[2] || " ").toLowerCase());
-  const bytes = Math.floor(Number(match?.[1] ?? 0) * unit ** power);
-  if (match === null) throw failure("invalid", `invalid size: '${text}'`);
-  if (bytes <= 0) throw failure("invalid", "max-size must be a positive number");
-  return bytes;
 }
 
 function parseMaxFiles(text: string): number {

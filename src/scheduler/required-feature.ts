@@ -3,6 +3,7 @@
 import { isExclusive } from "../model/exclusive.ts";
 import { type FeatureLevel, featureLevels } from "../model/feature-level.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
+import { forwardsLogs } from "../model/log-options.ts";
 import { hasAllowFrom } from "../model/network-policy.ts";
 import type { Task } from "../model/task.ts";
 
@@ -19,12 +20,14 @@ const networkPolicy: RequiredFeature = {
   name: "network policy",
 };
 const secretEnv: RequiredFeature = { level: featureLevels.accessControl, name: "shoal.secret-env" };
+const logForwarding: RequiredFeature = { level: featureLevels.delivery, name: "the log driver" };
 const managedVolumes: RequiredFeature = { level: featureLevels.storage, name: "managed volumes" };
 
 /** Returns the task's feature with the highest level, or null if every release can run the task. */
 export function findRequiredFeature(
   task: Pick<Task, "serviceLabels" | "spec" | "volumes">,
 ): RequiredFeature | null {
+  if (forwardsLogs(task.spec.logDriver)) return logForwarding;
   if (readLabel(shoalLabels.api, task.serviceLabels) !== null) return taskApi;
   if (hasAllowFrom(task.serviceLabels)) return networkPolicy;
   if (readLabel(shoalLabels.secretEnv, task.serviceLabels) !== null) return secretEnv;

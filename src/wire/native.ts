@@ -5,6 +5,7 @@
  * native/testdata.
  */
 
+import type { LogForward } from "../model/log-forwarding.ts";
 import type { NativeFirewallCall, NativeFirewallResults } from "./native-firewall.ts";
 import type {
   NativeEncryption,
@@ -243,6 +244,8 @@ export interface NativeCreate {
   readonly spec: OciSpec;
   readonly rootfs: NativeRootfs;
   readonly log: NativeLog | null;
+  /** The receiver of the log lines. Earlier releases ignore this field. */
+  readonly logForward?: LogForward;
   /**
    * With `closed`, stdin is /dev/null. With `open`, it stays open when clients detach. With `once`,
    * it is closed when the first attached client's input ends.

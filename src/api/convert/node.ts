@@ -3,6 +3,7 @@
 import type { ManagerStatus } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
+import { logDrivers } from "../../model/log-options.ts";
 import type { Availability, Node, NodeDescription, NodeRole, NodeSpec } from "../../model/node.ts";
 import { writeNodeTls } from "./certificate.ts";
 import { writeGenericResource } from "./generic-resource.ts";
@@ -12,9 +13,7 @@ import { writeMeta } from "./stored.ts";
 
 /** The built-in drivers of every node, which Docker lists as plugins. */
 const plugins = [
-  { Type: "Log", Name: "journald" },
-  { Type: "Log", Name: "json-file" },
-  { Type: "Log", Name: "local" },
+  ...logDrivers.map((Name) => ({ Type: "Log", Name })),
   { Type: "Network", Name: "bridge" },
   { Type: "Network", Name: "host" },
   { Type: "Network", Name: "null" },

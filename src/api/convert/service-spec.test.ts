@@ -198,7 +198,7 @@ const refusals: readonly (readonly [string, Json])[] = [
   ["SELinux contexts", container({ Privileges: { SELinuxContext: { Type: "spc_t" } } })],
   ["AppArmor mode x", container({ Privileges: { AppArmor: { Mode: "x" } } })],
   ["mounts of type cluster", container({ Mounts: [{ Type: "cluster", Target: "/v" }] })],
-  ["log driver syslog", task({ LogDriver: { Name: "syslog" } })],
+  ["log driver awslogs", task({ LogDriver: { Name: "awslogs" } })],
   ["runtime plugin", task({ Runtime: "plugin" })],
   ["plugin tasks", task({ PluginSpec: { Name: "p" } })],
 ];

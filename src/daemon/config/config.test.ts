@@ -168,7 +168,7 @@ test.each([
   [["--tls=false", ...certificates], "tls: false contradicts"],
   [["--tlsverify=false", ...certificates], "tlsverify: false is not supported"],
   [["--slowdown", "31"], "use a factor from 1 to 30"],
-  [["--log-driver", "syslog"], 'invalid log-driver "syslog"'],
+  [["--log-driver", "awslogs"], 'invalid log-driver "awslogs"'],
   [["--log-opt", "colour=red"], "unknown log opt 'colour' for json-file log driver"],
   [["--registry-mirror", "mirror:5000"], 'no scheme specified for "mirror:5000"'],
   [["--registry-mirror", "ftp://m"], 'unsupported scheme "ftp"'],

@@ -337,11 +337,7 @@ function readLogDriver(settings: Settings): Config["logDriver"] {
   }
   const driver = { name: settings.text("log-driver") ?? "json-file", options };
   if (!["none", ...logDrivers].includes(driver.name)) {
-    throw invalid(
-      "log-driver",
-      driver.name,
-      `use ${logDrivers.join(", ")} or none, and forward the logs with a log shipper`,
-    );
+    throw invalid("log-driver", driver.name, `use ${logDrivers.join(", ")} or none`);
   }
   parseLogOptions(driver);
   return driver;

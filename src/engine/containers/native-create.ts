@@ -10,7 +10,13 @@ import type { Container, MountPoint } from "../../model/container.ts";
 import { withoutInterfaceSysctls } from "../../model/endpoint-options.ts";
 import { type HostConfig, plainHostConfig } from "../../model/host-config.ts";
 import type { Image } from "../../model/image.ts";
-import { buildJournalFields, parseLogOptions } from "../../model/log-options.ts";
+import type { LogForward } from "../../model/log-forwarding.ts";
+import {
+  buildJournalFields,
+  buildLogForward,
+  forwardsLogs,
+  parseLogOptions,
+} from "../../model/log-options.ts";
 import type { Mount } from "../../model/task.ts";
 import { logDetails } from "../../patterns/log-patterns.ts";
 import type { NativeCreate, NativeLog } from "../../wire/native.ts";
@@ -68,6 +74,7 @@ export async function prepareCreate(
   const baseHostConfig = standaloneConfig ?? (devices && { ...plainHostConfig, ...devices });
   const hostConfig = withRuntimeDevices(baseHostConfig, container.env, context.defaults);
   const log = await buildLogConfig(container, host);
+  const logForward = await prepareLogForward(container);
   const etc = await writeEtcFiles(context, container);
   const filePaths = await records.writeInMemory(id, files);
   const envFile = filePaths.find((_path, index) => files[index]?.target === null);
@@ -110,6 +117,7 @@ export async function prepareCreate(
       ...(standaloneConfig !== undefined && { keep: true }),
     },
     log,
+    ...(logForward !== null && { logForward }),
     stdin: !spec.openStdin ? "closed" : standaloneConfig?.stdinOnce === true ? "once" : "open",
     consoleSize: (spec.tty && standaloneConfig?.terminalSize) || null,
     seccomp: spec.seccomp ?? "default",
@@ -160,6 +168,16 @@ async function buildLogConfig(container: Container, host: HostFacts): Promise<Na
   }
   const fields = buildJournalFields(container, log.attributes ?? {});
   return { ...log, journal: { socket: journalSocket, fields } };
+}
+
+async function prepareLogForward(container: Container): Promise<LogForward | null> {
+  if (!forwardsLogs(container.logDriver)) return null;
+  const { id, name, imageId, imageRef, entrypoint, args } = container;
+  const { attributes = {} } = await buildLogAttributes(container);
+  const command = [...entrypoint, ...args].join(" ");
+  const createdAt = new Date(container.createdAt).toISOString();
+  const source = { id, name, imageId, imageRef, command, createdAt };
+  return buildLogForward(container.logDriver, source, attributes);
 }
 
 /**

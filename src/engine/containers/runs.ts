@@ -2,6 +2,7 @@
  * Manages one run of a standalone container: acquires its resources before the process starts, and
  * releases them after it exits.
  */
+
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -9,6 +10,7 @@ import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
 import { isNativeError, type NativeCore, NativeError } from "../native-core.ts";
 import { retryOnCoreCrash } from "../retrying-core.ts";
+import { requireCoreSupport } from "./core-support.ts";
 import { withLinks } from "./links.ts";
 import { type CreateContext, prepareCreate } from "./native-create.ts";
 import type { ContainerNetworks } from "./networks.ts";
@@ -64,6 +66,7 @@ export class ContainerRuns {
       joins,
       files: [],
     });
+    await requireCoreSupport(native, request);
     const { pid } = await this.#retryOnCoreCrash(async () => {
       if (entry.existsInCore) await this.delete(entry);
       entry.existsInCore = true;

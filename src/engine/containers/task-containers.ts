@@ -12,6 +12,7 @@ import type { TaskSpec } from "../../model/task.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import { isNativeError, type NativeCore } from "../native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
+import { requireCoreSupport } from "./core-support.ts";
 import { dieAttributes, getStartTime, lostExit, toContainerExit, toExitedFields } from "./exit.ts";
 import { nativeHealthcheck } from "./health.ts";
 import { type CreateContext, prepareCreate } from "./native-create.ts";
@@ -88,15 +89,14 @@ export class TaskContainers {
     try {
       await records.save(entry.container, true);
       const inputs = { image, user, files: request.files(), joins: {} };
-      if (inputs.files.some(({ target }) => target === null)) await requireEnvFileSupport(native);
-      const created = await native
-        .call("create", await prepareCreate(context, entry.container, inputs))
-        .catch(async (error: unknown) => {
-          // The container was created earlier, but the response was lost in a crash. The ID proves
-          // that it belongs to this request.
-          if (!isNativeError(error, "already-exists")) throw error;
-          return await native.call("state", { containerId: request.id });
-        });
+      const createRequest = await prepareCreate(context, entry.container, inputs);
+      await requireCoreSupport(native, createRequest);
+      const created = await native.call("create", createRequest).catch(async (error: unknown) => {
+        // The container was created earlier, but the response was lost in a crash. The ID proves
+        // that it belongs to this request.
+        if (!isNativeError(error, "already-exists")) throw error;
+        return await native.call("state", { containerId: request.id });
+      });
       entry.existsInCore = true;
       entry.container = { ...entry.container, pid: created.pid };
       if ("status" in created) await this.applyCoreState(entry, created);
@@ -235,15 +235,4 @@ export class TaskContainers {
     if (event !== null) table.publish(id, event, {});
     table.drop(entry);
   }
-}
-
-/** An older core would ignore `envFile`. The call `boot-time` was added in the same release. */
-async function requireEnvFileSupport(native: NativeCore): Promise<void> {
-  await native.call("boot-time", {}).catch((error: unknown) => {
-    if (!isNativeError(error, "invalid")) throw error;
-    throw failure(
-      "failed-precondition",
-      "the running shoal-core is from an earlier release and cannot set variables from secrets; install shoald and shoal-core from the same release",
-    );
-  });
 }

@@ -13,8 +13,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   affinity: "free",
   // The label decides only which clients reach the user's own service.
   allowFrom: "free",
-  // Anti-affinity works in both directions, so it would keep the named service off nodes.
-  antiAffinity: (text, context) => requireOwnServices(text, "shoal.anti-affinity", context),
+  antiAffinity: checkAntiAffinity,
   api: checkTaskApi,
   // A backup secret names a directory of the node, or a server to which the node connects.
   backup: "admin",
@@ -87,6 +86,11 @@ function checkTaskApi(text: string, context: RuleContext): void {
   else if (text !== `user:${context.user.name}`) {
     requireAdmin(context, "use the label shoal.api with the rights of another user");
   }
+}
+
+/** Anti-affinity works in both directions, so it would keep the named service off nodes. */
+function checkAntiAffinity(text: string, context: RuleContext): void {
+  requireOwnServices(text, "shoal.anti-affinity", context);
 }
 
 /** Throws unless every service that a label names belongs to the user's stacks. */

@@ -3,7 +3,7 @@
 import { parseCidr } from "../../lib/ipv4.ts";
 import { encryptedOption } from "../../model/encryption.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
-import { logDrivers } from "../../model/log-options.ts";
+import { forwardsLogs } from "../../model/log-options.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import { mtuOption } from "../../model/network-options.ts";
 import type { PublishedPort } from "../../model/port.ts";
@@ -148,9 +148,10 @@ const taskRules: FieldRules<TaskSpec> = {
   networks: (attachments, context) => {
     for (const attachment of attachments) checkAttachment(attachment, context);
   },
-  logDriver: ({ name }, context) => {
-    if (["", "none", ...logDrivers].includes(name)) return;
-    requireAdmin(context, `use the log driver ${name}`);
+  // The node connects to the receiver from its own network, and reads the files of its options.
+  logDriver: (driver, context) => {
+    if (!forwardsLogs(driver)) return;
+    requireAdmin(context, `use the log driver ${driver.name || "options of a receiver"}`);
   },
   forceUpdate: "free",
 };

@@ -1,12 +1,14 @@
-/** Checks the labels of a service that depend on the state of the swarm. */
+/** Checks the labels and the log driver of a service, which depend on the state of the swarm. */
 import { failure } from "../../lib/errors.ts";
+import { featureLevels } from "../../model/feature-level.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
+import { forwardsLogs } from "../../model/log-options.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { readTaskApiAccess } from "../../model/task-api.ts";
 import type { View } from "../../store/types.ts";
 import { requireLevel } from "../feature-levels.ts";
 
-/** Throws if the swarm cannot apply a label of the spec. `before` is null for a new service. */
+/** Throws if the swarm cannot apply a label or the log driver of the spec. `before` is null for a new service. */
 export function checkServiceLabels(
   view: View,
   spec: ServiceSpec,
@@ -15,6 +17,9 @@ export function checkServiceLabels(
   const { secretEnv } = shoalLabels;
   if (readLabel(secretEnv, spec.labels) !== null) {
     requireLevel(view, secretEnv.level, `the label ${secretEnv.key}`);
+  }
+  if (forwardsLogs(spec.task.logDriver)) {
+    requireLevel(view, featureLevels.delivery, "the log drivers syslog, gelf and fluentd");
   }
   checkTaskApi(view, spec, before);
 }

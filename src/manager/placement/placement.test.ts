@@ -207,7 +207,7 @@ describe("explainTask", () => {
     [
       "running",
       { nodeId: "n", status: aStatus({ state: "running", message: "started" }) },
-      "on node n: started",
+      "on node n: started; it is the only suitable node",
       2,
     ],
     [

@@ -73,6 +73,9 @@ pub struct Create {
     pub spec: Spec,
     pub rootfs: Rootfs,
     pub log: Option<Log>,
+    /// The receiver to which the log records are sent, whether or not `log` also stores them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_forward: Option<Box<crate::log_forward::LogForward>>,
     #[serde(default)]
     pub stdin: Stdin,
     /// The initial terminal size, if `spec.process.terminal` is set.

@@ -2,6 +2,7 @@
 //! by UTF-8 JSON. The TypeScript side is in src/wire/native.ts.
 
 pub mod calls;
+pub mod log_forward;
 pub mod oci;
 pub mod stats;
 

@@ -1,10 +1,11 @@
 //! Writes, rotates and compresses container logs in Docker's json-file format. The engine reads
-//! them.
+//! them. The records can also be sent to the journal or to a log receiver.
 
 pub mod compress;
 pub mod file;
+mod forward;
 pub mod journal;
-pub mod nonblocking_writer;
 pub mod sink;
+mod writer_process;
 
 pub use shoal_logs::{framer, record};

@@ -55,13 +55,7 @@ impl CreateHandoff {
 }
 
 fn open_sink(create: &Create) -> Result<Sink, Failure> {
-    let Some(log) = &create.log else {
-        return Ok(Sink::Discard);
-    };
-    LogSink::open(log)
-        .map(Box::new)
-        .context(format_args!("opening log {:?}", log.path))
-        .map(Sink::Log)
+    Ok(LogSink::open(create)?.map_or(Sink::Discard, |sink| Sink::Log(Box::new(sink))))
 }
 
 /// Creates the container, and also starts it if the core sent an `exec` pipe. Where possible, the

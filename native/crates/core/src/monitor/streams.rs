@@ -203,13 +203,15 @@ impl Streams {
 
     fn is_backpressured(&self) -> bool {
         self.clients.iter().any(Client::has_pending_output)
+            || matches!(&self.sink, Sink::Log(log) if log.is_backpressured())
     }
 
-    fn log_poll_interest(&self) -> Option<(RawFd, i16)> {
-        match &self.sink {
-            Sink::Log(log) => log.poll_interest(),
+    fn log_poll_interests(&self) -> impl Iterator<Item = (RawFd, i16)> {
+        let log = match &self.sink {
+            Sink::Log(log) => Some(log),
             Sink::Discard | Sink::Capture(..) => None,
-        }
+        };
+        log.into_iter().flat_map(|log| log.poll_interests())
     }
 
     fn stdin_is_full(&self) -> bool {
@@ -226,7 +228,7 @@ impl Streams {
             fds.extend(self.outputs.iter().map(Output::watch));
         }
         fds.extend(
-            self.log_poll_interest()
+            self.log_poll_interests()
                 .map(|(fd, events)| poll_entry(fd, events)),
         );
         if let Some(input) = &self.input
@@ -256,10 +258,10 @@ impl Streams {
         drop_stalled: bool,
     ) {
         let now = Instant::now();
-        if let Some((fd, _)) = self.log_poll_interest()
-            && ready.events_for(fd) != 0
-            && let Sink::Log(log) = &mut self.sink
-        {
+        let is_log_ready = self
+            .log_poll_interests()
+            .any(|(fd, _)| ready.events_for(fd) != 0);
+        if is_log_ready && let Sink::Log(log) = &mut self.sink {
             log.handle_ready();
         }
         if let Some(input) = &self.input
