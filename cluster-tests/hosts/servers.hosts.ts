@@ -161,6 +161,27 @@ test("apparmor: a container runs under the default profile", async () => {
   expect((await mount("--security-opt apparmor=unconfined")).code).toBe(0);
 });
 
+test("journald: the journal has a container's lines with Docker's fields", async () => {
+  const guest = await withImage();
+  const flags = "--name journaled --log-driver journald --log-opt tag=shop";
+  await guest.sh(`docker run ${flags} app sh -c 'echo one; sleep 1; echo two >&2'`);
+  await eventually("the lines to be in the journal", async () => {
+    const text = await guest.sh("journalctl -o json CONTAINER_NAME=journaled");
+    expect(text.split("\n").map((line) => JSON.parse(line))).toMatchObject([
+      { MESSAGE: "one", PRIORITY: "6", SYSLOG_IDENTIFIER: "shop", IMAGE_NAME: "app" },
+      { MESSAGE: "two", PRIORITY: "3" },
+    ]);
+  });
+  expect(await guest.sh("docker logs journaled 2>/dev/null; docker rm journaled")).toBe(
+    "one\njournaled",
+  );
+  // Without an address, the syslog driver writes to /dev/log.
+  await guest.sh("docker run --rm --log-driver syslog --log-opt tag=local app echo three");
+  await eventually("the syslog line to be in the journal", async () => {
+    expect(await guest.sh("journalctl -o cat -t local")).toBe("three");
+  });
+});
+
 test("layers: an image of 120 layers starts", async () => {
   const guest = await installed();
   await guest.pipe(await layeredImage("deep:latest", 120), "docker load");

@@ -107,6 +107,9 @@ impl Containers {
         entry.started_at_ms = record.started_at_ms.or(entry.started_at_ms);
         entry.exit = Some(record.exit.clone());
         drop(table);
+        if let lost @ 1.. = record.lost_log_records {
+            eprintln!("shoal-core: {lost} log lines of container {id} were not written or sent");
+        }
         self.changed.notify_all();
         self.events.send(&Event::Exit {
             container_id: id.to_owned(),
