@@ -88,10 +88,11 @@ export const forwardingDrivers: ReadonlyMap<string, ForwardingDriver> = new Map(
   [
     "fluentd",
     {
-      options: prefixed(
-        "fluentd",
-        "address async async-connect async-reconnect-interval buffer-limit max-retries request-ack retry-wait sub-second-precision write-timeout",
-      ),
+      options: [
+        ...["fluentd-async", "fluentd-async-connect", "fluentd-async-reconnect-interval"],
+        ...prefixed("fluentd", "address buffer-limit max-retries request-ack retry-wait"),
+        ...prefixed("fluentd", "sub-second-precision write-timeout"),
+      ],
       parse: parseFluentd,
     },
   ],

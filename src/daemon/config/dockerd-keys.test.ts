@@ -68,7 +68,7 @@ test.each([
   [{ "default-runtime": "runsc" }, "without that runtime's isolation"],
   [{ "storage-opts": ["overlay2.size=10G"] }, "To limit disk usage"],
   [{ "exec-opts": ["native.cgroupdriver=other"] }, "is not supported"],
-  [{ "log-driver": "awslogs" }, "with a log shipper"],
+  [{ "log-driver": "awslogs" }, "syslog or none"],
   [{ "log-driver": "journald", "log-opts": { "max-size": "1m" } }, "for journald log driver"],
   [{ features: { cdi: false } }, '"features": cdi=false is not supported'],
   [{ builder: { entitlements: { "network-host": false } } }, "Remove the entitlement"],
