@@ -7,10 +7,11 @@ import { run, until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
 let node: LoneNode;
+let busyboxTar: string;
 beforeAll(async () => {
   node = await LoneNode.create("plan");
   await node.start();
-  await node.loadBusybox();
+  busyboxTar = await node.loadBusybox();
   await node.init();
   await node.nodesReady(1);
 }, 60_000);
@@ -96,6 +97,23 @@ test("a stack from the Docker CLI is planned, updated, exported and rolled back"
   });
   await waitForMode("two");
 }, 90_000);
+
+test("a plan reports a moved tag, and pruning keeps the image for a rollback", async () => {
+  const path = writeStack("services: {app: {image: app, deploy: {replicas: 0}}}");
+  const importImage = (version: number) =>
+    node.docker("import", "-c", `ENV V=${version}`, busyboxTar, "app");
+  const first = await importImage(1);
+  await shoal("stack", "deploy", "-c", path, "moved");
+  await importImage(2);
+  expect((await shoal("stack", "plan", "-c", path, "moved")).out).toContain(
+    `has moved from ${first}`,
+  );
+  await shoal("stack", "deploy", "-c", path, "moved");
+  await node.docker("image", "prune", "-f");
+  expect(await node.docker("images", "-q", "--no-trunc")).toContain(first);
+  await shoal("stack", "rm", "moved");
+  expect(await node.docker("image", "prune", "-f")).toContain(first);
+});
 
 test("a plan exits with 1 for a task that would not fit, and for an invalid service", async () => {
   const big =

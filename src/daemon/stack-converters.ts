@@ -4,9 +4,10 @@
  */
 import { readServiceSpec, writeServiceSpec } from "../api/convert/service-spec.ts";
 import type { StackConverters } from "../dashboard/stack-plan.ts";
-import { readYaml } from "../io/files/yaml.ts";
+import { readKeyLines, readYaml } from "../io/files/yaml.ts";
 
 export const stackConverters: StackConverters = {
   readYaml,
+  readKeyLines,
   normalizeSpec: (spec) => writeServiceSpec(readServiceSpec(spec, "create"), false) as typeof spec,
 };

@@ -171,3 +171,12 @@ test("equivalent specs compare as equal, whether or not defaults are explicit", 
     normalizeSpec({ e: null, b: 1 }),
   );
 });
+
+test("accepts the Compose features that need no other file, and names the line of an error", () => {
+  const text =
+    "name: other\nservices:\n  a: {image: a}\n  b: {extends: a}\n  c: {image: c, profiles: [x]}";
+  expect(plan(text).stack.services.map(({ Name }) => Name)).toEqual(["shop_a", "shop_b"]);
+  expect(() => plan(`${text}\ninclude: [/etc/a.yml]`)).toThrow(
+    /^line 6: include.0: the dashboard cannot read/,
+  );
+});

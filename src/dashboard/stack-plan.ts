@@ -1,10 +1,16 @@
 /** Parses the stack file that a user pastes or uploads in the dashboard. The page then plans its deployment. */
 
-import { errorMessage, failure } from "../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import { parseLimitedJson } from "../lib/json-limits.ts";
 import { decodeYaml } from "../lib/yaml-text.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
+import {
+  type ComposeFileSystem,
+  readProject,
+  usesComposeFeatures,
+} from "../specs/stack/compose-project.ts";
 import { type DesiredStack, toDesiredStack } from "../specs/stack/desired-stack.ts";
+import { locateError } from "../specs/stack/error-location.ts";
 import { bodyLabelWarnings } from "../specs/stack/label-warnings.ts";
 import { createStack } from "../specs/stack/stack.ts";
 import { readStack } from "../specs/stack/stack-file.ts";
@@ -20,6 +26,8 @@ export interface StackSource {
 
 export interface StackConverters {
   readYaml(text: string, warn: (message: string) => void): unknown;
+  /** Returns the line of each key, by its dotted path. */
+  readKeyLines(text: string): ReadonlyMap<string, number>;
   /** Returns a spec as the API would return it after storing it. Throws if it is not valid. */
   normalizeSpec(spec: ServiceSpecJson): ServiceSpecJson;
 }
@@ -81,25 +89,38 @@ function findStackFile(files: StackSource["files"]): string {
   return decodeYaml(stackFile.bytes, stackFile.name);
 }
 
-/** Parses a stack file. Throws "invalid" with the offending key. */
-export function parseStack(
-  { name, text, files }: StackSource,
-  { readYaml, normalizeSpec }: StackConverters,
-): ParsedStack {
-  if (!/^[a-zA-Z0-9][\w-]*$/.test(name)) {
+/** Parses a stack file. Throws "invalid" with the offending key and its line. */
+export function parseStack(source: StackSource, converters: StackConverters): ParsedStack {
+  if (!/^[a-zA-Z0-9][\w-]*$/.test(source.name)) {
     throw failure(
       "invalid",
       "the stack name must start with a letter or digit and contain only letters, digits, - and _",
     );
   }
+  try {
+    return convertStack(source, converters);
+  } catch (error) {
+    if (!(error instanceof ShoalError) || error.message.startsWith("yaml: ")) throw error;
+    const location = locateError(error.message, converters.readKeyLines(source.text));
+    if (location === null) throw error;
+    throw failure(error.code, `line ${location.line}: ${error.message}`, error);
+  }
+}
+
+function convertStack(
+  { name, text, files }: StackSource,
+  { readYaml, normalizeSpec }: StackConverters,
+): ParsedStack {
   const yamlWarnings: string[] = [];
   const document = readYaml(text, (message) => yamlWarnings.push(message));
-  const { file, ignored, warnings } = readStack([document], null, (path) => {
-    throw failure(
-      "invalid",
-      `env_file ${path} is not supported in the dashboard; set the variables under environment`,
-    );
-  });
+  const { file, ignored, warnings } = usesComposeFeatures(document)
+    ? readProject([{ path: "the stack file", document }], {
+        name,
+        environment: null,
+        profiles: [],
+        files: noFiles,
+      })
+    : readStack([document], null, noFiles.readText);
   if (Object.keys(file.services).length === 0) {
     throw failure("invalid", "services: the stack file defines no services");
   }
@@ -130,6 +151,25 @@ function checkLength({ networks, files, services }: DesiredStack): void {
     throw failure("invalid", `the stack's objects exceed ${stackPlanLengthMax} characters of JSON`);
   }
 }
+
+/** The manager must not read its own files, so a stack file cannot refer to other YAML or env files. */
+const noFiles = {
+  resolve: (_directory, path) => path,
+  exists: () => true,
+  withLocation: (_path, work) => work(),
+  readText(path): never {
+    throw failure(
+      "invalid",
+      `env_file ${path} is not supported in the dashboard; set the variables under environment`,
+    );
+  },
+  readYaml(path): never {
+    throw failure(
+      "invalid",
+      `the dashboard cannot read ${path}; deploy with \`shoal stack deploy\``,
+    );
+  },
+} satisfies ComposeFileSystem;
 
 function requireAbsolutePath(path: string): string {
   if (path.startsWith("/")) return path;

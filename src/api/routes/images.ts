@@ -82,7 +82,12 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.post("/images/prune", { action: "prune", resource: "image" }, async (request, reply) => {
     const options = pruneOptions(context, getQuery(request).get("filters"));
-    const { removed, reclaimedBytes } = await backend.images.prune(options);
+    // An image that is pinned by its ID is in no registry, so a rollback could not pull it again.
+    const retained = await backend.stacks.listImageDigests();
+    const { removed, reclaimedBytes } = await backend.images.prune({
+      ...options,
+      fits: (image) => options.fits(image) && !retained.has(image.id),
+    });
     return sendJson(reply, {
       ImagesDeleted: removed.length === 0 ? null : removed.map(writeRemoved),
       SpaceReclaimed: reclaimedBytes,

@@ -13,6 +13,7 @@ export const fakeStacks: StackBackend = {
   rollBack: notFound,
   history: notFound,
   file: notFound,
+  listImageDigests: async () => new Set(),
   planService: notFound,
   serviceHistory: notFound,
   rollBackService: notFound,

@@ -56,6 +56,10 @@ export const stackRollback: CommandSpec = {
     const wait = parseWaitFlags(flags);
     const engine = cli.engine();
     if (flags.isEnabled("dry-run")) {
+      const conflict = [messageFlag, ...waitFlags].find((flag) => flags.has(flag.name));
+      if (conflict !== undefined) {
+        throw failure("invalid", `--dry-run cannot be combined with --${conflict.name}`);
+      }
       const plan = await engine.unversionedJson<PlanJson>(
         "POST",
         stackPath(name, "rollback/plan"),

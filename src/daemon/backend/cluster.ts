@@ -190,7 +190,7 @@ export function createClusterBackend(
     nodes,
     services,
     placement,
-    stacks: createStackBackend({ store, clock, random, localNetworks, networks }),
+    stacks: createStackBackend({ store, clock, random, localNetworks, networks }, swarm),
     managedVolumes: createManagedVolumeBackend({ clock, random, change, read }),
     volumeBackups: createVolumeBackupBackend({ swarm, clock, random, change, view }),
     tasks,

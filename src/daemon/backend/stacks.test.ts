@@ -182,6 +182,22 @@ describe("a plan", () => {
     expect([plan.Fits, warnings(plan)]).toEqual([Fits, expected]);
   });
 
+  test("does not count canaries as slots", async () => {
+    const swarm = new StackFixture();
+    const file = (user: string) =>
+      web(`user: ${user}, deploy: {replicas: 2, labels: [shoal.canary=1]}`);
+    await swarm.deploy(file("a"));
+    await swarm.deploy(file("b"));
+    expect(await swarm.plan(file("b"))).toMatchObject({ HasChanges: false });
+    const plan = await swarm.plan(file("c"));
+    expect(plan.Services[0]?.Tasks.map(({ Action }) => Action)).toEqual([
+      "replace",
+      "replace",
+      "remove",
+    ]);
+    expect(warnings(plan)).toEqual([expect.stringContaining("canary tasks first")]);
+  });
+
   test("treats an unchanged job as no change, and says that it runs again", async () => {
     const swarm = new StackFixture();
     const file = web("deploy: {mode: replicated-job}");

@@ -1,6 +1,7 @@
 /** Describes what a deployment would change, from a rehearsal on a copy of the store. */
 import { failure } from "../../lib/errors.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
+import { readCanaryPolicy } from "../../model/canary.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
@@ -170,6 +171,12 @@ function* describeService(change: ServiceChange, rehearsal: Rehearsal): Steps<Se
       unschedulable.set(reason, (unschedulable.get(reason) ?? 0) + 1);
     } else warnings.push({ Kind: "other", Message: `a new task would wait: ${reason}` });
   });
+  const replacesTasks = tasks.some(({ Action }) => Action === "replace");
+  if (replacesTasks && after !== null && readCanaryPolicy(after.spec) !== null) {
+    const Message =
+      "the update starts additional canary tasks first, and replaces these tasks only after the promotion; the room for the canaries is not checked";
+    warnings.push({ Kind: "other", Message });
+  }
   const updateAction = isSame && tasks.length === 0 ? "none" : "update";
   return {
     Name: name,

@@ -19,7 +19,7 @@ import { homeNodeId } from "../orchestrator/homes.ts";
 import { isFinished } from "../orchestrator/restart.ts";
 import { createTask } from "../orchestrator/rows.ts";
 import { freeSlotNumbers, sortByKeepPriority } from "../orchestrator/scale.ts";
-import { groupBySlot, type Slot } from "../orchestrator/slots.ts";
+import { groupBySlot, isLive, type Slot } from "../orchestrator/slots.ts";
 import { placementController } from "../placement/placement.ts";
 import { volumeDeclarationController } from "../volumes/declare.ts";
 import { findVolume, serviceVolumes } from "../volumes/lookup.ts";
@@ -50,7 +50,25 @@ export function* findSlotChanges(
   before: Service | null,
   after: Service | null,
 ): Steps<readonly SlotChange[]> {
-  const slots = yield* groupBySlot(view.table("tasks").by("service", before?.id ?? "none"));
+  const select = (isCanary: boolean) =>
+    filterInSteps(
+      view.table("tasks").by("service", before?.id ?? "none"),
+      (task) => (task.isCanary === true) === isCanary,
+    );
+  const slots = yield* groupBySlot(yield* select(false));
+  const canaries = yield* select(true);
+  const stoppedCanaries = canaries
+    .filter((task) => isLive(task) && (after === null || isDirty(task, after, view)))
+    .map((task) => ({ stopped: [task], target: null }));
+  return [...(yield* findOrdinaryChanges(view, before, after, slots)), ...stoppedCanaries];
+}
+
+function* findOrdinaryChanges(
+  view: View,
+  before: Service | null,
+  after: Service | null,
+  slots: ReadonlyMap<string, Slot>,
+): Steps<readonly SlotChange[]> {
   const existing = yield* filterInSteps(
     slots.values(),
     (slot) => slot.live.length > 0 || isFinished(slot),
@@ -80,7 +98,7 @@ export function* findSlotChanges(
       changes.push({ stopped: [], target: { slot: 0, nodeId } });
     }
   }
-  const replaced = yield* mapInSteps(kept, (slot): SlotChange[] => {
+  const replaced = yield* mapInSteps(after.isUpdatePaused ? [] : kept, (slot): SlotChange[] => {
     const stopped = slot.live.length > 0 || slot.newest === null ? slot.live : [slot.newest];
     if (!stopped.every((task) => isDirty(task, after, view))) return [];
     return [{ stopped, target: { slot: slot.number, nodeId: slot.number > 0 ? null : slot.key } }];

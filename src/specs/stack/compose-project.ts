@@ -224,11 +224,13 @@ class ProjectLoader {
     const envFiles = entry.child("env_file").isSet
       ? entry.child("env_file").stringList().map(resolve)
       : [files.resolve(directory, ".env")].filter((path) => files.exists(path));
-    const environment = readEnvFiles(envFiles, scope.environment, files, this.#warn);
     const documents = paths.map((path) => ({
       path,
       document: readReferenced(entry, () => files.readYaml(path)),
     }));
+    const environment = readReferenced(entry, () =>
+      readEnvFiles(envFiles, scope.environment, files, this.#warn),
+    );
     return this.#loadFiles(documents, { ...scope, directory, environment });
   }
 
