@@ -132,6 +132,8 @@ export function executorOf({ engine }: EngineNode): Executor {
     engine,
     images: { fetch: async () => {} },
     clock: systemClock,
+    corePath: "",
+    runReadinessProbe: () => {},
     waitForDrain: () => Promise.resolve(),
   });
 }

@@ -171,6 +171,7 @@ async function openNode(
     sockets: taskSockets,
     images: sources.forTasks,
     roots: config,
+    corePath: config.coreBinary,
     identity: () => swarm.identity(),
     networks,
     engine: metrics?.timedEngine() ?? engine,

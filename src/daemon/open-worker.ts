@@ -9,6 +9,7 @@ import type { TaskImages } from "../image/format/task-images.ts";
 import { openEngineConnection } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { waitForNoClients } from "../io/containers/clients.ts";
+import { watchReadiness } from "../io/containers/readiness.ts";
 import { createLoadMeter } from "../io/host/load.ts";
 import { DiskVolumeHost } from "../io/volumes/volume-host.ts";
 import { openWorkerDb } from "../io/worker-db/worker-db.ts";
@@ -52,6 +53,7 @@ export function createWorkerOpener(dependencies: {
   readonly images: TaskImages;
   readonly sockets: TaskSocketProvider;
   readonly roots: { readonly dataRoot: string; readonly execRoot: string };
+  readonly corePath: string;
   readonly identity: () => TlsIdentity;
   readonly clock: Clock;
   readonly random: Random;
@@ -98,6 +100,8 @@ export function createWorkerOpener(dependencies: {
           images: dependencies.images,
           sockets: dependencies.sockets,
           clock,
+          corePath: dependencies.corePath,
+          runReadinessProbe: (...args) => watchReadiness(dependencies.corePath, ...args),
           waitForDrain: (pid, timeoutMs) => waitForNoClients(clock, pid, timeoutMs),
         }),
         networks: dependencies.networks.createTaskNetworks(),

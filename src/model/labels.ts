@@ -9,6 +9,7 @@ import { backupSecretName } from "./backup-repository.ts";
 import { type BackupRetention, backupRetention } from "./backup-retention.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import * as parse from "./label-parsers.ts";
+import { type ProbeAddress, probeAddress } from "./probe-address.ts";
 import type { Labels } from "./stored.ts";
 
 /** The kinds of objects that carry labels. */
@@ -63,11 +64,14 @@ interface LabelValues {
   devices: string | null;
   drain: "start-first" | "stop-first" | null;
   exclusive: "wait" | number | null;
+  health: ProbeAddress | null;
   nodeGrace: number | null;
   placement: "spread" | "binpack";
   policy: "stack" | null;
   priority: number;
   publish: "nat" | "keep" | "local";
+  ready: ProbeAddress | null;
+  readyInterval: number;
   rebalance: "auto" | "off" | null;
   renew: "auto" | "off";
   restartDelayMax: number | null;
@@ -209,6 +213,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     fallback: null,
     level: featureLevels.storage,
   }),
+  health: label({
+    key: "shoal.health",
+    targets: ["service"],
+    parser: probeAddress,
+    fallback: null,
+    level: featureLevels.delivery,
+  }),
   nodeGrace: label({
     key: "shoal.node-grace",
     targets: ["service", "swarm"],
@@ -244,6 +255,20 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     fallback: "nat",
     level: secrets,
     hasPortSuffix: true,
+  }),
+  ready: label({
+    key: "shoal.ready",
+    targets: ["service"],
+    parser: probeAddress,
+    fallback: null,
+    level: featureLevels.delivery,
+  }),
+  readyInterval: label({
+    key: "shoal.ready.interval",
+    targets: ["service"],
+    parser: parse.positiveDurationMs,
+    fallback: 2_000,
+    level: featureLevels.delivery,
   }),
   rebalance: label({
     key: "shoal.rebalance",

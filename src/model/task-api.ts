@@ -47,10 +47,19 @@ export function selectDiscoverableTasks(
   tasks: readonly Task[],
   services: readonly Service[],
 ): readonly Task[] {
-  const shares = new Map(services.map((service) => [service.id, canaryShare(service)]));
+  // Canaries lose their mark while they are adopted, when no other task is left.
+  const shares = new Map(
+    services.map((service) => [
+      service.id,
+      service.canary?.phase === "adopting" ? null : canaryShare(service),
+    ]),
+  );
   // The attachments of standalone containers are tasks without a service.
   return tasks.filter(
-    ({ serviceId, isCanary }) => serviceId !== "" && shares.get(serviceId) !== (isCanary ? 0 : 100),
+    ({ serviceId, isCanary, status }) =>
+      serviceId !== "" &&
+      status.isUnready !== true &&
+      shares.get(serviceId) !== (isCanary ? 0 : 100),
   );
 }
 

@@ -215,6 +215,8 @@ export interface TaskStatus {
   readonly appliedAt: InstantMs | null;
   /** The host-mode ports that are actually published, if any. */
   readonly ports?: readonly PublishedPort[];
+  /** True while a running task fails its readiness check, and therefore gets no new connections. */
+  readonly isUnready?: boolean;
 }
 /** An address of a task on a network. */
 export interface Attachment {

@@ -20,6 +20,7 @@ import { validateLabelValues } from "./labels.ts";
 import { parseLogOptions } from "./log-options.ts";
 import type { NetworkSpec } from "./network.ts";
 import type { NodeSpec } from "./node.ts";
+import { validateProbes } from "./probes.ts";
 import type { Limits, Resources } from "./resources.ts";
 import { parseSchedule, scheduleLabel } from "./schedule.ts";
 import { resolveSecretVariables } from "./secret-env.ts";
@@ -77,6 +78,7 @@ function validateLabels(spec: ServiceSpec): void {
     validateDependsOn(spec.labels);
     validateExclusive(spec);
     validateCanary(spec);
+    validateProbes(spec);
     checkClientAddressLabels(spec);
     parseTaskDevices(spec.labels);
     validateTaskApi(spec);

@@ -5,6 +5,7 @@ import { type FeatureLevel, featureLevels } from "../model/feature-level.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import { forwardsLogs } from "../model/log-options.ts";
 import { hasAllowFrom } from "../model/network-policy.ts";
+import { usesProbes } from "../model/probes.ts";
 import type { Task } from "../model/task.ts";
 
 export interface RequiredFeature {
@@ -21,6 +22,10 @@ const networkPolicy: RequiredFeature = {
 };
 const secretEnv: RequiredFeature = { level: featureLevels.accessControl, name: "shoal.secret-env" };
 const logForwarding: RequiredFeature = { level: featureLevels.delivery, name: "the log driver" };
+const probes: RequiredFeature = {
+  level: featureLevels.delivery,
+  name: "shoal.health and shoal.ready",
+};
 const managedVolumes: RequiredFeature = { level: featureLevels.storage, name: "managed volumes" };
 
 /** Returns the task's feature with the highest level, or null if every release can run the task. */
@@ -28,6 +33,7 @@ export function findRequiredFeature(
   task: Pick<Task, "serviceLabels" | "spec" | "volumes">,
 ): RequiredFeature | null {
   if (forwardsLogs(task.spec.logDriver)) return logForwarding;
+  if (usesProbes(task.serviceLabels)) return probes;
   if (readLabel(shoalLabels.api, task.serviceLabels) !== null) return taskApi;
   if (hasAllowFrom(task.serviceLabels)) return networkPolicy;
   if (readLabel(shoalLabels.secretEnv, task.serviceLabels) !== null) return secretEnv;

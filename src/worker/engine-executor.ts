@@ -7,6 +7,7 @@ import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
+import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/probes.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
 import { parseTaskDevices } from "../model/task-devices.ts";
@@ -36,11 +37,19 @@ export interface EngineExecutorOptions {
    * Resolves when the container with this init PID has no client connections, or after `timeoutMs`.
    */
   readonly waitForDrain: (pid: number, timeoutMs: number) => Promise<void>;
+  /** The path of the core's executable, which makes health and readiness checks. */
+  readonly corePath: string;
+  /** Runs the core with `args` until `signal` aborts, and passes on each result that it prints. */
+  readonly runReadinessProbe: (
+    args: readonly string[],
+    onChange: (reason: string | null) => void,
+    signal: AbortSignal,
+  ) => void;
 }
 
 /** Creates an executor that runs tasks on the engine. */
 export function createEngineExecutor(options: EngineExecutorOptions): Executor {
-  const { engine, images, sockets, clock, waitForDrain } = options;
+  const { engine, images, sockets, clock, waitForDrain, corePath } = options;
   return {
     leases: {
       now: () => engine.deadlines.bootTimeMs(),
@@ -59,7 +68,8 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     },
     async create(task, networking, files) {
       const request = await withSocket(toContainerRequest(task, networking, files), task, sockets);
-      const container = await engine.create(request);
+      const spec = withHealthProbe(request.spec, task.serviceLabels, corePath);
+      const container = await engine.create({ ...request, spec });
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };
     },
     async start(taskId) {
@@ -72,10 +82,18 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     },
     async wait(taskId, signal) {
       const id = taskContainerId(taskId);
-      const { health } = await engine.waitUntilUnhealthy(id, signal);
+      const { health, healthcheck } = await engine.waitUntilUnhealthy(id, signal);
       if (health?.status !== "unhealthy") return await engine.wait(id, signal);
       await engine.stop(id, null);
-      return { ...(await engine.wait(id, signal)), error: "task: unhealthy container" };
+      const exit = await engine.wait(id, signal);
+      // Clients compare the error of an ordinary health check with Docker's text.
+      const probe = isHealthProbe(healthcheck?.test ?? []) ? (await engine.get(id)).health : null;
+      const reason = probe?.results.findLast(({ exitCode }) => exitCode === 1)?.output.trim();
+      return { ...exit, error: `task: unhealthy container${reason ? `: ${reason}` : ""}` };
+    },
+    async watchReadiness(taskId, probe, onChange, signal) {
+      const { pid } = await engine.get(taskContainerId(taskId));
+      if (pid > 0) options.runReadinessProbe(readinessArguments(probe, pid), onChange, signal);
     },
     async shutdown(taskId, graceMs) {
       const id = taskContainerId(taskId);

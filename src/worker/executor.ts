@@ -4,6 +4,7 @@
  */
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { InstantMs } from "../lib/clock.ts";
+import type { ReadinessProbe } from "../model/probes.ts";
 import type { Networking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 
@@ -76,6 +77,16 @@ export interface Executor {
    * "not-found" if there is no container.
    */
   wait(taskId: string, signal: AbortSignal): Promise<TaskExit>;
+  /**
+   * Starts watching a started task until `signal` aborts. `onChange` receives null when the task
+   * becomes ready, and otherwise the reason why it is not. If absent, readiness is not supported.
+   */
+  watchReadiness?(
+    taskId: string,
+    probe: ReadinessProbe,
+    onChange: (reason: string | null) => void,
+    signal: AbortSignal,
+  ): Promise<void>;
   /** Stops the container, and kills it after the grace period. Resolves to null if it never ran. */
   shutdown(taskId: string, graceMs: number): Promise<TaskExit | null>;
   remove(taskId: string): Promise<void>;

@@ -12,6 +12,7 @@ import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
 import { isExclusive } from "../model/exclusive.ts";
+import { readReadinessProbe } from "../model/probes.ts";
 import { type TaskStatus, taskName } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
@@ -20,6 +21,7 @@ import type { Executor, TaskExit } from "./executor.ts";
 import type { TaskLeases } from "./leases.ts";
 import { retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";
+import { waitWithReadiness } from "./readiness.ts";
 import type { TaskContent } from "./task-content.ts";
 import type { VolumeReconciler } from "./volumes/reconciler.ts";
 
@@ -199,10 +201,12 @@ export class TaskRunner {
         if (!(await this.#runAbortable((signal) => executor.waitUntilHealthy(id, signal)))) {
           return this.#reportExit(await this.#runAbortable((signal) => executor.wait(id, signal)));
         }
+        const exit = await this.#waitUntilReady();
+        if (exit !== null) return this.#reportExit(exit);
         return this.#report("running", "started", containerStatus);
       }
       case "wait":
-        return this.#reportExit(await this.#runAbortable((signal) => executor.wait(id, signal)));
+        return this.#reportExit(await this.#runAbortable((signal) => this.#waitForExit(signal)));
       case "shutdown": {
         const graceMs = (this.#task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
         const exit = await executor.shutdown(id, graceMs);
@@ -220,6 +224,34 @@ export class TaskRunner {
       default:
         return step satisfies never;
     }
+  }
+
+  /** Returns null when the task is ready, or its exit if it ends first. */
+  async #waitUntilReady(): Promise<TaskExit | null> {
+    const { id, serviceLabels } = this.#task;
+    const probe = readReadinessProbe(serviceLabels);
+    if (probe === null) return null;
+    const onChange = (reason: string | null) => {
+      if (reason !== null) this.#report("starting", "starting", { error: `not ready: ${reason}` });
+      return reason === null;
+    };
+    return await this.#runAbortable((signal) =>
+      waitWithReadiness(this.#options.executor, id, probe, onChange, signal),
+    );
+  }
+
+  /** Reports each change of the task's readiness while it waits. */
+  async #waitForExit(signal: AbortSignal): Promise<TaskExit> {
+    const { executor } = this.#options;
+    const { id, serviceLabels } = this.#task;
+    const probe = readReadinessProbe(serviceLabels);
+    const onChange = (reason: string | null) => {
+      const error = reason === null ? null : `not ready: ${reason}`;
+      this.#report("running", "started", { error, isUnready: error !== null });
+      return false;
+    };
+    const exit = probe && (await waitWithReadiness(executor, id, probe, onChange, signal));
+    return exit ?? (await executor.wait(id, signal));
   }
 
   #throwIfBlocked(): void {

@@ -30,6 +30,8 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   devices: (_text, context) => requireGrant(context, "devices", "use the label shoal.devices"),
   drain: "free",
   exclusive: "free",
+  // Probes connect only to the task's own loopback interface.
+  health: "free",
   nodeGrace: "free",
   placement: "free",
   policy: "free",
@@ -38,6 +40,8 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
     requireGrant(context, "priority", "set shoal.priority above 0");
   },
   publish: "free",
+  ready: "free",
+  readyInterval: "free",
   rebalance: "free",
   renew: "free",
   restartDelayMax: "free",

@@ -1,7 +1,7 @@
 /** Checks the labels and the log driver of a service, which depend on the state of the swarm. */
 import { failure } from "../../lib/errors.ts";
 import { featureLevels } from "../../model/feature-level.ts";
-import { readLabel, shoalLabels } from "../../model/labels.ts";
+import { labelText, readLabel, shoalLabels } from "../../model/labels.ts";
 import { forwardsLogs } from "../../model/log-options.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { readTaskApiAccess } from "../../model/task-api.ts";
@@ -14,9 +14,9 @@ export function checkServiceLabels(
   spec: ServiceSpec,
   before: ServiceSpec | null,
 ): void {
-  const { secretEnv } = shoalLabels;
-  if (readLabel(secretEnv, spec.labels) !== null) {
-    requireLevel(view, secretEnv.level, `the label ${secretEnv.key}`);
+  for (const label of [shoalLabels.secretEnv, shoalLabels.health, shoalLabels.ready]) {
+    if (labelText(label, spec.labels) === undefined) continue;
+    requireLevel(view, label.level, `the label ${label.key}`);
   }
   if (forwardsLogs(spec.task.logDriver)) {
     requireLevel(view, featureLevels.delivery, "the log drivers syslog, gelf and fluentd");

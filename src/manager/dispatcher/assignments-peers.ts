@@ -101,11 +101,11 @@ const peerCache = new WeakMap<
 >();
 
 /**
- * Returns whether DNS names resolve to the task, which they do only while it is running and not
- * being stopped.
+ * Returns whether DNS names resolve to the task, which they do only while it is running, ready and
+ * not being stopped.
  */
 export function isServing({ status, desired }: Pick<Task, "status" | "desired">): boolean {
-  return status.state === "running" && !isTerminal(desired);
+  return status.state === "running" && status.isUnready !== true && !isTerminal(desired);
 }
 
 /** Returns the node's endpoint on the ingress network, or nothing if it has no address yet. */

@@ -69,6 +69,7 @@ export function parseStatusReport(report: unknown): StatusReport | null {
       at: at as InstantMs,
       appliedAt: null,
       ...(ports.length > 0 && { ports }),
+      ...(state === "running" && status["isUnready"] === true && { isUnready: true }),
     },
   };
 }
@@ -137,6 +138,7 @@ function isSameStatus(a: TaskStatus, b: TaskStatus): boolean {
     a.exitCode === b.exitCode &&
     a.containerId === b.containerId &&
     a.pid === b.pid &&
+    a.isUnready === b.isUnready &&
     JSON.stringify(a.ports ?? []) === JSON.stringify(b.ports ?? [])
   );
 }

@@ -75,7 +75,7 @@ function* currentRun({ id, job }: Service, view: View): Iterable<Task> {
 
 function isServing({ status, desired, nodeId }: Task, view: View): boolean {
   const isUp = view.table("nodes").get(nodeId ?? "")?.state !== "down";
-  return status.state === "running" && desired === "running" && isUp;
+  return status.state === "running" && status.isUnready !== true && desired === "running" && isUp;
 }
 
 function noteLiveSlot(

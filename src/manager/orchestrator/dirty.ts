@@ -15,7 +15,13 @@ import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
 
 /** The service labels that a node applies when it creates a task's container. */
-const containerLabels: readonly LabelDefinition[] = [shoalLabels.api, shoalLabels.secretEnv];
+const containerLabels: readonly LabelDefinition[] = [
+  shoalLabels.api,
+  shoalLabels.secretEnv,
+  shoalLabels.health,
+  shoalLabels.ready,
+  shoalLabels.readyInterval,
+];
 
 /**
  * Returns whether `task` is dirty, which means that it must be replaced to match its service. A

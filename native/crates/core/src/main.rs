@@ -7,6 +7,7 @@ mod init_command;
 mod layers;
 mod logs;
 mod monitor;
+mod probe;
 mod records;
 mod seccomp;
 mod serve;
@@ -28,6 +29,7 @@ const USAGE: &str = "usage:
   shoal-core init [--keep] [--restart] -- COMMAND [ARG...]
   shoal-core hold-lookups [NETNS...]
   shoal-core check-storage DIR
+  shoal-core probe tcp|http|https PORT PATH TIMEOUT_MS [PID INTERVAL_MS]
   shoal-core --help";
 /// The name and version that `--version` and `hello` report.
 const BINARY: &str = concat!("shoal-core ", env!("CARGO_PKG_VERSION"));
@@ -44,13 +46,21 @@ enum Mode {
     Zygote(Option<u64>),
     HoldLookups(Vec<PathBuf>),
     CheckStorage(PathBuf),
+    Probe(probe::Options),
 }
 
 fn main() -> ExitCode {
     let is_core_command = std::env::args_os().nth(1).is_some_and(|command| {
-        ["serve", "init", "zygote", "hold-lookups", "check-storage"]
-            .iter()
-            .any(|name| command == *name)
+        [
+            "serve",
+            "init",
+            "zygote",
+            "hold-lookups",
+            "check-storage",
+            "probe",
+        ]
+        .iter()
+        .any(|name| command == *name)
     });
     if !is_core_command {
         return shoal_oci::main(std::env::args_os());
@@ -66,6 +76,13 @@ fn main() -> ExitCode {
             exit_code(paths.iter().try_for_each(|path| hold_lookups(path)))
         }
         Ok(Mode::CheckStorage(directory)) => exit_code(check_storage(&directory)),
+        Ok(Mode::Probe(options)) => match probe::run(&options) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(reason) => {
+                eprintln!("{reason}");
+                ExitCode::FAILURE
+            }
+        },
         Ok(Mode::Init(options)) => {
             ExitCode::from(u8::try_from(init_command::run(&options)).unwrap_or(255))
         }
@@ -111,6 +128,9 @@ fn parse(args: &[String]) -> Result<Mode, String> {
             [directory] => Ok(Mode::CheckStorage(directory.into())),
             _ => Err("check-storage needs exactly one directory".into()),
         },
+        "probe" => probe::parse(rest)
+            .map(Mode::Probe)
+            .ok_or("invalid arguments for probe".into()),
         other => Err(format!("unknown command {other:?}")),
     }
 }

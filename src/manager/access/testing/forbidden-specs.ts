@@ -102,6 +102,10 @@ export const forbiddenSpecs: Readonly<Record<string, ForbiddenSpec>> = {
     spec: withVolume('shop_{{"eu"}}_db'),
     message: "must not belong to another stack",
   },
+  "a log receiver": adminOnly(withTask({ logDriver: { name: "syslog", options: {} } })),
+  "a receiver for the default log driver": adminOnly(
+    withTask({ logDriver: { name: "", options: { "syslog-address": "unix:///run/a" } } }),
+  ),
   "a backup label on a volume": adminOnly(
     withVolume("shop_data", { labels: { "shoal.backup": "offsite" } }),
   ),

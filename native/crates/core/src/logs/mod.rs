@@ -3,7 +3,7 @@
 
 pub mod compress;
 pub mod file;
-mod forward;
+pub mod forward;
 pub mod journal;
 pub mod sink;
 mod writer_process;

@@ -5,7 +5,7 @@ mod connection;
 mod fluentd;
 mod gelf;
 mod syslog;
-mod tls;
+pub mod tls;
 
 use super::record::{Stream, Timestamp};
 use connection::Connection;

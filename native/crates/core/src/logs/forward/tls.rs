@@ -1,4 +1,4 @@
-//! The TLS client of the log drivers.
+//! The TLS client of the log drivers and of probes.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -14,7 +14,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(super) type TlsStream = StreamOwned<ClientConnection, TcpStream>;
+pub type TlsStream = StreamOwned<ClientConnection, TcpStream>;
 
 /// The certificate bundles of Debian, Red Hat and SUSE.
 const HOST_BUNDLES: [&str; 3] = [
@@ -23,7 +23,7 @@ const HOST_BUNDLES: [&str; 3] = [
     "/etc/ssl/ca-bundle.pem",
 ];
 
-pub(super) fn handshake(mut socket: TcpStream, host: &str, tls: &Tls) -> io::Result<TlsStream> {
+pub fn handshake(mut socket: TcpStream, host: &str, tls: &Tls) -> io::Result<TlsStream> {
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let config = Arc::new(client_config(tls)?);
     let mut connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
