@@ -84,12 +84,12 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const id = taskContainerId(taskId);
       const { health, healthcheck } = await engine.waitUntilUnhealthy(id, signal);
       if (health?.status !== "unhealthy") return await engine.wait(id, signal);
-      await engine.stop(id, null);
-      const exit = await engine.wait(id, signal);
       // Clients compare the error of an ordinary health check with Docker's text.
       const probe = isHealthProbe(healthcheck?.test ?? []) ? (await engine.get(id)).health : null;
-      const reason = probe?.results.findLast(({ exitCode }) => exitCode === 1)?.output.trim();
-      return { ...exit, error: `task: unhealthy container${reason ? `: ${reason}` : ""}` };
+      const reason = probe?.results.findLast(({ exitCode }) => exitCode !== 0)?.output.trim();
+      await engine.stop(id, null);
+      const error = `task: unhealthy container${reason ? `: ${reason}` : ""}`;
+      return { ...(await engine.wait(id, signal)), error };
     },
     async watchReadiness(taskId, probe, onChange, signal) {
       const { pid } = await engine.get(taskContainerId(taskId));
