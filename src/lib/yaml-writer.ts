@@ -7,6 +7,7 @@ export function formatYamlLines(value: object): string[] {
     : Object.entries(value).map(([key, item]) => [`${formatString(key)}:`, item]);
   return entries.flatMap(([prefix, item]) => {
     if (typeof item === "string") return `${prefix} ${formatString(item)}`;
+    if (typeof item === "bigint") return `${prefix} ${item}`;
     if (typeof item !== "object" || item === null || Object.keys(item).length === 0) {
       return `${prefix} ${JSON.stringify(item)}`;
     }

@@ -9,7 +9,9 @@ const mapFields = /^(labels|sysctls|options|driveroptions|driveropts)$/i;
  */
 export function findChangedPaths(before: unknown, after: unknown, path = ""): string[] {
   if (before === after) return [];
-  const isMap = mapFields.test(path.slice(path.lastIndexOf(".") + 1));
+  // The options of a DNS configuration are a list.
+  const isList = Array.isArray(before) || Array.isArray(after);
+  const isMap = !isList && mapFields.test(path.slice(path.lastIndexOf(".") + 1));
   if (isMap || (!isRecord(before) && !isRecord(after))) {
     return isSameValue(before, after, isMap) ? [] : [path];
   }

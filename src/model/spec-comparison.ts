@@ -26,8 +26,17 @@ export function normalizeSpec(spec: ServiceSpec): ServiceSpec {
   };
 }
 
+/** The ID identifies a secret or config, because a renewal renames the one with the old content. */
 export function isEquivalentSpec(a: ServiceSpec, b: ServiceSpec): boolean {
-  return isSame(normalizeSpec(a), normalizeSpec(b));
+  return isSame(withoutFileNames(normalizeSpec(a)), withoutFileNames(normalizeSpec(b)));
+}
+
+function withoutFileNames(spec: ServiceSpec): object {
+  const { container } = spec.task;
+  const [secrets, configs] = [container.secrets, container.configs].map((references) =>
+    references.map(({ id, file }) => ({ id, file })),
+  );
+  return { ...spec, task: { ...spec.task, container: { ...container, secrets, configs } } };
 }
 
 /** Returns `spec` with the number of tasks that `source` has. */

@@ -132,6 +132,7 @@ function servicePath(reference: string, operation: string): string {
 
 async function printHistory(cli: Cli, path: string, flags: Flags, detail: "Services" | "Image") {
   const revisions = await cli.engine().unversionedJson<RevisionJson[]>("GET", path);
+  const formatImage = flags.has("format") ? String : shortenDigest;
   const detailColumns = {
     Services: {
       header: "SERVICES",
@@ -139,7 +140,7 @@ async function printHistory(cli: Cli, path: string, flags: Flags, detail: "Servi
     },
     Image: {
       header: "IMAGE",
-      value: ({ Services }: RevisionJson) => shortenDigest(Services[0]?.Image ?? ""),
+      value: ({ Services }: RevisionJson) => formatImage(Services[0]?.Image ?? ""),
     },
   };
   const layout: ListLayout<RevisionJson> = {

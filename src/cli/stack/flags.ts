@@ -27,7 +27,7 @@ export const stackFileFlags: readonly FlagSpec[] = [
     name: "resolve-image",
     kind: "string",
     help: 'Query the registry to resolve image digest and supported platforms ("always", "changed", "never")',
-    default: '"always"',
+    default: "always",
   },
   {
     name: "with-registry-auth",

@@ -139,6 +139,12 @@ export const composeCases: readonly ComposeCase[] = [
     "ports: !reset [], environment: {A: !reset null}",
     "environment: [B=1]",
   ),
+  merge(
+    "a tmpfs size",
+    "",
+    "volumes: [{type: tmpfs, target: /t, tmpfs: {size: 64m}}]",
+    "volumes: [{type: tmpfs, target: /t, tmpfs: {size: 67108864}}]",
+  ),
   merge("!override", "ports: ['80:80']", "ports: !override ['81:81']", "ports: ['81:81']"),
   {
     title: "merges the definitions of networks",

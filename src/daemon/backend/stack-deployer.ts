@@ -31,7 +31,6 @@ import {
 } from "../../manager/stacks/stack-revisions.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { stackFileBytesMax } from "../../model/revision.ts";
-import { isEquivalentSpec } from "../../model/spec-comparison.ts";
 import type { DeploymentJson, PlanJson } from "../../model/stack-plan.ts";
 import { AccessDenied } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
@@ -151,14 +150,7 @@ export class StackDeployer {
     if (message !== "") requireLevel(view, featureLevels.delivery, "revisions");
     const context = this.createContext(stack);
     const scratch = yield* ScratchStore.copy(view, context.now, false);
-    const rehearsed = (yield* rehearseSteps(scratch, steps, context)).map((entry) => {
-      // The renewal of a secret or config changes a service before the service's own step.
-      const [before, after] = [view, scratch.view()].map((rows) =>
-        rows.table("services").get(entry.id),
-      );
-      const isRenewed = before && after && !isEquivalentSpec(before.spec, after.spec);
-      return isRenewed ? ({ ...entry, action: "update" } as const) : entry;
-    });
+    const rehearsed = yield* rehearseSteps(scratch, steps, context);
     const names = listServiceNames(steps);
     const latest = listStackRevisions(view, stack).at(-1);
     const isFileStored = Buffer.byteLength(JSON.stringify(selection.file)) <= stackFileBytesMax;

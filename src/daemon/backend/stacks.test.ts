@@ -32,7 +32,11 @@ const choices: Readonly<Record<string, readonly string[]>> = {
   healthcheck: ["", "{test: 'true', interval: 2s}", "{disable: true}"],
   ports: ["", "['P:80']", "['P:81']", "[80]"],
   networks: ["", "[front]", "{front: {aliases: [www]}, default: null}"],
-  volumes: ["", "['data:/data']", "['/tmp:/tmp:ro', {type: tmpfs, target: /t}]"],
+  volumes: [
+    "",
+    "['data:/data']",
+    "['/tmp:/tmp:ro', {type: tmpfs, target: /t, tmpfs: {size: 1048576}}]",
+  ],
   secrets: ["", "[key]", "[{source: key, target: k, mode: 0400}]"],
   labels: ["", "[a=1]"],
   "deploy.replicas": ["", "0", "2", "4"],
@@ -229,6 +233,32 @@ describe("a deployment", () => {
     expect(swarm.cluster.store.digest()).toBe(digest);
   });
 
+  test("replaces each task once when it renews a secret and changes the service", async () => {
+    const swarm = new StackFixture();
+    const file = (text: string) =>
+      web(
+        `user: ${text}, secrets: [key]`,
+        `secrets: {key: {file: ${text}, labels: [shoal.renew=auto]}}`,
+      );
+    await swarm.deploy(file("one"));
+    await swarm.deploy(file("two"));
+    const { id, meta } = swarm.service("st_web");
+    expect(swarm.cluster.tasks(id)).toHaveLength(2);
+    expect(await swarm.backend.stacks.serviceHistory(id)).toMatchObject([
+      { Outcome: "deployed" },
+      { Outcome: "deployed" },
+    ]);
+    await swarm.backend.services.update(id, meta.version, null, {
+      rollback: true,
+      registryAuthFrom: "spec",
+    });
+    const { user, secrets } = swarm.service("st_web").spec.task.container;
+    expect([user, (await swarm.backend.secrets.get(secrets[0]?.id ?? "")).spec.data]).toEqual([
+      "one",
+      btoa("one"),
+    ]);
+  });
+
   test("moves a port to a service that comes earlier in the file", async () => {
     const swarm = new StackFixture();
     await swarm.deploy(web("", "  old: {image: a, ports: ['80:80']}"));
@@ -358,8 +388,17 @@ describe("revisions", () => {
 test("an export names the settings that a stack file cannot express", async () => {
   const swarm = new StackFixture();
   await swarm.deploy(web());
-  await swarm.update("st_web", withContainer({ groups: ["audio"], env: ["B=1", "A=1"] }));
+  await swarm.update(
+    "st_web",
+    withContainer({
+      groups: ["audio"],
+      dns: { nameservers: [], search: [], options: ["ndots:1"] },
+      env: ["B=1", "A=1"],
+    }),
+  );
   expect((await swarm.backend.stacks.file("st", true)).Warnings).toEqual([
-    "service st_web: a stack file cannot express TaskTemplate.ContainerSpec.Groups",
+    "service st_web: a stack file cannot express TaskTemplate.ContainerSpec.DNSConfig.Options, TaskTemplate.ContainerSpec.Groups",
   ]);
+  await swarm.update("st_web", withContainer({ groups: [] }));
+  expect(await swarm.plan(web("environment: [A=1, B=1]"))).toMatchObject({ HasChanges: true });
 });

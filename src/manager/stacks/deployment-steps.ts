@@ -10,11 +10,17 @@ import { isClusterNetwork } from "../../model/endpoint.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
 import type { SecretSpec } from "../../model/secret.ts";
-import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
+import {
+  isJob,
+  type Service,
+  type ServiceSpec,
+  specVersionOfThisWrite,
+} from "../../model/service.ts";
 import { isEquivalentSpec, keepEquivalentParts } from "../../model/spec-comparison.ts";
 import type { PlanAction } from "../../model/stack-plan.ts";
 import { getStack, stackLabel, type UserSpec } from "../../model/user.ts";
-import type { ActionGroup, View } from "../../store/types.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { checkFile, checkNetwork, checkService, prepareServiceSpec } from "../access/check.ts";
 import { restrictView } from "../access/visibility.ts";
 import { lookUp } from "../control/lookup.ts";
@@ -26,7 +32,12 @@ import { isDeepEqual } from "../orchestrator/dirty.ts";
 export type DeploymentStep = { readonly name: string } & (
   | { readonly kind: "remove-service" }
   | { readonly kind: "network"; readonly spec: NetworkSpec }
-  | { readonly kind: "secret" | "config"; readonly spec: SecretSpec }
+  | {
+      readonly kind: "secret" | "config";
+      readonly spec: SecretSpec;
+      /** The names of the services that later steps write. */
+      readonly laterServices: ReadonlySet<string>;
+    }
   | {
       readonly kind: "service";
       readonly spec: ServiceSpec;
@@ -84,8 +95,12 @@ export function listSteps(view: View, stack: StackDefinition): readonly Deployme
       .filter(({ spec }) => !names.has(spec.name))
       .map(({ spec }) => ({ kind: "remove-service", name: spec.name }) as const),
     ...stack.networks.map((spec) => ({ kind: "network", name: spec.name, spec }) as const),
-    ...stack.secrets.map((spec) => ({ kind: "secret", name: spec.name, spec }) as const),
-    ...stack.configs.map((spec) => ({ kind: "config", name: spec.name, spec }) as const),
+    ...stack.secrets.map(
+      (spec) => ({ kind: "secret", name: spec.name, spec, laterServices: names }) as const,
+    ),
+    ...stack.configs.map(
+      (spec) => ({ kind: "config", name: spec.name, spec, laterServices: names }) as const,
+    ),
     ...stack.services.map(
       (spec) => ({ kind: "service", name: spec.name, spec, origin: "file" }) as const,
     ),
@@ -114,7 +129,7 @@ export function decideStep(view: View, step: DeploymentStep, context: StepContex
       return decideNetwork(view, step.spec, context);
     case "secret":
     case "config":
-      return decideFile(view, step.kind, step.spec, context);
+      return decideFile(view, step, context);
     case "service":
       return decideService(view, step, context);
   }
@@ -132,8 +147,7 @@ function decideNetwork(view: View, spec: NetworkSpec, context: StepContext): Ste
 
 function decideFile(
   view: View,
-  noun: "secret" | "config",
-  spec: SecretSpec,
+  { kind: noun, spec, laterServices }: Extract<DeploymentStep, { kind: "secret" | "config" }>,
   { user, random, now }: StepContext,
 ): StepDecision {
   const table = `${noun}s` as const;
@@ -141,9 +155,24 @@ function decideFile(
   if (user !== null) checkFile(user, view, noun, existing?.spec ?? null, spec);
   if (existing === undefined) return { ...createFile(view, table, spec, random), action: "create" };
   const { id, meta } = existing;
-  const { group } = updateFile(view, table, id, meta.version, spec, random, now);
+  const group = updateFile(view, table, id, meta.version, spec, random, now).group.map((action) =>
+    postponeRenewal(view, action, laterServices),
+  );
   const isUnchanged = listFileChanges(existing.spec, spec).length === 0;
   return isUnchanged ? { id, action: "none", group: [] } : { id, action: "update", group };
+}
+
+/**
+ * Leaves a service with the old content under its new name until the service's own step. Otherwise
+ * its tasks would be replaced twice, and the first ones would run the old spec with the new content.
+ */
+function postponeRenewal(view: View, action: Action, laterServices: ReadonlySet<string>): Action {
+  if (action.table !== "services" || action.kind !== "put") return action;
+  const service = view.table("services").get(action.row.id);
+  // The renewal's previous spec is the current one, with the new name of the old content.
+  const { previousSpec: spec } = action.row;
+  if (service === undefined || spec === null || !laterServices.has(spec.name)) return action;
+  return updateRow("services", service, { spec, specVersion: specVersionOfThisWrite });
 }
 
 export function listFileChanges(before: SecretSpec, after: SecretSpec): ("Labels" | "Data")[] {

@@ -60,7 +60,7 @@ export class StackExport {
       section,
       Object.fromEntries(definitions),
     ]);
-    return escapeDollars(
+    return toYamlValue(
       compact({ services: Object.fromEntries(this.#services), ...Object.fromEntries(sections) }),
     ) as Dict;
   }
@@ -251,10 +251,11 @@ function compact(fields: Dict): Dict {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => !isEmpty(value)));
 }
 
-/** Escapes the dollar signs in all values, so that they are not read as variables. */
-function escapeDollars(value: unknown): unknown {
+/** Escapes dollar signs, so that they are not read as variables, and gives integers the parser's type. */
+function toYamlValue(value: unknown): unknown {
   if (typeof value === "string") return value.split("$").join("$$");
-  if (Array.isArray(value)) return value.map(escapeDollars);
+  if (Number.isInteger(value)) return BigInt(value as number);
+  if (Array.isArray(value)) return value.map(toYamlValue);
   if (!isDict(value)) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, escapeDollars(item)]));
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, toYamlValue(item)]));
 }

@@ -93,7 +93,8 @@ function convertComposeScalar(value: unknown, schema: Schema, path: string): unk
     const isText = schema.isStringified || /\.(cpus|memory|shm_size)$/.test(path);
     return isText ? String(value) : value;
   }
-  if (path.endsWith(".tmpfs.size")) return parseByteSize(value) ?? value;
+  const bytes = path.endsWith(".tmpfs.size") ? parseByteSize(value) : null;
+  if (bytes !== null && Number.isInteger(bytes)) return BigInt(bytes);
   const parsed = resolvePlainScalar(value);
   return parsed === null ? value : parsed;
 }
