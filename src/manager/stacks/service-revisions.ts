@@ -43,11 +43,12 @@ export function recordRevisions(
     const { id, spec, specVersion } = action.row;
     if (specVersion !== specVersionOfThisWrite) return [];
     const before = view.table("services").get(id);
+    // The size is checked first, because comparing a very large spec would block the event loop.
+    const bytes = Math.max(measureJson(spec), measureJson(before?.spec ?? null));
+    if (bytes > revisionSpecBytesMax || bytes > bytesLeft) return [];
     if (before !== undefined && isEquivalentSpec(withScale(spec, before.spec), before.spec)) {
       return [];
     }
-    const bytes = Math.max(measureJson(spec), measureJson(before?.spec ?? null));
-    if (bytes > revisionSpecBytesMax || bytes > bytesLeft) return [];
     bytesLeft -= bytes;
     return appendRevision(view, id, spec, source);
   });
