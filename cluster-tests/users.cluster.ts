@@ -200,8 +200,32 @@ test.skipIf(!hasBrowser)(
     await browser.evaluate(`document.querySelector("main a").click()`);
     const controls = `[...document.querySelectorAll(".controls button")].map((b) => b.textContent).join()`;
     await browser.until(`${controls} === "Scale,Restart,Roll back"`);
+    await browser.click("Restart");
+    await browser.untilShown("This change replaces");
+    await browser.click("Cancel");
+    await browser.click("Usage");
+    await browser.until(`document.querySelector(".usage") !== null`);
+    await browser.click("Events");
+    await browser.untilShown("container start");
+    expect(await browser.evaluate("document.body.innerText")).not.toContain("blog_web");
+    await browser.evaluate("history.go(-2)");
+
+    const since = String(Date.now() / 1000);
+    await browser.untilShown("Task placement");
+    expect(await browser.evaluate("document.body.innerText")).not.toContain("Shell");
+    await shoal(
+      ..."user update bo --role deployer --share-add network:proxy --ports-add 8001".split(" "),
+    );
+    await browser.click("Shell");
+    await browser.click("Connect");
+    await browser.untilShown("/ #");
+    expect(await readAudit("--user", "bo", "--since", since)).toMatchObject([
+      { Verb: "exec", Stack: "shop", Via: "dashboard", Result: "allowed" },
+    ]);
     await shoal("user", "update", "bo", "--role", "viewer");
     await browser.untilShown("bo (viewer)");
+    await browser.click("Tasks");
+    await browser.untilShown("Task placement");
     expect(await browser.evaluate(controls)).toBe("");
     await shoal("user", "revoke", "bo");
     await browser.untilShown("Not signed in");

@@ -72,10 +72,10 @@ async function bundle(input, file, { external = [], modules = () => false } = {}
     .flatMap((id) => /.*node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(id)?.[1] ?? []);
 }
 
-/** The dashboard's page, as one module for browsers. */
-async function bundlePage(input, file) {
+/** The dashboard's page, as `main.js` and the modules that it loads on demand. */
+async function bundlePage(input, dir) {
   const build = await rolldown({ cwd: root, input, platform: "browser" });
-  const { output } = await build.write({ file, format: "esm", minify: true });
+  const { output } = await build.write({ dir, chunkFileNames: "[name].js", format: "esm", minify: true });
   await build.close();
   return output
     .flatMap(({ moduleIds }) => moduleIds)
@@ -137,7 +137,8 @@ const packages = [
 for (const [id, file] of Object.entries(seldom)) packages.push(...(await bundle(id, join(lib, file))));
 const page = join(share, "dashboard");
 cpSync(join(root, "src/dashboard/page"), page, { recursive: true, filter: (path) => !path.endsWith(".ts") });
-packages.push(...(await bundlePage("src/dashboard/page/main.ts", join(page, "main.js"))));
+packages.push(...(await bundlePage("src/dashboard/page/main.ts", page)));
+cpSync(join(root, "node_modules/@xterm/xterm/css/xterm.css"), join(page, "xterm.css"));
 writeFileSync(join(target, "LICENSES-npm"), licenses(packages));
 for (const file of ["LICENSE", "README.md"]) cpSync(join(root, file), join(target, file));
 

@@ -110,6 +110,9 @@ const constants: Readonly<Record<string, string>> = {
   "Names in one page of a list": "image/registry-server/limits.ts#pageSizeMax",
 
   "Live views": "dashboard/limits.ts#viewersMax",
+  "Events on the events page": "dashboard/limits.ts#eventRowsMax",
+  "Tasks with usage samples on one node": "model/task-usage.ts#usageTasksMax",
+  "Tasks on a usage page": "model/task-usage.ts#usageResponseTasksMax",
   "Sign-ins in 20 minutes": "model/sign-ins.ts#signInEntriesMax",
   "Request that plans or deploys a stack": "api/limits.ts#stackBodyBytesMax",
   "Services, networks, secrets or configs in that request": "api/limits.ts#stackObjectsMax",

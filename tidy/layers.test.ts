@@ -18,6 +18,8 @@ const pure = [
 /** The only directory that may import each package. */
 const packageOwners: Readonly<Record<string, string>> = {
   "@peculiar/x509": "io",
+  "@xterm/addon-fit": "dashboard",
+  "@xterm/xterm": "dashboard",
   bcryptjs: "image",
   commander: "cli",
   fastify: "api",

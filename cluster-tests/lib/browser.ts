@@ -161,13 +161,38 @@ export class Browser {
     }
   }
 
-  /** Clicks the link or button with this text. */
-  async click(text: string): Promise<void> {
-    await this.evaluate(`(() => {
-      const found = [...document.querySelectorAll("a, button")].find((one) => one.textContent.trim() === ${JSON.stringify(text)});
-      if (found === undefined) throw new Error("no link or button " + ${JSON.stringify(text)});
-      found.click();
+  /** Waits for an enabled link or button with this text within `scope`, and clicks it. */
+  async click(text: string, scope = "body"): Promise<void> {
+    await this.until(`(() => {
+      const candidates = [...document.querySelectorAll("${scope} :is(a, button):not(:disabled)")];
+      const found = candidates.find((element) => element.textContent.trim() === ${JSON.stringify(text)});
+      found?.click();
+      return found !== undefined;
     })()`);
+  }
+
+  /** Sets the value of the form field with this name, as typing or selecting it would. */
+  async fill(name: string, value: string): Promise<void> {
+    const field = `document.querySelector("[name=${name}]")`;
+    await this.until(`${field} !== null`);
+    await this.evaluate(`{
+      ${field}.value = ${JSON.stringify(value)};
+      for (const type of ["input", "change"]) ${field}.dispatchEvent(new Event(type));
+    }`);
+  }
+
+  /** Types the text into the focused element, and presses Enter. */
+  async typeLine(text: string): Promise<void> {
+    await this.#send("Input.insertText", { text });
+    const enter = { key: "Enter", code: "Enter", windowsVirtualKeyCode: 13 };
+    await this.#send("Input.dispatchKeyEvent", { type: "keyDown", ...enter });
+    await this.#send("Input.dispatchKeyEvent", { type: "keyUp", ...enter });
+  }
+
+  /** Saves the files that the page downloads in `directory`. */
+  async saveDownloadsIn(directory: string): Promise<void> {
+    const behavior = { behavior: "allow", downloadPath: directory };
+    await this.#send("Browser.setDownloadBehavior", behavior, null);
   }
 
   async screenshot(path: string): Promise<void> {

@@ -25,15 +25,17 @@ export interface AccessRequest {
   readonly reference: string;
 }
 
-/** The operations that the dashboard's page needs. They exclude the node's containers, images and volumes. */
+/** The operations that the dashboard's page needs. They exclude images, volumes and standalone containers. */
 const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> = {
   self: ["inspect"],
   swarm: ["watch"],
   event: ["watch"],
   stack: ["simulate", "inspect", "update"],
-  node: ["inspect", "update"],
+  node: ["inspect", "simulate", "update"],
   service: ["list", "inspect", "simulate", "logs", "create", "update", "delete"],
-  task: ["list", "logs"],
+  task: ["list", "logs", "stats"],
+  container: ["exec"],
+  exec: ["exec", "attach", "inspect"],
   network: ["list", "inspect", "create"],
   secret: ["list", "create", "update"],
   config: ["list", "create", "update"],
@@ -45,7 +47,7 @@ export async function authorize(
   request: AccessRequest,
   backend: Pick<Backend, "containers">,
 ): Promise<void> {
-  const { caller, principal, requiredRole, description, operation } = request;
+  const { caller, principal, requiredRole, description } = request;
   if (caller.kind === "local-discovery") return authorizeDiscovery(request, "node");
   if (principal?.user === discoveryUser) return authorizeDiscovery(request, "manager");
   // The user's backend checks the objects and specs of a request, once they are parsed.
@@ -60,10 +62,24 @@ export async function authorize(
       assert(principal !== null, "a user has been authenticated");
       return;
     case "dashboard":
-      if (operation && dashboardActions[operation.resource]?.includes(operation.action)) return;
-      throw failure("not-found", `no such route in the dashboard: ${description}`);
+      return await authorizeDashboard(request, backend);
     case "manager":
       return await authorizeManager(request, backend);
+  }
+}
+
+async function authorizeDashboard(
+  { description, operation, reference }: AccessRequest,
+  { containers }: Pick<Backend, "containers">,
+): Promise<void> {
+  if (!operation || !dashboardActions[operation.resource]?.includes(operation.action)) {
+    throw failure("not-found", `no such route in the dashboard: ${description}`);
+  }
+  if (operation.resource !== "container") return;
+  // A container on another node can be found only through its task.
+  const local = await containers.get(reference).catch(() => null);
+  if (local !== null && local.labels["com.docker.swarm.task.id"] === undefined) {
+    throw failure("not-found", `No such container: ${reference}`);
   }
 }
 
@@ -79,12 +95,13 @@ function authorizeDiscovery(
   );
 }
 
-/** A manager may read node load and the audit log, and use forwarded routes on the containers of tasks. */
+/** A manager may read node load, task usage, task events and the audit log, and use forwarded routes on the containers of tasks. */
 async function authorizeManager(
   { description, operation, reference }: AccessRequest,
   { containers }: Pick<Backend, "containers">,
 ): Promise<void> {
   if (operation?.resource === "node" && operation.action === "stats") return;
+  if (operation?.resource === "dashboard" && operation.action === "stats") return;
   if (operation?.resource === "audit") return;
   if (operation?.forwarded !== true) {
     throw failure(

@@ -90,7 +90,9 @@ export class RequestEntry {
   ): Promise<{ readonly backend: Backend; readonly principal: Principal | null }> {
     const principal = await this.#authenticate(caller);
     const description = `${operation.action} ${operation.resource}`;
-    const requiredRole = operation.action === "watch" ? "viewer" : "deployer";
+    const { action } = operation;
+    const requiredRole =
+      action === "watch" ? "viewer" : action === "stats" ? "operator" : "deployer";
     const { backend } = this.#options;
     const access = { caller, principal, requiredRole, description, operation } as const;
     await authorize({ ...access, discoverySource: null, reference: "" }, backend);

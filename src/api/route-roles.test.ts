@@ -22,7 +22,7 @@ const adminRoutes: readonly RegExp[] = [
   /^GET \/containers\/:id\/(attach\/ws|:alias\/json)$/,
   /^DELETE \/containers\/:id(\/:alias)?$/,
   /^GET \/(system\/df|shoal\/v1\/(audit|networks\/doctor))$/,
-  /^DELETE \/shoal\/v1\/dashboard\/sign-ins$/,
+  /^\w+ \/shoal\/v1\/dashboard\/(sign-ins|usage|events)$/,
   /^PUT \/volumes\/:name$/,
   /^OPTIONS /,
 ];

@@ -32,8 +32,12 @@ export interface NodeBackend {
   managers(): Promise<readonly ManagerStatus[]>;
   /** Returns the load of each node, keyed by ID. Nodes that have not reported it are omitted. */
   loads(): Promise<ReadonlyMap<string, NodeLoad>>;
-  /** Simulates the loss of the given nodes on a copy of the cluster state. */
-  forecast(lostNodes: readonly string[], signal: AbortSignal): Promise<LossForecast>;
+  /** Simulates the loss or the drain of the given nodes on a copy of the cluster state. */
+  forecast(
+    lostNodes: readonly string[],
+    signal: AbortSignal,
+    isDrain?: boolean,
+  ): Promise<LossForecast>;
   update(reference: string, version: number, spec: NodeSpec): Promise<void>;
   remove(reference: string, force: boolean): Promise<void>;
   /** Marks the exclusive tasks of a node that is off as stopped, and returns their names. */

@@ -5,7 +5,22 @@ import type { Cluster } from "../model/cluster.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
+import type { TaskUsageJson } from "../model/task-usage.ts";
 import type { Principal } from "./requests.ts";
+
+/** The API paths from which a manager's dashboard reads the data of another node. */
+export const taskUsagePath = "/shoal/v1/dashboard/usage";
+export const taskEventsPath = "/shoal/v1/dashboard/events";
+
+/** A change of state of a task's container. */
+export interface TaskEventJson {
+  /** Unix time in milliseconds. */
+  readonly Time: number;
+  readonly Action: string;
+  /** The ID of the container. */
+  readonly ID: string;
+  readonly Attributes: Readonly<Record<string, string>>;
+}
 
 export interface DashboardBackend {
   /**
@@ -15,6 +30,10 @@ export interface DashboardBackend {
   createSignInLink(principal: Principal | null): Promise<string>;
   /** Revokes all sign-ins and unused links on all managers. */
   signOutAll(): Promise<void>;
+  /** Returns the recent usage of a service's tasks on this node, and keeps the node sampling. */
+  readTaskUsage(serviceId: string): readonly TaskUsageJson[];
+  /** Returns the retained events of the task containers on this node. */
+  readTaskEvents(): Promise<readonly TaskEventJson[]>;
 }
 
 export type LocalSwarmState = "inactive" | "pending" | "active" | "error" | "locked";

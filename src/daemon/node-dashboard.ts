@@ -1,17 +1,22 @@
-/** Runs the node's dashboard, if it is enabled in the configuration. */
+/** Runs the node's dashboard, if it is enabled, and provides this node's data to all dashboards. */
 
 import { readFile } from "node:fs/promises";
 import type { Backend } from "../backend/backend.ts";
 import type { Principal } from "../backend/requests.ts";
-import type { DashboardBackend } from "../backend/system.ts";
+import type { DashboardBackend, TaskEventJson } from "../backend/system.ts";
 import { type Dashboard, type DashboardOptions, openDashboard } from "../dashboard/server.ts";
 import type { SignInStore } from "../dashboard/sign-in.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
+import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
+import type { TaskUsageJson } from "../model/task-usage.ts";
 import type { Config } from "./config/config.ts";
+import { createNodeQueries, keepNodesSampling } from "./dashboard/node-queries.ts";
+import { readTaskEvents } from "./dashboard/task-events.ts";
+import { UsageSampler } from "./dashboard/usage-sampler.ts";
 import { findProgramPaths } from "./program-paths.ts";
 import { createSignInStore, signOutAll } from "./sign-in-store.ts";
 import { StackPlanner } from "./stack-planner.ts";
@@ -23,6 +28,8 @@ export class NodeDashboard implements DashboardBackend {
   readonly #log: Log;
   readonly #stacks = new StackPlanner();
   #dashboard: Dashboard | null = null;
+  #local: { readonly backend: Backend; readonly sampler: UsageSampler } | null = null;
+  #stopRenewals: () => void = () => {};
 
   constructor(swarm: SwarmNode, clock: Clock, log: Log) {
     this.#swarm = swarm;
@@ -36,7 +43,9 @@ export class NodeDashboard implements DashboardBackend {
     backend: Backend,
     engineApi: DashboardOptions["engineApi"],
   ): Promise<void> {
+    this.#local = { backend, sampler: new UsageSampler(backend.containers, this.#clock) };
     if (address === null) return;
+    const nodes = createNodeQueries(this.#swarm, this);
     const read = (path: string) => readFile(path, "utf8");
     const isUnprotected = tls === null && !/^(127\.|localhost$|::1$)/.test(address.host);
     if (isUnprotected) {
@@ -53,11 +62,14 @@ export class NodeDashboard implements DashboardBackend {
       limitConnections: (server) =>
         new ConnectionLimit(listenerCaps.dashboard, this.#log).guardHttp(server),
       engineApi,
+      acceptWebSocket,
+      nodes,
       planStack: (body, signal) => this.#stacks.plan(body, signal),
       folders: findProgramPaths().page,
       clock: this.#clock,
       log: this.#log,
     });
+    this.#stopRenewals = keepNodesSampling(this.#swarm, nodes, this.#clock);
     this.#log.info(address, "dashboard listening; run `shoal dashboard` to sign in");
   }
 
@@ -80,7 +92,22 @@ export class NodeDashboard implements DashboardBackend {
     this.#log.info({}, "revoked all dashboard sign-ins");
   }
 
+  readTaskUsage(serviceId: string): readonly TaskUsageJson[] {
+    return this.#requireLocal().sampler.read(serviceId);
+  }
+
+  async readTaskEvents(): Promise<readonly TaskEventJson[]> {
+    return await readTaskEvents(this.#requireLocal().backend.system);
+  }
+
+  #requireLocal() {
+    if (this.#local === null) throw failure("unavailable", "the daemon is starting");
+    return this.#local;
+  }
+
   async close(): Promise<void> {
+    this.#stopRenewals();
+    this.#local?.sampler.stop();
     await this.#dashboard?.close();
   }
 }

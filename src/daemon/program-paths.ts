@@ -36,6 +36,9 @@ export function findProgramPaths(): ProgramPaths {
       "dist/src/dashboard/page",
       "dist/src/deploy",
       "node_modules/preact/dist",
+      "node_modules/@xterm/xterm/lib",
+      "node_modules/@xterm/xterm/css",
+      "node_modules/@xterm/addon-fit/lib",
     ].map((relativePath) => join(directory, relativePath)),
   };
 }

@@ -2,12 +2,12 @@
  * Provides the YAML parser and the API's spec conversion to the dashboard, which may not import
  * them directly.
  */
-import { readServiceSpec, writeServiceSpec } from "../api/convert/service-spec.ts";
+import { readServiceSpec } from "../api/convert/service-spec.ts";
 import type { StackConverters } from "../dashboard/stack-plan.ts";
 import { readKeyLines, readYaml } from "../io/files/yaml.ts";
 
 export const stackConverters: StackConverters = {
   readYaml,
   readKeyLines,
-  normalizeSpec: (spec) => writeServiceSpec(readServiceSpec(spec, "create"), false) as typeof spec,
+  validateSpec: (spec) => void readServiceSpec(spec, "create"),
 };

@@ -5,11 +5,11 @@
 
 import type { Backend } from "../backend/backend.ts";
 import { after, type Clock } from "../lib/clock.ts";
-import { errorMessage } from "../lib/errors.ts";
 import { runInSlices } from "../lib/time-slices.ts";
 import type { NodeLoad } from "../model/node.ts";
 import { loadPollIntervalMs, pollIntervalMs } from "./limits.ts";
 import { Message } from "./message.ts";
+import type { OutageProbe } from "./outage.ts";
 import {
   diffOverviews,
   type OverviewEntries,
@@ -17,19 +17,28 @@ import {
   OverviewWriter,
   overviewText,
 } from "./overview.ts";
-import type { Overview, OverviewChange } from "./page/overview.ts";
+import type { Outage, Overview, OverviewChange } from "./page/overview.ts";
 
 export type FeedMessage =
   | { readonly kind: "overview"; readonly overview: Overview }
   | { readonly kind: "change"; readonly change: OverviewChange }
   /**
-   * Reports why the cluster state cannot be read. The next message of another kind clears the
-   * error.
+   * Reports why the cluster state cannot be read. `ageMs` is the time since it was last read. The
+   * next message of another kind ends the outage.
    */
-  | { readonly kind: "trouble"; readonly message: string };
+  | { readonly kind: "outage"; readonly outage: Outage; readonly ageMs?: number };
 type Viewer = (message: Message) => void;
 
+export interface FeedOptions {
+  readonly backend: Backend;
+  readonly clock: Clock;
+  readonly outages: Pick<OutageProbe, "describe">;
+  /** Waits for all committed changes, and rejects without a quorum. A user's backend does neither. */
+  readonly synchronize: () => Promise<unknown>;
+}
+
 export class Feed {
+  readonly #options: FeedOptions;
   readonly #backend: Backend;
   readonly #clock: Clock;
   readonly #viewers = new Set<Viewer>();
@@ -39,15 +48,16 @@ export class Feed {
   #lastOverview: OverviewMaps | null = null;
   /** The cached full overview for new viewers, or null if it must be serialized again. */
   #snapshot: Message | null = null;
-  #lastError = "";
+  #lastReadAt = 0;
   #isPolling = false;
   #loads: ReadonlyMap<string, NodeLoad> = new Map();
   #loadsReadAt = 0;
   #cancelPoll: () => void = () => {};
 
-  constructor(backend: Backend, clock: Clock) {
-    this.#backend = backend;
-    this.#clock = clock;
+  constructor(options: FeedOptions) {
+    this.#options = options;
+    this.#backend = options.backend;
+    this.#clock = options.clock;
   }
 
   /**
@@ -75,10 +85,11 @@ export class Feed {
     try {
       await this.#publish(await runInSlices(this.#writer.write(await this.#readRows())));
     } catch (error) {
-      const message = errorMessage(error);
-      if (message !== this.#lastError) this.#broadcast(serialize({ kind: "trouble", message }));
-      this.#lastError = message;
       this.#lastOverview = null;
+      const outage = await this.#options.outages.describe(error);
+      this.#broadcast(
+        serialize({ kind: "outage", outage, ageMs: this.#clock.now() - this.#lastReadAt }),
+      );
     }
     this.#isPolling = false;
     if (this.#viewers.size === 0) {
@@ -103,7 +114,7 @@ export class Feed {
       }
     }
     this.#lastOverview = current;
-    this.#lastError = "";
+    this.#lastReadAt = this.#clock.now();
     if (this.#newViewers.size === 0) return;
     const snapshot =
       this.#snapshot ?? (await serializeInSlices("overview", new Map(Object.entries(current))));
@@ -132,6 +143,7 @@ export class Feed {
   }
 
   async #readRows() {
+    await this.#options.synchronize();
     this.#refreshLoads();
     const { nodes, services, tasks, networks, secrets, configs } = this.#backend;
     const [nodeRows, managers, serviceRows, taskRows, networkRows, secretRows, configRows] =
@@ -148,6 +160,7 @@ export class Feed {
       nodes: nodeRows,
       managers,
       services: serviceRows,
+      health: await services.health(null),
       tasks: taskRows,
       loads: this.#loads,
       networks: networkRows,

@@ -37,3 +37,9 @@ export const stackPlanTimeoutMs = 20_000;
 export const stackPlanHeapBytesMax: number = 384 * 1024 * 1024;
 /** The maximum number of stack plans that are running or queued. */
 export const stackPlansMax = 8;
+/** The maximum number of events on the events page. */
+export const eventRowsMax: number = 500;
+/** The maximum age of the events on the events page. */
+export const eventWindowMs: number = 3_600_000;
+/** The events of the nodes are reused for this time per node, which bounds the rate of requests. */
+export const eventCacheMsPerNode: number = 100;

@@ -10,12 +10,14 @@ import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
 import type { Secret } from "../model/secret.ts";
-import { isJob, type Service } from "../model/service.ts";
+import { isJob, type RolloutOperation, type Service } from "../model/service.ts";
+import { healthStates, type ServiceHealth } from "../model/service-health.ts";
 import { formatSlot, type Task } from "../model/task.ts";
 import { errorWithNotice } from "../model/task-notice.ts";
 import { isTerminal } from "../model/task-state.ts";
 import {
   type FileRow,
+  type HealthRow,
   type LoadRow,
   type NetworkRow,
   type NodeRow,
@@ -31,6 +33,7 @@ export interface ClusterRows {
   readonly managers: readonly ManagerStatus[];
   readonly loads: ReadonlyMap<string, NodeLoad>;
   readonly services: readonly Service[];
+  readonly health: ReadonlyMap<string, ServiceHealth>;
   readonly tasks: readonly Task[];
   readonly networks: readonly Network[];
   readonly secrets: readonly Secret[];
@@ -61,6 +64,11 @@ export class OverviewWriter {
       nodes: byId(rows.nodes.map((node) => nodeRow(node, managers.get(node.id)))),
       loads: this.#loads.rows,
       services: yield* this.#rowsById(rows.services, serviceRow),
+      health: byId(
+        yield* mapInSteps(rows.health, ([id, health]) =>
+          this.#convertCached(health, () => healthRow(id, health)),
+        ),
+      ),
       tasks: yield* this.#rowsById(yield* filterInSteps(rows.tasks, isVisibleTask), taskRow),
       networks: yield* this.#rowsById(rows.networks, networkRow),
       secrets: yield* this.#rowsById(rows.secrets, fileRow),
@@ -158,7 +166,7 @@ function loadRow([id, { cpuShare, memoryShare }]: readonly [string, NodeLoad]): 
 }
 
 function serviceRow(service: Service): ServiceRow {
-  const { spec, updateStatus } = service;
+  const { spec } = service;
   const { mode } = spec;
   return {
     id: service.id,
@@ -175,20 +183,36 @@ function serviceRow(service: Service): ServiceRow {
     ports: (service.endpoint?.ports ?? []).map(
       (port) => `${port.published}:${port.target}/${port.protocol}`,
     ),
+    meshPorts: (service.endpoint?.ports ?? [])
+      .filter((port) => port.protocol === "tcp" && port.mode === "ingress")
+      .map((port) => port.published),
     networkIds: spec.task.networks.map(({ target }) => target),
     secrets: spec.task.container.secrets.map(({ name }) => name),
     configs: spec.task.container.configs.map(({ name }) => name),
     volumes: spec.task.container.mounts.flatMap(({ kind, source }) =>
       kind === "volume" && source !== null ? [source] : [],
     ),
-    update:
-      isJob(spec) || !updateStatus
-        ? null
-        : { state: updateStatus.state, message: updateStatus.message },
+    rolloutOperations: listRolloutOperations(service),
     updatedAt: service.meta.updatedAt,
     canRollBack: service.previousSpec !== null,
     specVersion: service.specVersion,
   };
+}
+
+/** Returns the operations that apply to the update's current state. The manager validates them again. */
+function listRolloutOperations(service: Service): readonly RolloutOperation[] {
+  const { spec, updateStatus, canary, isUpdatePaused } = service;
+  if (isJob(spec)) return [];
+  const state = updateStatus?.state;
+  const isPaused = isUpdatePaused === true || state === "paused" || state === "rollback_paused";
+  const resume = isPaused ? (["resume"] as const) : [];
+  if (canary?.phase === "holding") return [...resume, "promote", "abort"];
+  if (canary?.phase === "starting" || canary?.phase === "switched") return [...resume, "abort"];
+  return !isPaused && (state === "updating" || state === "rollback_started") ? ["pause"] : resume;
+}
+
+function healthRow(id: string, health: ServiceHealth): HealthRow {
+  return { ...health, id, severity: healthStates[health.state] };
 }
 
 function taskRow(task: Task): TaskRow {

@@ -37,7 +37,7 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     if (pictures !== undefined) await browser.screenshot(join(pictures, `${name}.png`));
   };
 
-  test("signs in, shows why a task is pending, scales and rolls back", async () => {
+  test("signs in, shows why a task is pending, and offers no change without a plan", async () => {
     await browser.resize(1280, 800);
     await browser.goto(await dashboard.link());
     await browser.untilShown("1 task without a node");
@@ -50,16 +50,11 @@ describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs },
     await browser.resize(390, 800);
     await browser.until(fits);
     await browser.resize(1280, 800);
-    await browser.evaluate(`document.querySelector("[name=replicas]").value = "5"`);
+    // The in-memory cluster has no planner, and a change without a preview cannot be confirmed.
+    await browser.fill("replicas", "5");
     await browser.click("Scale");
-    await browser.untilShown("Adds 3 tasks to web");
-    await look("scale");
-    await browser.evaluate(`document.querySelector("dialog .main").click()`);
-    await browser.until(`document.querySelector("dialog") === null`);
-    const update = dashboard.world.calls.find(({ name }) => name === "services.update");
-    expect(update?.value).toMatchObject({ spec: { mode: { kind: "replicated", replicas: 5 } } });
-    await browser.click("Roll back");
-    await browser.untilShown("Roll back web");
+    await browser.until(`document.querySelector("dialog .error") !== null`);
+    expect(await browser.evaluate(`document.querySelector("dialog .main")`)).toBeNull();
   });
 
   test("renders markup in names as plain text", async () => {

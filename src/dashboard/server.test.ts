@@ -6,6 +6,8 @@ import { once } from "node:events";
 import { get, type IncomingMessage } from "node:http";
 import { hostname } from "node:os";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { WebSocket } from "ws";
+import { ids } from "../api/testing/fake-state.ts";
 import type { FeedMessage } from "./feed.ts";
 import { type ServedDashboard, serveDashboard } from "./testing/serve.ts";
 
@@ -39,12 +41,15 @@ test("a sign-in link works only once", async () => {
   expect((await post("/sign-in", "x".repeat(5000))).status).toBe(400);
 });
 
-test.each(["/stream", "/api/tasks"])("%s needs both the cookie and the token", async (path) => {
-  for (const [name, value] of Object.entries(await signedIn())) {
-    const response = await fetch(`${dashboard.origin}${path}`, { headers: { [name]: value } });
-    expect(response.status, `only ${name}`).toBe(401);
-  }
-});
+test.each(["/stream", "/events", "/usage", "/api/tasks"])(
+  "%s needs both the cookie and the token",
+  async (path) => {
+    for (const [name, value] of Object.entries(await signedIn())) {
+      const response = await fetch(`${dashboard.origin}${path}`, { headers: { [name]: value } });
+      expect(response.status, `only ${name}`).toBe(401);
+    }
+  },
+);
 
 test.each([
   ["127.0.0.1:9000", 200],
@@ -112,6 +117,50 @@ test("a viewer receives the full overview, followed by changes", async () => {
   const second = await messages.next();
   expect(second.value).toEqual({ kind: "change", change: { tasks: { [task.id]: null } } });
   ended.abort();
+});
+
+/** Creates an exec, and connects to it as the page does, except for the given headers. */
+async function openShell(session: Record<string, string>, overrides: Record<string, string> = {}) {
+  const created = await post(
+    `/api/containers/${ids.container}/exec`,
+    JSON.stringify({ Cmd: ["sh"], Tty: true, AttachStdin: true, AttachStdout: true }),
+    { ...session, "content-type": "application/json" },
+  );
+  const { Id } = (await created.json()) as { Id: string };
+  const {
+    "shoal-token": token = "",
+    id = Id,
+    ...rest
+  } = { ...session, origin: dashboard.origin, ...overrides } as Record<string, string>;
+  const headers = Object.fromEntries(Object.entries(rest).filter(([, value]) => value !== ""));
+  const url = `${dashboard.origin.replace("http", "ws")}/shell/${id}`;
+  return new WebSocket(url, ["shoal-shell", token], { headers });
+}
+
+test.each([
+  [{ origin: "http://127.0.0.1:1" }, 403],
+  [{ origin: "" }, 403],
+  [{ cookie: "" }, 401],
+  [{ "shoal-token": "wrong" }, 401],
+  [{ id: "other" }, 404],
+])("refuses a shell with %j", async (overrides, status) => {
+  const [error] = await once(await openShell(await signedIn(), overrides), "error");
+  expect(String(error)).toContain(`Unexpected server response: ${status}`);
+});
+
+test("a shell carries data in both directions, and closes when its session ends", async () => {
+  const session = await signedIn();
+  const socket = await openShell(session);
+  await once(socket, "open");
+  socket.send(Buffer.from("hello"));
+  expect(String(await once(socket, "message"))).toMatch(/hello/i);
+  await Promise.all([once(socket, "close"), post("/sign-out", "", session)]);
+});
+
+test("a shell shows why its process cannot be started", async () => {
+  const socket = await openShell(await signedIn(), { id: "0".repeat(64) });
+  const [message] = await Promise.all([once(socket, "message"), once(socket, "close")]);
+  expect(String(message[0])).toContain("No such exec instance");
 });
 
 async function* readMessages(response: Response): AsyncGenerator<FeedMessage> {

@@ -2,8 +2,6 @@
  * The dashboard's HTTP server. It handles sign-in and serves the page, a stream of cluster changes,
  * and the subset of the Engine API that the page uses.
  */
-import { createHash } from "node:crypto";
-import { readFile } from "node:fs/promises";
 import {
   createServer,
   type IncomingMessage,
@@ -13,12 +11,13 @@ import {
 } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import { hostname } from "node:os";
-import { join } from "node:path";
+import type { Duplex } from "node:stream";
 import type { Backend } from "../backend/backend.ts";
-import type { Caller, Operation, Principal } from "../backend/requests.ts";
+import type { Action, Caller, Operation, Principal, Resource } from "../backend/requests.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import { type NodeQueries, SwarmActivity } from "./activity.ts";
 import { Feed } from "./feed.ts";
 import {
   keepAliveIntervalMs,
@@ -30,8 +29,11 @@ import {
 } from "./limits.ts";
 import { gzipHeader, Message } from "./message.ts";
 import { OpenResponses } from "./open-responses.ts";
-import { tokenHeader } from "./page/session.ts";
+import { OutageProbe } from "./outage.ts";
+import { shellProtocol, tokenHeader } from "./page/session.ts";
+import { servePageFile } from "./page-files.ts";
 import { requireAllowedHost, requireSameOrigin } from "./request-origin.ts";
+import { connectShell, parseShellUrl } from "./shell.ts";
 import {
   type Credentials,
   createSessionId,
@@ -58,9 +60,13 @@ export interface DashboardOptions {
   /** The Engine API's entry point, which applies the access rules to every signed-in request. */
   readonly engineApi: {
     handle(request: IncomingMessage, response: ServerResponse, caller: Caller): void;
+    serveConnection(connection: Duplex, caller: Caller): void;
     /** Returns the backend as the caller sees it, and closes `response` when its rights change. */
     admit(caller: Caller, operation: Operation, response: ServerResponse): Promise<Admission>;
   };
+  /** Completes a WebSocket handshake, and returns a stream of the message payloads. */
+  readonly acceptWebSocket: (request: IncomingMessage, socket: Duplex) => Duplex;
+  readonly nodes: NodeQueries;
   /** Runs `parseStackRequest` (stack-plan.ts) off the event loop. Aborting `signal` cancels it. */
   readonly planStack: (body: string, signal: AbortSignal) => Promise<string>;
   /** The directories that are searched, in order, for the page's files. */
@@ -77,13 +83,8 @@ export interface Dashboard {
   close(): Promise<void>;
 }
 
-const contentTypes: Readonly<Record<string, string>> = {
-  html: "text/html; charset=utf-8",
-  css: "text/css; charset=utf-8",
-  js: "text/javascript; charset=utf-8",
-  mjs: "text/javascript; charset=utf-8",
-  svg: "image/svg+xml",
-};
+/** The paths outside `/api` that need a session. Any other GET request is for a static file. */
+const sessionPaths = ["/stream", "/usage", "/events"];
 
 /**
  * Starts the dashboard server. Throws ShoalError("unavailable") if it cannot listen on the address.
@@ -97,6 +98,13 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
       .catch((error: unknown) => sendError(response, error, log));
   };
   const server = tls === null ? createServer(handleRequest) : createTlsServer(tls, handleRequest);
+  server.on("upgrade", (request: IncomingMessage, socket: Duplex) => {
+    // The code that reads or writes the socket notices a disconnect.
+    socket.on("error", () => {});
+    handler
+      .handleUpgrade(request, socket)
+      .catch((error: unknown) => refuseUpgrade(socket, error, log));
+  });
   options.limitConnections(server);
   await new Promise<void>((resolve, reject) => {
     server.once("listening", resolve);
@@ -125,17 +133,45 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
 function sendError(response: ServerResponse, error: unknown, log: Log): void {
   const isShoalError = error instanceof ShoalError;
   if (!isShoalError) log.error({ error }, "unexpected error while handling a dashboard request");
-  if (response.headersSent) return void response.destroy();
-  response.writeHead(isShoalError ? httpStatusForCode(error.code) : 500, {
-    "content-type": "application/json",
-  });
-  response.end(JSON.stringify({ message: errorMessage(error) }));
+  if (response.headersSent && !response.writableEnded) return void response.destroy();
+  const status = isShoalError ? httpStatusForCode(error.code) : 500;
+  sendJsonText(response, status, JSON.stringify({ message: errorMessage(error) }));
+}
+
+/** Does nothing if the response has already been sent or its client has disconnected. */
+function sendJsonText(response: ServerResponse, status: number, text: string): void {
+  if (response.writableEnded || response.destroyed) return;
+  response.writeHead(status, { "content-type": "application/json", "cache-control": "no-store" });
+  response.end(text);
+}
+
+function refuseUpgrade(socket: Duplex, error: unknown, log: Log): void {
+  const isShoalError = error instanceof ShoalError;
+  if (!isShoalError) log.error({ error }, "unexpected error while opening a dashboard shell");
+  if (!socket.writable) return;
+  const status = isShoalError ? httpStatusForCode(error.code) : 500;
+  const head = `HTTP/1.1 ${status} \r\nConnection: close\r\nContent-Type: application/json`;
+  socket.end(`${head}\r\n\r\n${JSON.stringify({ message: errorMessage(error) })}`, () =>
+    socket.destroy(),
+  );
+}
+
+function createCaller(request: IncomingMessage, session: Session): Caller {
+  const fingerprint = getSessionFingerprint(session);
+  return {
+    kind: "dashboard",
+    signInId: session.id,
+    address: request.socket.remoteAddress ?? "",
+    ...(fingerprint !== undefined && { credential: { kind: "sign-in", fingerprint } }),
+  };
 }
 
 class DashboardHandler {
   readonly #options: DashboardOptions;
   readonly #signIns: SignIns;
   readonly #openResponses: OpenResponses;
+  readonly #outages: OutageProbe;
+  readonly #activity: SwarmActivity;
   readonly #feed: Feed;
   /** Each user sees other rows, so the browsers of one user share a feed of their own. */
   readonly #userFeeds = new WeakMap<Principal["user"], Feed>();
@@ -145,12 +181,13 @@ class DashboardHandler {
     this.#options = options;
     this.#signIns = new SignIns(options.signIns, options.clock);
     this.#openResponses = new OpenResponses(options.signIns, this.#signIns, options.clock);
-    this.#feed = new Feed(options.backend, options.clock);
+    this.#outages = new OutageProbe(options.backend.swarm, options.clock);
+    this.#activity = new SwarmActivity(options.nodes, options.clock);
+    this.#feed = this.#createFeed(options.backend);
   }
 
   close(): void {
     this.#openResponses.close();
-    for (const viewer of this.#viewers) viewer.end();
   }
 
   async link(fingerprint?: string): Promise<string> {
@@ -168,44 +205,105 @@ class DashboardHandler {
     response.setHeader("referrer-policy", "no-referrer");
     // With TLS, the browser already verifies the host name against the certificate.
     if (this.#options.tls === null) requireAllowedHost(request, [this.#options.host, hostname()]);
-    if (method === "GET" && !path.startsWith("/api/") && path !== "/stream") {
-      return await this.#serveFile(path, response);
+    if (method === "GET" && !path.startsWith("/api/") && !sessionPaths.includes(path)) {
+      const origins = this.#otherManagers().map(({ address }) => this.#origin(address));
+      return await servePageFile(path, response, this.#options.folders, origins);
     }
     requireSameOrigin(request, method);
     if (method === "POST" && path === "/sign-in") return await this.#signIn(request, response);
-    const session = await this.#signIns.require(this.#readCredentials(request));
+    const credentials = this.#readCredentials(request);
+    const session = await this.#signIns.require(credentials).catch(async (error: unknown) => {
+      if (path === "/stream") await this.#reportOutage(error, credentials, response);
+      throw error;
+    });
     if (method === "POST" && path === "/sign-out") return await this.#signOut(session, response);
     if (!this.#openResponses.add(response, session)) return;
-    const { engineApi } = this.#options;
-    const address = request.socket.remoteAddress ?? "";
-    const fingerprint = getSessionFingerprint(session);
-    const caller: Caller = {
-      kind: "dashboard",
-      signInId: session.id,
-      address,
-      ...(fingerprint !== undefined && { credential: { kind: "sign-in", fingerprint } }),
-    };
-    if (method === "POST" && path === "/stack") {
-      const closed = new AbortController();
-      response.once("close", () => closed.abort());
-      await engineApi.admit(caller, { action: "simulate", resource: "stack" }, response);
-      const body = await readLimitedBody(request, stackBytesMax);
-      const plan = await this.#options.planStack(body, closed.signal);
-      if (response.writableEnded || response.destroyed) return;
-      response.writeHead(200, { "content-type": "application/json" });
-      return void response.end(plan);
+    if (!path.startsWith("/api/")) return await this.#handlePageRequest(request, response, session);
+    request.url = (request.url ?? "").slice("/api".length);
+    this.#options.engineApi.handle(request, response, createCaller(request, session));
+  }
+
+  /** Opens the WebSocket of a shell. The page has created its exec through the Engine API. */
+  async handleUpgrade(request: IncomingMessage, socket: Duplex): Promise<void> {
+    const { tls, host, engineApi, acceptWebSocket } = this.#options;
+    if (tls === null) requireAllowedHost(request, [host, hostname()]);
+    // The same-origin policy does not apply to WebSockets, so the Origin header is mandatory.
+    requireSameOrigin(request, "UPGRADE");
+    const execId = parseShellUrl(request.url ?? "");
+    const [protocol, token = ""] = (request.headers["sec-websocket-protocol"] ?? "").split(/, */);
+    if (execId === null || protocol !== shellProtocol) {
+      throw failure("not-found", "the dashboard accepts WebSocket connections only for shells");
     }
-    if (method === "GET" && path === "/stream") {
-      const operation = { action: "watch", resource: "swarm" } as const;
-      const admission = await engineApi.admit(caller, operation, response);
-      if (response.writableEnded || response.destroyed) return;
-      return this.#stream(request, response, session, this.#getFeed(admission));
+    const session = await this.#signIns.require({ ...this.#readCredentials(request), token });
+    if (!this.#openResponses.add(socket, session)) return;
+    const caller = createCaller(request, session);
+    connectShell(acceptWebSocket(request, socket), execId, (connection) =>
+      engineApi.serveConnection(connection, caller),
+    );
+  }
+
+  /** Handles the requests that have no route in the Engine API. Each passes the API's access check. */
+  async #handlePageRequest(
+    request: IncomingMessage,
+    response: ServerResponse,
+    session: Session,
+  ): Promise<void> {
+    const [path = "", query = ""] = (request.url ?? "").split("?");
+    const admit = (action: Action, resource: Resource) =>
+      this.#options.engineApi.admit(createCaller(request, session), { action, resource }, response);
+    switch (`${request.method} ${path}`) {
+      case "POST /stack": {
+        const closed = new AbortController();
+        response.once("close", () => closed.abort());
+        await admit("simulate", "stack");
+        const body = await readLimitedBody(request, stackBytesMax);
+        return sendJsonText(response, 200, await this.#options.planStack(body, closed.signal));
+      }
+      case "GET /stream": {
+        const admission = await admit("watch", "swarm");
+        if (response.writableEnded || response.destroyed) return;
+        return this.#stream(request, response, session, this.#getFeed(admission));
+      }
+      case "GET /usage": {
+        const { backend } = await admit("stats", "task");
+        const usage = await this.#activity.readUsage(
+          backend,
+          new URLSearchParams(query).get("service") ?? "",
+        );
+        return sendJsonText(response, 200, JSON.stringify(usage));
+      }
+      case "GET /events": {
+        const { backend, principal } = await admit("watch", "event");
+        const isAdmin = principal === null || principal.user.spec.role === "admin";
+        return sendJsonText(
+          response,
+          200,
+          JSON.stringify(await this.#activity.readEvents(backend, isAdmin)),
+        );
+      }
+      default:
+        throw failure("not-found", `no such route: ${request.method} ${path}`);
     }
-    if (path.startsWith("/api/")) {
-      request.url = (request.url ?? "").slice("/api".length);
-      return engineApi.handle(request, response, caller);
-    }
-    throw failure("not-found", `no such route: ${method} ${path}`);
+  }
+
+  /**
+   * Explains a lost quorum to a page that has just been loaded. The session can be checked only
+   * against this manager's own rows, so the response contains no cluster state.
+   */
+  async #reportOutage(
+    error: unknown,
+    credentials: Credentials,
+    response: ServerResponse,
+  ): Promise<void> {
+    const cluster = this.#options.signIns.current();
+    const session = cluster && this.#signIns.verifySession(cluster, credentials);
+    if (session === null || (error instanceof ShoalError && error.code === "unauthorized")) return;
+    const described = await this.#outages.describe(error);
+    // A user's certificate may have been revoked, so only an admin's session receives node names.
+    const isAdmin = getSessionFingerprint(session) === undefined;
+    const outage = isAdmin ? described : { ...described, silentManagers: [] };
+    if (outage.hasNoLeader)
+      sendJsonText(response, 503, JSON.stringify({ message: outage.message, outage }));
   }
 
   #origin(host: string): string {
@@ -254,49 +352,6 @@ class DashboardHandler {
     response.writeHead(204).end();
   }
 
-  async #serveFile(path: string, response: ServerResponse): Promise<void> {
-    // In a source checkout, the page is not bundled and imports modules from src/deploy.
-    const name = path === "/" ? "index.html" : path.replace(/^\/(deploy\/)?/, "");
-    const type = contentTypes[name.split(".").at(-1) ?? ""];
-    if (!/^[\w-]+(\.[\w-]+)+$/.test(name) || type === undefined) {
-      throw failure("not-found", `the dashboard has no file ${path}`);
-    }
-    const content = await this.#readPageFile(name);
-    response.writeHead(200, {
-      "content-type": type,
-      "cache-control": "no-cache",
-      "content-security-policy": this.#contentSecurityPolicy(content),
-    });
-    response.end(content);
-  }
-
-  /**
-   * Returns the Content Security Policy. The page may load only its own resources, and may connect
-   * to other managers to check whether they are reachable.
-   */
-  #contentSecurityPolicy(content: Buffer): string {
-    const [, importMap = ""] =
-      /<script type="importmap">(.*?)<\/script>/s.exec(content.toString()) ?? [];
-    const hash = createHash("sha256").update(importMap).digest("base64");
-    const managers = this.#otherManagers().map(({ address }) => this.#origin(address));
-    return [
-      "default-src 'none'",
-      `script-src 'self' 'sha256-${hash}'`,
-      "style-src 'self' 'unsafe-inline'",
-      "img-src 'self'",
-      ["connect-src 'self'", ...managers].join(" "),
-      "base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
-    ].join("; ");
-  }
-
-  async #readPageFile(name: string): Promise<Buffer> {
-    for (const directory of this.#options.folders) {
-      const content = await readFile(join(directory, name)).catch(() => null);
-      if (content !== null) return content;
-    }
-    throw failure("not-found", `the dashboard has no file ${name}`);
-  }
-
   #otherManagers(): readonly { readonly nodeId: string; readonly address: string }[] {
     const { managers, nodeId } = this.#options.backend.system.swarm();
     return managers
@@ -304,9 +359,14 @@ class DashboardHandler {
       .map((manager) => ({ ...manager, address: manager.address.replace(/:\d+$/, "") }));
   }
 
+  #createFeed(backend: Backend): Feed {
+    const { clock, signIns } = this.#options;
+    return new Feed({ backend, clock, outages: this.#outages, synchronize: () => signIns.read() });
+  }
+
   #getFeed({ backend, principal }: Admission): Feed {
     if (principal === null) return this.#feed;
-    const feed = this.#userFeeds.get(principal.user) ?? new Feed(backend, this.#options.clock);
+    const feed = this.#userFeeds.get(principal.user) ?? this.#createFeed(backend);
     this.#userFeeds.set(principal.user, feed);
     return feed;
   }

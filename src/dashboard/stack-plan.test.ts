@@ -6,7 +6,6 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { readServiceSpec } from "../api/convert/service-spec.ts";
 import { stackConverters } from "../daemon/stack-converters.ts";
-import { normalizeSpec } from "./page/differences.ts";
 import { parseStack, readSource } from "./stack-plan.ts";
 
 const demo = readFileSync("cluster-tests/demo-stack.yml", "utf8");
@@ -164,12 +163,6 @@ test("the stack file is the upload that defines services", () => {
   expect(upload({ "prometheus.yml": config, "stack.yml": stack }).text).toBe(stack);
   expect(() => upload({ "a.yml": stack, "b.yml": stack })).toThrow("several files define services");
   expect(() => upload({ "a.txt": stack })).toThrow("choose a stack file");
-});
-
-test("equivalent specs compare as equal, whether or not defaults are explicit", () => {
-  expect(normalizeSpec({ b: 1, a: { c: null, d: [] }, e: false })).toEqual(
-    normalizeSpec({ e: null, b: 1 }),
-  );
 });
 
 test("accepts the Compose features that need no other file, and names the line of an error", () => {

@@ -28,14 +28,14 @@ export interface StackConverters {
   readYaml(text: string, warn: (message: string) => void): unknown;
   /** Returns the line of each key, by its dotted path. */
   readKeyLines(text: string): ReadonlyMap<string, number>;
-  /** Returns a spec as the API would return it after storing it. Throws if it is not valid. */
-  normalizeSpec(spec: ServiceSpecJson): ServiceSpecJson;
+  /** Throws if the API would reject the spec. */
+  validateSpec(spec: ServiceSpecJson): void;
 }
 
 export interface ParsedStack {
+  /** The stack file, which is stored with the revision. */
+  readonly text: string;
   readonly stack: DesiredStack;
-  /** The service specs with their defaults, so that a preview shows only real differences. */
-  readonly normalizedServices: readonly ServiceSpecJson[];
   /** The keys that swarm mode does not support. Docker ignores them too. */
   readonly ignored: readonly string[];
   readonly warnings: readonly string[];
@@ -109,7 +109,7 @@ export function parseStack(source: StackSource, converters: StackConverters): Pa
 
 function convertStack(
   { name, text, files }: StackSource,
-  { readYaml, normalizeSpec }: StackConverters,
+  { readYaml, validateSpec }: StackConverters,
 ): ParsedStack {
   const yamlWarnings: string[] = [];
   const document = readYaml(text, (message) => yamlWarnings.push(message));
@@ -127,13 +127,14 @@ function convertStack(
   const definition = createStack(name, { file, path: requireAbsolutePath });
   const stack = toDesiredStack(name, definition, createUploadReader(files));
   checkLength(stack);
+  for (const spec of stack.services) validateSpec(spec);
   const serviceWarnings = stack.services.flatMap((spec) => [
     ...bodyLabelWarnings("service", spec.Name ?? "", spec),
     ...bodyLabelWarnings("container", spec.Name ?? "", spec.TaskTemplate.ContainerSpec ?? {}),
   ]);
   return {
+    text,
     stack,
-    normalizedServices: stack.services.map(normalizeSpec),
     ignored,
     warnings: [...yamlWarnings, ...warnings, ...stack.warnings, ...serviceWarnings],
   };

@@ -41,6 +41,21 @@ const replicated = (name: string, replicas: number, memoryBytes = 0) =>
     task: testTaskSpec({ reservations: { nanoCpus: 0, memoryBytes } }),
   });
 
+test("a drain moves the tasks without waiting for missed heartbeats", async () => {
+  const world = await worldWith(1, [replicated("web", 5)]);
+  const outcomes = await simulateNodeLoss({
+    rows: world.store.save(),
+    lostNodeIds: new Set(["n1"]),
+    losesLeader: true,
+    isDrain: true,
+    now: world.clock.now(),
+    random: createTestRandom(99),
+    yieldToEventLoop: () => new Promise((resolve) => setImmediate(resolve)),
+  });
+  expect(outcomes).toMatchObject([{ fromNodeId: "n1", toNodeId: expect.stringMatching(/n[2-5]/) }]);
+  expect(outcomes[0]?.afterMs).toBeLessThan(10_000);
+});
+
 test.each([
   ["30s", { afterMs: expect.closeTo(36_000, -3), reason: "" }],
   ["wait", { afterMs: null, reason: expect.stringContaining("shoal node fence") }],

@@ -1,5 +1,5 @@
 /**
- * Simulates the loss of nodes. The real control loop runs on a copy of the store with a simulated
+ * Simulates the loss or the drain of nodes. The real control loop runs on a copy of the store with a simulated
  * clock, and nothing is written to the cluster.
  */
 
@@ -39,6 +39,8 @@ export interface NodeLossSimulationOptions {
    * leader.
    */
   readonly losesLeader: boolean;
+  /** True if the nodes are drained instead of lost, so that they stop their tasks in an orderly way. */
+  readonly isDrain?: boolean;
   readonly now: InstantMs;
   readonly random: Random;
   /** Yields to the event loop, so that other work runs and promises settle. */
@@ -48,7 +50,7 @@ export interface NodeLossSimulationOptions {
 export async function simulateNodeLoss(
   options: NodeLossSimulationOptions,
 ): Promise<LossForecast["tasks"]> {
-  const { rows, lostNodeIds, losesLeader, random, yieldToEventLoop } = options;
+  const { rows, lostNodeIds, losesLeader, isDrain = false, random, yieldToEventLoop } = options;
   const clock = new SimulatedClock(options.now);
   const store = createStore();
   (await runInSlices(store.prepareLoad(rows)))();
@@ -63,7 +65,7 @@ export async function simulateNodeLoss(
     ),
   );
   const write = createWriter(store, clock);
-  const nodes = new SimulatedNodes(store, clock, write, lostNodeIds);
+  const nodes = new SimulatedNodes(store, clock, write, isDrain ? new Set() : lostNodeIds);
   const loop = createControllerLoop({
     store,
     clock,
@@ -88,16 +90,19 @@ export async function simulateNodeLoss(
   loop.start();
   const [cluster = null] = store.view().table("clusters").all();
   const scale = heartbeatScale(store.view());
-  const detectionMs = losesLeader
+  const lossDetectionMs = losesLeader
     ? leaderGraceMs * scale
     : silenceTimeoutMs(cluster, { heartbeatMs: 0, scale });
+  const detectionMs = isDrain ? 0 : lossDetectionMs;
   clock.wakeAt(after(options.now, detectionMs), () => {
     const view = store.view();
     const lostNodes = [...lostNodeIds].flatMap((id) => view.table("nodes").get(id) ?? []);
     const silence = { elapsedMs: 0, isMassOutage: false };
-    write(lostNodes.map((node) => [updateRow("nodes", node, { state: "down", silence })]));
+    const change = ({ spec }: Node): Partial<Node> =>
+      isDrain ? { spec: { ...spec, availability: "drain" } } : { state: "down", silence };
+    write(lostNodes.map((node) => [updateRow("nodes", node, change(node))]));
   });
-  for (const lostTask of lostTasks.filter(hasLease)) {
+  for (const lostTask of isDrain ? [] : lostTasks.filter(hasLease)) {
     clock.wakeAt(after(options.now, expiryWaitMs(lostTask)), () => {
       const task = store.view().table("tasks").get(lostTask.id);
       if (task !== undefined) write([[markStopped(task, "lease expired", clock.now())]]);

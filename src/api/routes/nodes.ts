@@ -56,12 +56,17 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     "/shoal/v1/nodes/forecast",
     { action: "simulate", resource: "node" },
     async (request, reply) => {
-      const lostNodes = getQuery(request).all("without");
+      const query = getQuery(request);
+      const [without, drain] = [query.all("without"), query.all("drain")];
+      if (without.length > 0 && drain.length > 0)
+        throw failure("invalid", "specify either without or drain, but not both");
+      const lostNodes = [...without, ...drain];
       if (lostNodes.length === 0)
         throw failure("invalid", "without: specify the nodes whose loss to simulate");
       const { keepsMajority, tasks } = await backend.nodes.forecast(
         lostNodes,
         clientSignal(request, reply, closing),
+        drain.length > 0,
       );
       const write = (task: (typeof tasks)[number]) => ({
         Name: task.name,

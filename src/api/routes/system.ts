@@ -1,4 +1,4 @@
-/** Routes for ping, version, info, events and dashboard sign-in. */
+/** Routes for ping, version, info and events. */
 
 import type { FastifyReply } from "fastify";
 import { failure } from "../../lib/errors.ts";
@@ -18,9 +18,10 @@ import {
 } from "../filters.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
 import { getQuery } from "../request.ts";
-import { getBackend, getScope } from "../request-scope.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
+import { dashboardRoutes } from "./dashboard.ts";
 
 /** The filters that select an object of a specific type by ID or name. */
 const objectFilters = [
@@ -66,23 +67,7 @@ export function systemRoutes(routes: RouteTable, context: ApiContext): void {
     async (_request, reply) => reply.send(),
   );
 
-  routes.post(
-    "/shoal/v1/dashboard/link",
-    { action: "login", resource: "dashboard" },
-    async (request, reply) => {
-      const { principal } = getScope(request);
-      return sendJson(reply, { URL: await backend.dashboard.createSignInLink(principal) });
-    },
-  );
-
-  routes.delete(
-    "/shoal/v1/dashboard/sign-ins",
-    { action: "delete", resource: "dashboard" },
-    async (_request, reply) => {
-      await backend.dashboard.signOutAll();
-      return reply.code(204).send();
-    },
-  );
+  dashboardRoutes(routes, context);
 
   routes.get("/version", { action: "ping", resource: "system" }, async (_request, reply) =>
     sendJson(reply, writeVersion(await backend.system.info())),

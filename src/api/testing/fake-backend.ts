@@ -45,6 +45,8 @@ export function fakeBackend(state: FakeState): Backend {
     dashboard: {
       createSignInLink: async () => "http://192.0.2.1:8080/#link",
       signOutAll: async () => {},
+      readTaskUsage: () => [],
+      readTaskEvents: async () => [],
     },
     system: {
       info: async () => ({

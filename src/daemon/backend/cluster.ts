@@ -125,13 +125,14 @@ export function createClusterBackend(
       return managerStatuses(manager, view);
     },
     loads: () => nodeLoads(swarm),
-    forecast: (references, signal) =>
+    forecast: (references, signal, isDrain = false) =>
       forecasts.run(async () => {
         signal.throwIfAborted();
         return await simulateLoss((await linearizedState()).manager, references, {
           clock,
           random,
           signal,
+          isDrain,
         });
       }),
     async update(reference, version, spec) {

@@ -14,18 +14,25 @@ import { snapshotInSteps } from "../../store/pinned-reads.ts";
 export async function simulateLoss(
   { store, raft }: Manager,
   references: readonly string[],
-  options: { readonly clock: Clock; readonly random: Random; readonly signal: AbortSignal },
+  options: {
+    readonly clock: Clock;
+    readonly random: Random;
+    readonly signal: AbortSignal;
+    readonly isDrain: boolean;
+  },
 ): Promise<LossForecast> {
   const view = store.view();
   const lostNodeIds = new Set(references.map((reference) => lookUp(view, "nodes", reference).id));
   const nodes = [...view.table("nodes").all()];
   const { membership, leader } = raft.status();
-  if (!keepsMajority(nodes, membership.voters, lostNodeIds))
+  const { isDrain } = options;
+  if (!isDrain && !keepsMajority(nodes, membership.voters, lostNodeIds))
     return { keepsMajority: false, tasks: [] };
   const slices = new TimeSlices(options.signal);
   const tasks = await simulateNodeLoss({
     rows: await runInSlices(snapshotInSteps(store)),
     lostNodeIds,
+    isDrain,
     losesLeader: nodes.some(({ id, manager }) => lostNodeIds.has(id) && manager?.raftId === leader),
     now: options.clock.now(),
     random: options.random,

@@ -3,12 +3,14 @@ import { Component, type ComponentChild, createRef, h } from "preact";
 import {
   compareNames,
   formatCountsByService,
+  formatTime,
   gibibytes,
   percent,
   plural,
   serviceHue,
-  taskCounts,
 } from "./format.ts";
+import { attentionPanel, formatTaskCount, healthBadge } from "./health.ts";
+import { hasRole } from "./identity.ts";
 import type { LoadRow, NodeRow, Overview, TaskRow } from "./overview.ts";
 import { TaskGrid } from "./squares.ts";
 import { type ClusterState, unassignedKey } from "./state.ts";
@@ -37,18 +39,17 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
     const { services } = overview;
     const unassignedTasks = state.byNode.get(unassignedKey) ?? [];
     return h("div", { class: "cluster" }, [
-      h(
-        "ul",
-        { class: "legend", key: "legend", "aria-label": "Services" },
-        legend(state, overview),
-      ),
+      attentionPanel(overview),
+      h("ul", { class: "legend", key: "legend", "aria-label": "Services" }, legend(overview)),
       Object.keys(services).length === 0 &&
         h("p", { class: "empty", key: "empty" }, [
           "There are no services yet. ",
-          h("a", { href: "#/services/new" }, "Create one"),
-          " or ",
-          h("a", { href: "#/services/stack" }, "deploy a stack file"),
-          ".",
+          hasRole("deployer") && [
+            h("a", { href: "#/services/new" }, "Create one"),
+            " or ",
+            h("a", { href: "#/deploy" }, "deploy a stack file"),
+            ".",
+          ],
         ]),
       unassignedTasks.length > 0 && pendingSection(unassignedTasks, services),
       h(
@@ -113,18 +114,21 @@ function pendingSection(tasks: readonly TaskRow[], services: Overview["services"
 }
 const noTasks: readonly TaskRow[] = [];
 
-function legend(state: ClusterState, overview: Overview): ComponentChild[] {
+function legend(overview: Overview): ComponentChild[] {
   return Object.values(overview.services)
     .sort((a, b) => compareNames(a.name, b.name))
     .map((service) => {
-      const { running, desired } = taskCounts(service, state.byService.get(service.id) ?? []);
+      const health = overview.health[service.id];
       return h(
         "li",
         { key: service.id },
-        h("a", { href: `#/services/${service.id}`, class: running < desired ? "short" : "" }, [
+        h("a", { href: `#/services/${service.id}`, title: health?.summary }, [
           h("i", { class: "task", style: `--hue:${serviceHue(service.id)}` }),
           h("span", null, service.name),
-          h("b", null, `${running}/${desired}`),
+          h("b", null, formatTaskCount(service, health)),
+          health?.state !== "healthy" && healthBadge(health),
+          health?.nextRunAt != null &&
+            h("span", { class: "why" }, `next run ${formatTime(health.nextRunAt)}`),
         ]),
       );
     });
@@ -202,7 +206,7 @@ class NodeCard extends Component<CardProps, { isNear: boolean }> {
       ),
       isNearViewport && tasks.length > 0 && h(TaskGrid, { tasks, services }),
       isNearViewport &&
-        node.state === "ready" &&
+        isHealthy &&
         h("footer", null, [
           usageBar("CPU", load?.cpu, `${reservedCpus(tasks)} of ${node.nanoCpus / 1e9} reserved`),
           usageBar(

@@ -1,62 +1,98 @@
 /** A confirmation dialog that previews a change and shows the error if the change fails. */
 import { Component, type ComponentChild, h } from "preact";
+import { errorText } from "./format.ts";
 
-export interface Proposal {
-  readonly title: string;
+export interface PreparedChange {
   /** A description of what the change will do. */
   readonly preview: ComponentChild;
   readonly action: string;
   readonly isDangerous?: boolean;
-  /** Applies the change. Throws an Error whose message is shown in the dialog. */
-  run(): Promise<void>;
+  /** Applies the change and returns its warnings. Throws an Error whose message is shown. */
+  run(): Promise<readonly string[] | undefined>;
 }
+
+export interface Proposal {
+  readonly title: string;
+  /** Requests the preview without changing anything. If it throws, the change cannot be confirmed. */
+  prepare(): Promise<PreparedChange>;
+}
+
+export type Propose = (proposal: Proposal) => void;
 
 interface Props {
   readonly proposal: Proposal;
   readonly close: () => void;
 }
+interface State {
+  change: PreparedChange | null;
+  isBusy: boolean;
+  error: string;
+  /** The warnings of a change that has been applied. */
+  warnings: readonly string[];
+}
 
-export class Dialog extends Component<Props, { busy: boolean; error: string }> {
-  override state: { busy: boolean; error: string } = { busy: false, error: "" };
+export class Dialog extends Component<Props, State> {
+  override state: State = { change: null, isBusy: false, error: "", warnings: [] };
 
-  #run(): void {
-    this.setState({ busy: true, error: "" });
-    this.props.proposal.run().then(
-      () => this.props.close(),
-      (error: unknown) =>
-        this.setState({
-          busy: false,
-          error: error instanceof Error ? error.message : String(error),
-        }),
+  override componentDidMount(): void {
+    this.props.proposal.prepare().then(
+      (change) => this.setState({ change }),
+      (error: unknown) => this.setState({ error: errorText(error) }),
     );
   }
 
+  #run(change: PreparedChange): void {
+    this.setState({ isBusy: true, error: "" });
+    change.run().then(
+      (warnings = []) =>
+        warnings.length === 0 ? this.props.close() : this.setState({ isBusy: false, warnings }),
+      (error: unknown) => this.setState({ isBusy: false, error: errorText(error) }),
+    );
+  }
+
+  #renderBody(): ComponentChild {
+    const { change, error, warnings } = this.state;
+    if (warnings.length > 0) {
+      return [
+        h("p", null, "The change was applied with warnings."),
+        warnings.map((warning) => h("p", { class: "warning" }, warning)),
+      ];
+    }
+    if (change !== null) return change.preview;
+    return error === "" && h("p", { class: "empty" }, "Planning the change…");
+  }
+
   override render({ proposal, close }: Props): ComponentChild {
-    const { busy, error } = this.state;
+    const { change, isBusy, error, warnings } = this.state;
+    const isApplied = warnings.length > 0;
     return h(
       "dialog",
       {
         ref: (dialog: HTMLDialogElement | null) => {
           if (dialog !== null && !dialog.open) dialog.showModal();
         },
+        // A request that is in flight cannot be cancelled, and its result must be shown.
+        onCancel: (event: Event) => isBusy && event.preventDefault(),
         onClose: close,
         "aria-label": proposal.title,
       },
       [
         h("h2", null, proposal.title),
-        h("div", { class: "preview" }, proposal.preview),
+        h("div", { class: "preview" }, this.#renderBody()),
         error !== "" && h("p", { class: "error", role: "alert" }, error),
         h("p", { class: "buttons" }, [
-          h("button", { onClick: close }, "Cancel"),
-          h(
-            "button",
-            {
-              class: proposal.isDangerous ? "bad main" : "main",
-              disabled: busy,
-              onClick: () => this.#run(),
-            },
-            busy ? "Working…" : proposal.action,
-          ),
+          h("button", { onClick: close, disabled: isBusy }, isApplied ? "Close" : "Cancel"),
+          change !== null &&
+            !isApplied &&
+            h(
+              "button",
+              {
+                class: change.isDangerous ? "bad main" : "main",
+                disabled: isBusy,
+                onClick: () => this.#run(change),
+              },
+              isBusy ? "Working…" : change.action,
+            ),
         ]),
       ],
     );

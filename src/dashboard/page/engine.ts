@@ -1,5 +1,5 @@
 /** The page's client for the Engine API. */
-import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
+import type { ServiceJson } from "../../specs/engine-types.ts";
 import { request } from "./session.ts";
 
 export interface NodeJson {
@@ -17,7 +17,7 @@ export interface TaskJson {
     Timestamp: string;
     Message?: string;
     Err?: string;
-    ContainerStatus?: { ExitCode?: number };
+    ContainerStatus?: { ContainerID?: string };
   };
   Spec: { ContainerSpec?: { Image: string } };
 }
@@ -41,76 +41,36 @@ export class ApiError extends Error {
   }
 }
 
-/** Sends a request and returns the parsed response. Throws ApiError for an error status. */
-export async function apiRequest<T>(method: string, path: string, body?: unknown): Promise<T> {
-  const response = await request(`/api${path}`, {
+/** Returns the response, or throws ApiError if it has an error status. */
+export async function requireSuccess(response: Response): Promise<Response> {
+  if (response.ok) return response;
+  const body = (await response.json().catch(() => null)) as { message?: string } | null;
+  throw new ApiError(response.status, body?.message ?? `status ${response.status}`);
+}
+
+/** Sends a request to the dashboard's server, and returns the parsed response. */
+export async function jsonRequest<T>(method: string, path: string, body?: unknown): Promise<T> {
+  const response = await request(path, {
     method,
     ...(body !== undefined && {
       body: JSON.stringify(body),
       headers: { "content-type": "application/json" },
     }),
   });
-  const text = await response.text();
-  const parsed = text === "" ? null : JSON.parse(text);
-  if (!response.ok)
-    throw new ApiError(response.status, parsed?.message ?? `status ${response.status}`);
-  return parsed as T;
+  const text = await (await requireSuccess(response)).text();
+  return (text === "" ? null : JSON.parse(text)) as T;
+}
+
+/** Sends a request to the Engine API, and returns the parsed response. */
+export function apiRequest<T>(method: string, path: string, body?: unknown): Promise<T> {
+  return jsonRequest(method, `/api${path}`, body);
 }
 
 export const getService = (id: string): Promise<ServiceJson> =>
   apiRequest("GET", `/services/${id}`);
 
-export async function updateService(service: ServiceJson, spec: ServiceSpecJson): Promise<void> {
-  await apiRequest("POST", `/services/${service.ID}/update?version=${service.Version.Index}`, spec);
-}
-
-export interface LogLine {
-  readonly task: string;
-  readonly node: string;
-  readonly isError: boolean;
-  readonly text: string;
-}
-
-/** Yields the last 100 log lines of a service's tasks, and then follows new lines. */
-export async function* followLogs(serviceId: string, signal: AbortSignal): AsyncGenerator<LogLine> {
-  const query = "stdout=1&stderr=1&follow=1&tail=100&details=1";
-  const response = await request(`/api/services/${serviceId}/logs?${query}`, { signal });
-  if (!response.ok || response.body === null) throw new Error(await response.text());
-  const reader = response.body.getReader();
-  const decoder = new TextDecoder();
-  let buffered = new Uint8Array();
-  for (;;) {
-    const { done, value } = await reader.read();
-    if (done) return;
-    const bytes = new Uint8Array(buffered.length + value.length);
-    bytes.set(buffered);
-    bytes.set(value, buffered.length);
-    let offset = 0;
-    // Parse Docker's log frames. The header has a stream type byte, three zero bytes and a
-    // four-byte length.
-    while (offset + 8 <= bytes.length) {
-      const length = new DataView(bytes.buffer, offset + 4, 4).getUint32(0);
-      if (offset + 8 + length > bytes.length) break;
-      const isError = bytes[offset] === 2;
-      yield parseLogLine(decoder.decode(bytes.subarray(offset + 8, offset + 8 + length)), isError);
-      offset += 8 + length;
-    }
-    buffered = bytes.slice(offset);
-  }
-}
-
-/**
- * Parses a log line. With `details=1`, each line starts with
- * `com.docker.swarm.node.id=…,com.docker.swarm.task.id=… `.
- */
-function parseLogLine(line: string, isError: boolean): LogLine {
-  const [, details = "", text = line] = /^(\S*com\.docker\.swarm\.\S*) (.*)$/s.exec(line) ?? [];
-  const detail = (key: string) =>
-    new RegExp(`com\\.docker\\.swarm\\.${key}=([^,]*)`).exec(details)?.[1];
-  return {
-    task: detail("task.id") ?? "",
-    node: detail("node.id") ?? "",
-    isError,
-    text: text.trimEnd(),
-  };
+/** Lists the tasks of a service, including those that have finished. */
+export function listTasks(serviceId: string): Promise<TaskJson[]> {
+  const filters = JSON.stringify({ service: { [serviceId]: true } });
+  return apiRequest("GET", `/tasks?${new URLSearchParams({ filters })}`);
 }

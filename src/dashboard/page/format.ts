@@ -1,12 +1,15 @@
 /** Formats values for display. */
-import type { Overview, ServiceRow, TaskRow } from "./overview.ts";
+import type { NodeRow, Overview, TaskRow } from "./overview.ts";
 
-/** Derives a stable color hue from a service ID. */
+/** Red and orange are missing, because they are reserved for problems. */
+const palette = [255, 145, 320, 95, 195, 290, 120, 225, 170, 345];
+const hues = new Map<string, number>();
+
+/** Returns the color hue of a service. Services receive the hues in the order in which they appear. */
 export function serviceHue(serviceId: string): number {
-  let hash = 7;
-  for (const letter of serviceId) hash = (hash * 31 + letter.charCodeAt(0)) % 9973;
-  // Multiplying by the golden angle gives similar hashes very different hues.
-  return Math.round((hash * 137.508) % 360);
+  const hue = hues.get(serviceId) ?? palette[hues.size % palette.length] ?? 0;
+  hues.set(serviceId, hue);
+  return hue;
 }
 
 /** A simplified task state, which determines how the task is drawn. */
@@ -50,6 +53,11 @@ export function formatAge(since: number | string, now: number = Date.now()): str
   return `${count} ${unit}`;
 }
 
+/** Formats a time to the minute in UTC, as the manager's verdicts do. */
+export function formatTime(time: number): string {
+  return `${new Date(time).toISOString().slice(0, 16).replace("T", " ")} UTC`;
+}
+
 export function plural(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
@@ -73,24 +81,40 @@ export function shortId(id: string): string {
   return id.slice(0, 12);
 }
 
-const runningCountCache = new WeakMap<readonly TaskRow[], number>();
-/** Counts the running tasks. The result is cached per list. */
-export function countRunning(tasks: readonly TaskRow[]): number {
-  let count = runningCountCache.get(tasks);
-  if (count === undefined) {
-    count = tasks.filter((task) => taskPhase(task) === "running").length;
-    runningCountCache.set(tasks, count);
-  }
-  return count;
+/** Formats a size in powers of 1024, as `docker stats` does. */
+export function formatBytes(bytes: number): string {
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
+  const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  return `${Number((bytes / 1024 ** power).toFixed(1))} ${units[power]}`;
 }
 
-/** Returns a service's running and desired task counts. */
-export function taskCounts(
-  service: ServiceRow,
-  tasks: readonly TaskRow[],
-): { running: number; desired: number } {
-  const desired = service.replicas ?? tasks.filter((task) => taskPhase(task) !== "stopping").length;
-  return { running: countRunning(tasks), desired };
+export function withoutDigest(image: string): string {
+  return image.replace(/@sha256:\w+$/, "");
+}
+
+/** Returns the message of an error, without the prefix that the API adds for the Docker CLI. */
+export function errorText(error: unknown): string {
+  const message = error instanceof Error ? error.message : String(error);
+  return message.replace(/rpc error: code = \w+ desc = /g, "");
+}
+
+export function byName(a: { readonly name: string }, b: { readonly name: string }): number {
+  return compareNames(a.name, b.name);
+}
+
+/** Returns a name such as `web.1`. The tasks of a global service have no slot. */
+export function formatTaskName(serviceName: string, slot: number | undefined): string {
+  return slot ? `${serviceName}.${slot}` : serviceName;
+}
+
+export function formatNodeState({ state, isReachable }: NodeRow): string {
+  return state === "ready" && !isReachable ? "unreachable" : state;
+}
+
+/** Returns a task's state. The last report of a node that is down may no longer be true. */
+export function formatTaskState({ nodeId, state, desired }: TaskRow, { nodes }: Overview): string {
+  if (nodes[nodeId ?? ""]?.state === "down") return "unknown (node is down)";
+  return state === "ready" && desired === "ready" ? "waiting to start" : state;
 }
 
 /** Formats task counts by service, such as `web 4, db 1`. */

@@ -6,44 +6,47 @@
 /// <reference lib="dom.iterable" />
 /// <reference lib="dom.asynciterable" />
 import { Component, type ComponentChild, h, render } from "preact";
-import { ClusterView } from "./cluster-view.ts";
+import type { FeedMessage } from "../feed.ts";
 import { Dialog, type Proposal } from "./dialog.ts";
-import { countRunning, plural } from "./format.ts";
-import { getIdentity, hasRole } from "./identity.ts";
-import { Events, networksView, nodesView, servicesView, storageView } from "./lists.ts";
-import { NewService } from "./new-service.ts";
-import { NodeView } from "./node-view.ts";
-import { ServiceView } from "./service-view.ts";
+import { plural } from "./format.ts";
+import { getIdentity } from "./identity.ts";
+import { outageBanner } from "./outage-banner.ts";
+import type { Outage, Overview } from "./overview.ts";
+import { route } from "./router.ts";
 import { onSessionChange, signIn, signOut } from "./session.ts";
-import { StackForm } from "./stack-form.ts";
 import { ClusterState } from "./state.ts";
 import { type Connection, subscribe } from "./stream.ts";
 
 const tabs = [
   ["#/", "Cluster"],
+  ["#/stacks", "Stacks"],
   ["#/services", "Services"],
   ["#/nodes", "Nodes"],
   ["#/networks", "Networks"],
   ["#/storage", "Storage"],
   ["#/events", "Events"],
 ] as const;
+/** The interval at which the page is rendered again, so that the ages on it advance. */
+const ageRefreshIntervalMs = 5_000;
 
 interface State {
   path: string;
   connection: Connection;
-  errorText: string;
+  outage: Outage | null;
+  /** The last time at which the data was known to be current, or null while it is current. */
+  staleSince: number | null;
+  signOutError: string;
   proposal: Proposal | null;
-  /** A counter that is incremented on every cluster change to trigger a render. */
-  version: number;
 }
 
 class Page extends Component<object, State> {
   override state: State = {
     path: currentPath(),
     connection: "connecting",
-    errorText: "",
+    outage: null,
+    staleSince: null,
+    signOutError: "",
     proposal: null,
-    version: 0,
   };
   readonly #cluster = new ClusterState();
 
@@ -54,49 +57,60 @@ class Page extends Component<object, State> {
       else this.setState({ path: currentPath() });
     });
     onSessionChange(() => location.reload());
+    setInterval(() => this.forceUpdate(), ageRefreshIntervalMs);
     void subscribe(
-      (message) => {
-        this.#cluster.apply(message);
-        const errorText = message.kind === "trouble" ? message.message : "";
-        this.setState(({ version }) => ({ version: version + 1, errorText }));
+      (message) => this.#onMessage(message),
+      (connection, lastReceivedAt) => {
+        if (connection !== "lost") this.setState({ connection });
+        else
+          this.setState(({ staleSince }) => ({
+            connection,
+            outage: null,
+            staleSince: staleSince ?? lastReceivedAt,
+          }));
       },
-      (connection) => this.setState({ connection }),
     );
   }
 
-  override render(_: object, { connection, errorText, proposal, path }: State): ComponentChild {
+  #onMessage(message: FeedMessage): void {
+    this.#cluster.apply(message);
+    if (message.kind !== "outage") {
+      this.setState({ outage: null, staleSince: null });
+      return;
+    }
+    const { outage, ageMs = 0 } = message;
+    this.setState(({ staleSince }) => ({ outage, staleSince: staleSince ?? Date.now() - ageMs }));
+  }
+
+  override render(_: object, state: State): ComponentChild {
+    const { connection, outage, staleSince, signOutError, proposal, path } = state;
     if (connection === "signed-out") return signedOutView();
     const { overview } = this.#cluster;
+    const isStale = staleSince !== null;
+    const view =
+      overview && route(path, this.#cluster, overview, (proposal) => this.setState({ proposal }));
+    document.title = view === null ? "Shoal" : `${view.title} · Shoal`;
     const identity = getIdentity();
+    const links = tabs.map(([href, text]) =>
+      h("a", { href, "aria-current": isActiveTab(href, path) ? "page" : undefined }, text),
+    );
     return [
       h("header", null, [
         h("a", { href: "#/", class: "logo" }, "Shoal"),
-        h(
-          "nav",
-          { "aria-label": "Views" },
-          tabs.map(([href, text]) =>
-            h("a", { href, "aria-current": isActiveTab(href, path) ? "page" : undefined }, text),
-          ),
-        ),
-        h("p", { class: "summary" }, this.#summary()),
+        h("nav", { "aria-label": "Views" }, links),
+        h("p", { class: "summary" }, isStale ? "state unknown" : overview && summarize(overview)),
         identity !== null && h("span", { class: "chip" }, `${identity.Name} (${identity.Role})`),
         h("button", { class: "sign-out", onClick: () => this.#signOut() }, "Sign out"),
       ]),
-      connection === "lost" &&
-        h(
-          "p",
-          { class: "banner", role: "alert" },
-          "This manager is not responding. The dashboard will switch to another manager as soon as one is reachable.",
-        ),
-      errorText !== "" && h("p", { class: "banner", role: "alert" }, errorText),
+      isStale && outageBanner(outage, overview === null ? null : staleSince),
+      signOutError !== "" && h("p", { class: "banner", role: "alert" }, signOutError),
       h(
         "main",
-        null,
-        overview === null
-          ? errorText === ""
-            ? h("p", { class: "empty" }, "Loading cluster state…")
-            : null
-          : this.#view(),
+        { class: isStale ? "stale" : "" },
+        view === null
+          ? !isStale && h("p", { class: "empty" }, "Loading cluster state…")
+          : // A disabled fieldset disables all forms and buttons in it.
+            h("fieldset", { class: "view", disabled: isStale }, view.content),
       ),
       proposal !== null && h(Dialog, { proposal, close: () => this.setState({ proposal: null }) }),
     ];
@@ -105,62 +119,18 @@ class Page extends Component<object, State> {
   #signOut(): void {
     signOut().then(
       () => location.reload(),
-      (error: Error) => this.setState({ errorText: `Signing out failed: ${error.message}` }),
+      (error: Error) => this.setState({ signOutError: `Signing out failed: ${error.message}` }),
     );
   }
+}
 
-  #summary(): string {
-    const { overview } = this.#cluster;
-    if (overview === null) return "";
-    const nodes = Object.values(overview.nodes);
-    const ready = nodes.filter(({ state }) => state === "ready").length;
-    let [tasks, runningTasks] = [0, 0];
-    for (const list of this.#cluster.byService.values()) {
-      tasks += list.length;
-      runningTasks += countRunning(list);
-    }
-    return `${ready}/${plural(nodes.length, "node")} · ${runningTasks}/${plural(tasks, "task")}`;
-  }
-
-  #view(): ComponentChild {
-    const cluster = this.#cluster;
-    const { overview } = cluster;
-    if (overview === null) return null;
-    const propose = (proposal: Proposal) => this.setState({ proposal });
-    const [, view = "", id = ""] = this.state.path.split("/");
-    if (view === "services" && (id === "stack" || id === "new") && !hasRole("deployer")) {
-      return h("p", { class: "empty" }, "Creating services requires the role deployer.");
-    }
-    if (view === "services" && id === "stack") return h(StackForm, { propose });
-    if (view === "services" && id === "new") return h(NewService, { overview, propose });
-    if (view === "services" && id !== "") {
-      const service = overview.services[id];
-      if (service === undefined)
-        return h("p", { class: "empty" }, "This service no longer exists.");
-      return h(ServiceView, {
-        key: id,
-        service,
-        overview,
-        propose,
-        tasks: cluster.byService.get(id) ?? [],
-      });
-    }
-    if (view === "services") {
-      return servicesView(cluster, overview, (id) => {
-        location.hash = `#/services/${id}`;
-      });
-    }
-    if (view === "nodes" && id !== "") {
-      const node = overview.nodes[id];
-      if (node === undefined) return h("p", { class: "empty" }, "This node was removed.");
-      return h(NodeView, { key: id, node, overview, propose, tasks: cluster.byNode.get(id) ?? [] });
-    }
-    if (view === "nodes") return nodesView(cluster, overview);
-    if (view === "networks") return networksView(overview);
-    if (view === "storage") return storageView(cluster, overview);
-    if (view === "events") return h(Events, null);
-    return h(ClusterView, { state: cluster, overview });
-  }
+/** Returns the ready nodes, and the running tasks out of those that the services want. */
+function summarize(overview: Overview): string {
+  const nodes = Object.values(overview.nodes);
+  const ready = nodes.filter(({ state }) => state === "ready").length;
+  const sum = (field: "running" | "wanted") =>
+    Object.values(overview.health).reduce((total, health) => total + health[field], 0);
+  return `${ready}/${plural(nodes.length, "node")} · ${sum("running")}/${plural(sum("wanted"), "task")}`;
 }
 
 function signedOutView(): ComponentChild {

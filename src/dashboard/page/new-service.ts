@@ -1,9 +1,13 @@
 /** The form for creating a service. Its preview shows the equivalent Docker command. */
 import { Component, type ComponentChild, createRef, h } from "preact";
+import type { PlanJson } from "../../model/stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
+import { plural } from "./format.ts";
 import { getIdentity, hasRole } from "./identity.ts";
 import type { Overview } from "./overview.ts";
+import { planView, unschedulableNotice } from "./plan-view.ts";
+import { stackApiPath } from "./stack-proposals.ts";
 
 const stackLabel = "com.docker.stack.namespace";
 
@@ -55,31 +59,59 @@ export function parsePort(text: string): object {
 }
 
 export function proposeCreate(settings: ServiceInput): Proposal {
+  const spec = {
+    Name: settings.name,
+    ...(settings.stack ? { Labels: { [stackLabel]: settings.stack } } : {}),
+    TaskTemplate: {
+      ContainerSpec: { Image: settings.image, Env: settings.env },
+      Placement: { Constraints: settings.constraints },
+      Networks: settings.networks.map((Target) => ({ Target })),
+    },
+    Mode:
+      settings.replicas === null ? { Global: {} } : { Replicated: { Replicas: settings.replicas } },
+    EndpointSpec: { Ports: settings.ports.map(parsePort) },
+  };
   return {
     title: `Create ${settings.name || "a service"}`,
-    preview: [
-      h("p", null, "This is equivalent to running:"),
-      h("pre", null, dockerCommand(settings)),
-    ],
-    action: "Create",
-    run: async () => {
-      const { ID } = await apiRequest<{ ID: string }>("POST", "/services/create", {
-        Name: settings.name,
-        ...(settings.stack ? { Labels: { [stackLabel]: settings.stack } } : {}),
-        TaskTemplate: {
-          ContainerSpec: { Image: settings.image, Env: settings.env },
-          Placement: { Constraints: settings.constraints },
-          Networks: settings.networks.map((Target) => ({ Target })),
-        },
-        Mode:
-          settings.replicas === null
-            ? { Global: {} }
-            : { Replicated: { Replicas: settings.replicas } },
-        EndpointSpec: { Ports: settings.ports.map(parsePort) },
-      });
-      location.hash = `#/services/${ID}`;
-    },
+    prepare: async () => ({
+      preview: [
+        await previewPlacement(spec, settings.stack),
+        h("p", null, "This is equivalent to running:"),
+        h("pre", null, dockerCommand(settings)),
+      ],
+      action: "Create",
+      async run() {
+        const { ID, Warnings } = await apiRequest<{ ID: string; Warnings?: string[] | null }>(
+          "POST",
+          "/services/create",
+          spec,
+        );
+        location.hash = `#/services/${ID}`;
+        return Warnings ?? [];
+      },
+    }),
   };
+}
+
+interface TrialJson {
+  readonly Nodes: readonly { readonly Name: string; readonly Tasks: number }[];
+  readonly Waiting: readonly { readonly Tasks: number; readonly Reason: string }[];
+}
+
+/** Only admins may request a placement trial, so the service of another user is planned in its stack. */
+async function previewPlacement(spec: object, stack = ""): Promise<ComponentChild> {
+  if (stack !== "") {
+    const body = { Services: [spec] };
+    return planView(await apiRequest<PlanJson>("POST", `${stackApiPath(stack)}/plan`, body));
+  }
+  const { Nodes, Waiting } = await apiRequest<TrialJson>("POST", "/shoal/v1/placement/trial", spec);
+  const items = Nodes.map(({ Name, Tasks }) =>
+    h("li", null, `${plural(Tasks, "task")} on ${Name}`),
+  );
+  return [
+    h("ul", null, items),
+    Waiting.map(({ Tasks, Reason }) => unschedulableNotice(Tasks, Reason)),
+  ];
 }
 
 interface Props {
@@ -157,7 +189,10 @@ export class NewService extends Component<Props, { error: string }> {
             h("option", { value: "global" }, "Global (one task on each node)"),
           ]),
         ),
-        field("Tasks", h("input", { name: "replicas", type: "number", min: 0, defaultValue: 1 })),
+        field(
+          "Tasks",
+          h("input", { name: "replicas", type: "number", min: 0, required: true, defaultValue: 1 }),
+        ),
         field("Published ports", h("input", { name: "ports", placeholder: "8080:80, 53:53/udp" })),
         field(
           "Environment variables (one per line)",

@@ -1,17 +1,17 @@
 /** The node page, which shows a node's details, tasks and availability controls. */
 import { type ComponentChild, h } from "preact";
-import type { Proposal } from "./dialog.ts";
-import { formatAge, gibibytes, percent } from "./format.ts";
+import type { Propose } from "./dialog.ts";
+import { formatAge, formatNodeState, formatTaskState, gibibytes, percent } from "./format.ts";
 import { hasRole } from "./identity.ts";
-import { table } from "./lists.ts";
+import { type Availability, proposeAvailability } from "./node-proposals.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
-import { proposeAvailability } from "./proposals.ts";
+import { table } from "./table.ts";
 
 interface Props {
   readonly node: NodeRow;
   readonly tasks: readonly TaskRow[];
   readonly overview: Overview;
-  readonly propose: (proposal: Proposal) => void;
+  readonly propose: Propose;
 }
 const availabilityLabels = { active: "Activate", pause: "Pause", drain: "Drain" };
 
@@ -22,8 +22,8 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
     h("p", { class: "facts" }, [
       h(
         "span",
-        { class: node.state === "ready" ? "" : "short" },
-        `${node.state}${node.stateMessage === "" ? "" : `: ${node.stateMessage}`}`,
+        { class: formatNodeState(node) === "ready" ? "" : "short" },
+        `${formatNodeState(node)}${node.stateMessage === "" ? "" : `: ${node.stateMessage}`}`,
       ),
       h("span", null, node.isLeader ? "leader" : node.role),
       h("span", null, node.availability),
@@ -50,7 +50,8 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
               "button",
               {
                 class: availability === "drain" ? "bad" : "",
-                onClick: () => propose(proposeAvailability(node, availability, tasks, overview)),
+                onClick: () =>
+                  propose(proposeAvailability(node, availability as Availability, overview)),
               },
               label,
             ),
@@ -69,7 +70,7 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
                 overview.services[task.serviceId]?.name ?? "removed",
               ),
               task.place === node.id ? "" : task.place,
-              task.state,
+              formatTaskState(task, overview),
               task.error,
               formatAge(task.since),
             ],

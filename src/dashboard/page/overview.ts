@@ -1,4 +1,14 @@
 /** The cluster overview that is sent to browsers, with a compact row for each object. */
+import type { RolloutOperation } from "../../model/service.ts";
+import type { HealthSeverity, ServiceHealth } from "../../model/service-health.ts";
+
+/** The reason why a manager cannot read the cluster state. */
+export interface Outage {
+  readonly message: string;
+  readonly hasNoLeader: boolean;
+  /** The other managers that do not accept connections. */
+  readonly silentManagers: readonly { readonly id: string; readonly name: string }[];
+}
 
 export interface NodeRow {
   readonly id: string;
@@ -33,17 +43,25 @@ export interface ServiceRow {
   readonly replicas: number | null;
   readonly image: string;
   readonly ports: readonly string[];
+  /** The TCP ports that every node publishes through the routing mesh. */
+  readonly meshPorts: readonly number[];
   readonly networkIds: readonly string[];
   readonly secrets: readonly string[];
   readonly configs: readonly string[];
   /** The named volumes that the service's tasks mount. */
   readonly volumes: readonly string[];
-  readonly update: { readonly state: string; readonly message: string } | null;
+  /** The operations that the update in progress accepts. */
+  readonly rolloutOperations: readonly RolloutOperation[];
   readonly updatedAt: number;
   /** The version of the service's spec. Tasks with an older version have not been replaced yet. */
   readonly specVersion: number;
   /** Whether the service has a previous spec. */
   readonly canRollBack: boolean;
+}
+/** The verdict on the service with this ID. */
+export interface HealthRow extends ServiceHealth {
+  readonly id: string;
+  readonly severity: HealthSeverity;
 }
 export interface TaskRow {
   readonly id: string;
@@ -92,6 +110,7 @@ export interface Overview {
   readonly nodes: Rows<NodeRow>;
   readonly loads: Rows<LoadRow>;
   readonly services: Rows<ServiceRow>;
+  readonly health: Rows<HealthRow>;
   readonly tasks: Rows<TaskRow>;
   readonly networks: Rows<NetworkRow>;
   readonly secrets: Rows<FileRow>;
@@ -106,6 +125,7 @@ export const overviewKinds: readonly (keyof Overview)[] = [
   "nodes",
   "loads",
   "services",
+  "health",
   "tasks",
   "networks",
   "secrets",

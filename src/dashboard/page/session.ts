@@ -4,12 +4,18 @@
  */
 
 export const tokenHeader = "shoal-token";
+/** The WebSocket subprotocol of a shell. The page offers its session token as a second one. */
+export const shellProtocol = "shoal-shell";
 const storageKey = "shoal-token";
+
+export function getToken(): string {
+  return localStorage.getItem(storageKey) ?? "";
+}
 
 /** Sends a request with the session token. */
 export function request(path: string, init: RequestInit = {}): Promise<Response> {
   const headers = new Headers(init.headers);
-  headers.set(tokenHeader, localStorage.getItem(storageKey) ?? "");
+  headers.set(tokenHeader, getToken());
   return fetch(path, { ...init, headers });
 }
 

@@ -1,75 +1,74 @@
-/** The form for deploying a stack file. It shows a preview before it changes anything. */
-
-import { Component, type ComponentChild, createRef, h } from "preact";
-import type { ParsedStack } from "../stack-plan.ts";
-import { proposeDeployment } from "./deploy-proposal.ts";
-import type { Proposal } from "./dialog.ts";
-import { request } from "./session.ts";
+/** The editor for a stack file. It shows the plan before it changes anything. */
+import { type ComponentChild, h } from "preact";
+import type { StackSource } from "../stack-plan.ts";
+import type { Propose } from "./dialog.ts";
+import { proposeDeployment } from "./stack-proposals.ts";
 
 interface Props {
-  readonly propose: (proposal: Proposal) => void;
+  /** The name of an existing stack, or null to ask for the name of a new one. */
+  readonly name: string | null;
+  readonly text: string;
+  readonly propose: Propose;
 }
-export class StackForm extends Component<Props, { error: string }> {
-  override state: { error: string } = { error: "" };
-  readonly #form = createRef<HTMLFormElement>();
 
-  async #preview(form: HTMLFormElement): Promise<void> {
-    const values = new FormData(form);
-    const name = String(values.get("name") ?? "").trim();
-    const selectedFiles = values
-      .getAll("files")
-      .filter((value) => value instanceof File && value.name !== "") as File[];
-    const text = String(values.get("text") ?? "");
-    const files = new Map<string, string>();
-    for (const file of selectedFiles) {
-      if (files.has(file.name))
-        throw new Error(`two selected files are named ${file.name}; rename one`);
-      files.set(file.name, base64(new Uint8Array(await file.arrayBuffer())));
-    }
-    const body = JSON.stringify({ name, text, files: Object.fromEntries(files) });
-    const response = await request("/stack", { method: "POST", body });
-    const result: unknown = await response.json();
-    if (!response.ok) throw new Error((result as { message: string }).message);
-    this.props.propose(await proposeDeployment(result as ParsedStack));
-  }
-
-  override render(_: Props, { error }: { error: string }): ComponentChild {
-    const field = (text: string, input: ComponentChild) =>
-      h("label", null, [h("span", null, text), input]);
-    const submit = (event: Event) => {
-      event.preventDefault();
-      if (this.#form.current === null) return;
-      this.#preview(this.#form.current).then(
-        () => this.setState({ error: "" }),
-        (reason: unknown) =>
-          this.setState({ error: reason instanceof Error ? reason.message : String(reason) }),
-      );
-    };
-    return h("form", { class: "new", ref: this.#form, onSubmit: submit }, [
+export function StackForm({ name, text, propose }: Props): ComponentChild {
+  const field = (label: string, input: ComponentChild) =>
+    h("label", null, [h("span", null, label), input]);
+  const submit = (event: Event) => {
+    event.preventDefault();
+    const values = new FormData(event.currentTarget as HTMLFormElement);
+    const stackName = name ?? String(values.get("name")).trim();
+    propose(
+      proposeDeployment({
+        name: stackName,
+        message: String(values.get("message")).trim(),
+        prune: values.has("prune"),
+        readSource: () => readSource(stackName, values),
+      }),
+    );
+  };
+  return h("form", { class: "new wide", onSubmit: submit }, [
+    name === null && [
       h("h1", null, "Deploy a stack"),
-      field(
-        "Name",
-        h("input", { name: "name", required: true, placeholder: "shop", autofocus: true }),
-      ),
-      field(
-        "Stack file and the files that its secrets and configs reference",
-        h("input", { name: "files", type: "file", multiple: true }),
-      ),
-      field(
-        "Or paste the stack file",
-        h("textarea", {
-          name: "text",
-          rows: 12,
-          placeholder: "services:\n  web:\n    image: nginx",
-        }),
-      ),
-      error !== "" && h("p", { class: "error", role: "alert" }, error),
-      h("button", { class: "main" }, "Preview"),
-    ]);
-  }
+      field("Name", h("input", { name: "name", required: true, placeholder: "shop" })),
+    ],
+    field(
+      "Stack file",
+      h("textarea", {
+        name: "text",
+        rows: 18,
+        wrap: "off",
+        spellcheck: false,
+        defaultValue: text,
+        placeholder: "services:\n  web:\n    image: nginx",
+      }),
+    ),
+    field(
+      "Files for secrets and configs. If the editor is empty, also select the stack file.",
+      h("input", { name: "files", type: "file", multiple: true }),
+    ),
+    field("Message for the history (optional)", h("input", { name: "message" })),
+    h("label", { class: "check" }, [
+      h("input", { type: "checkbox", name: "prune" }),
+      "Remove services that are not in the file",
+    ]),
+    h("button", { class: "main" }, "Show plan"),
+  ]);
 }
 
-function base64(bytes: Uint8Array): string {
+async function readSource(name: string, values: FormData): Promise<StackSource> {
+  const files = new Map<string, string>();
+  for (const file of values.getAll("files")) {
+    if (!(file instanceof File) || file.name === "") continue;
+    if (files.has(file.name)) {
+      throw new Error(`two selected files are named ${file.name}; rename one`);
+    }
+    files.set(file.name, toBase64(new Uint8Array(await file.arrayBuffer())));
+  }
+  return { name, text: String(values.get("text")), files: Object.fromEntries(files) };
+}
+
+function toBase64(bytes: Uint8Array): string {
   let text = "";
   for (const byte of bytes) text += String.fromCharCode(byte);
   return btoa(text);

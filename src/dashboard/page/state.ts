@@ -1,6 +1,6 @@
 /** The page's copy of the cluster state, which is updated from the event stream. */
 import type { FeedMessage } from "../feed.ts";
-import { applyChange, type Overview, type TaskRow } from "./overview.ts";
+import { applyChange, type Outage, type Overview, type TaskRow } from "./overview.ts";
 
 /** The `byNode` key for tasks that are not assigned to a node. */
 export const unassignedKey = "";
@@ -16,9 +16,10 @@ export class ClusterState {
   readonly byService: Groups = new Map();
 
   apply(message: FeedMessage): void {
-    if (message.kind === "trouble") return;
     const before = this.overview;
-    if (message.kind === "overview") {
+    if (message.kind === "outage") {
+      if (before !== null) this.overview = withOutage(before, message.outage);
+    } else if (message.kind === "overview") {
       this.overview = message.overview;
       this.byNode.clear();
       this.byService.clear();
@@ -39,6 +40,15 @@ export class ClusterState {
     regroup(this.byNode, removed, added, (task) => task.nodeId ?? unassignedKey);
     regroup(this.byService, removed, added, (task) => task.serviceId);
   }
+}
+
+/** Removes what is known to be outdated during an outage: the load, and the leader if there is none. */
+function withOutage(overview: Overview, { hasNoLeader, silentManagers }: Outage): Overview {
+  const nodes = Object.values(overview.nodes).map((node) => {
+    const isReachable = node.isReachable && !silentManagers.some(({ id }) => id === node.id);
+    return [node.id, { ...node, isReachable, isLeader: node.isLeader && !hasNoLeader }] as const;
+  });
+  return { ...overview, nodes: Object.fromEntries(nodes), loads: {} };
 }
 
 /** Rebuilds only the lists that gain or lose a task. */

@@ -4,6 +4,7 @@
  */
 import type { FeedMessage } from "../feed.ts";
 import { loadIdentity } from "./identity.ts";
+import type { Outage } from "./overview.ts";
 import { request, signIn } from "./session.ts";
 
 type Message = FeedMessage | { readonly kind: "managers"; readonly links: readonly string[] };
@@ -22,10 +23,11 @@ const sessionRenewalIntervalMs = 3_600_000;
  */
 export async function subscribe(
   onMessage: (message: FeedMessage) => void,
-  onConnection: (connection: Connection) => void,
+  onConnection: (connection: Connection, lastReceivedAt: number) => void,
 ): Promise<void> {
   let links: readonly string[] = [];
   let failures = 0;
+  let lastReceivedAt = Date.now();
   let renewedAt = Date.now();
   for (;;) {
     const attempt = new AbortController();
@@ -37,12 +39,24 @@ export async function subscribe(
     try {
       resetIdleTimer();
       const response = await request("/stream", { signal: attempt.signal });
-      if (response.status === 401) return onConnection("signed-out");
+      if (response.status === 401) return onConnection("signed-out", lastReceivedAt);
+      const outage = response.status === 503 ? await readOutage(response) : undefined;
+      if (outage !== undefined) {
+        // The manager responds but has no quorum. Signing in on another one would need a quorum too.
+        clearTimeout(idleTimer);
+        onMessage({ kind: "outage", outage });
+        await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
+        continue;
+      }
       if (!response.ok || response.body === null) throw new Error(`status ${response.status}`);
       await loadIdentity();
-      onConnection("open");
+      onConnection("open", lastReceivedAt);
       failures = 0;
-      for await (const text of readEvents(response.body, resetIdleTimer)) {
+      const onData = () => {
+        lastReceivedAt = Date.now();
+        resetIdleTimer();
+      };
+      for await (const text of readEvents(response.body, onData)) {
         const message = JSON.parse(text) as Message;
         if (message.kind === "managers") links = message.links;
         else onMessage(message);
@@ -58,10 +72,14 @@ export async function subscribe(
     }
     clearTimeout(idleTimer);
     attempt.abort();
-    onConnection("lost");
+    onConnection("lost", lastReceivedAt);
     if (failures >= failuresMax) await failOver(links);
     await new Promise((resolve) => setTimeout(resolve, retryDelayMs));
   }
+}
+
+async function readOutage(response: Response): Promise<Outage | undefined> {
+  return ((await response.json()) as { outage?: Outage }).outage;
 }
 
 /** Opens the current view on the first other manager that responds. */
@@ -80,7 +98,7 @@ async function failOver(links: readonly string[]): Promise<void> {
 
 async function* readEvents(
   body: ReadableStream<Uint8Array>,
-  resetIdleTimer: () => void,
+  onData: () => void,
 ): AsyncGenerator<string> {
   const reader = body.pipeThrough(new TextDecoderStream() as never).getReader() as unknown as {
     read(): Promise<{ done: boolean; value?: string }>;
@@ -89,7 +107,7 @@ async function* readEvents(
   for (;;) {
     const { done, value = "" } = await reader.read();
     if (done) return;
-    resetIdleTimer();
+    onData();
     const pieces = value.split("\n\n");
     while (pieces.length > 1) {
       const event = buffered.splice(0).join("") + pieces.shift();

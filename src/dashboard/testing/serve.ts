@@ -55,6 +55,11 @@ export async function serveDashboard(
     signIns,
     limitConnections: () => {},
     engineApi: api,
+    acceptWebSocket,
+    nodes: {
+      readTaskUsage: async (_node, serviceId) => backend.dashboard.readTaskUsage(serviceId),
+      readTaskEvents: () => backend.dashboard.readTaskEvents(),
+    },
     planStack: async (body) => parseStackRequest(body, stackConverters),
     clock: systemClock,
     log: silentLog,

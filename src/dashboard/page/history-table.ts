@@ -1,0 +1,32 @@
+/** The revisions of a stack or a service, newest first. */
+import { type ComponentChild, h } from "preact";
+import type { RevisionJson } from "../../model/stack-plan.ts";
+import { formatAge, withoutDigest } from "./format.ts";
+import { table } from "./table.ts";
+
+/** `rollBack` is null if earlier revisions cannot be restored from this table. */
+export function historyTable(
+  revisions: readonly RevisionJson[],
+  rollBack: ((revision: number) => void) | null,
+): ComponentChild {
+  const rows = revisions.toReversed().map((revision, index) => {
+    const { Revision, CreatedAt, User, Message, Outcome, RollbackTo, Services } = revision;
+    const notes = [RollbackTo === null ? "" : `Rollback to revision ${RollbackTo}`, Message];
+    const images = new Set(Services.map(({ Image }) => withoutDigest(Image)));
+    return {
+      key: String(Revision),
+      cells: [
+        `Revision ${Revision}`,
+        h("span", { class: "when", title: CreatedAt }, `${formatAge(CreatedAt)} ago`),
+        User,
+        Outcome,
+        notes.filter((note) => note !== "").join(": "),
+        h("code", null, [...images].join(", ")),
+        rollBack !== null &&
+          index > 0 &&
+          h("button", { onClick: () => rollBack(Revision) }, `Roll back to ${Revision}`),
+      ],
+    };
+  });
+  return table(["Revision", "Created", "User", "Outcome", "Message", "Images", ""], rows);
+}

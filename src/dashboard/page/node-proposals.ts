@@ -1,0 +1,74 @@
+/** Changes the availability of a node. The preview of a drain comes from the manager's simulation. */
+import { type ComponentChild, h } from "preact";
+import type { Proposal } from "./dialog.ts";
+import { apiRequest, type NodeJson } from "./engine.ts";
+import { compareNames, plural } from "./format.ts";
+import type { NodeRow, Overview } from "./overview.ts";
+import { table } from "./table.ts";
+
+export type Availability = "active" | "pause" | "drain";
+
+interface TaskForecastJson {
+  readonly Name: string;
+  readonly To: string | null;
+  readonly Reason: string;
+  readonly Volumes: readonly string[];
+}
+
+const effects = {
+  pause: "Existing tasks keep running, but no new tasks are scheduled on this node.",
+  active: "New tasks can be scheduled on this node. Tasks on other nodes are not moved.",
+};
+
+export function proposeAvailability(
+  node: NodeRow,
+  availability: Availability,
+  overview: Overview,
+): Proposal {
+  const isDrain = availability === "drain";
+  return {
+    title: `Set ${node.name} to ${availability}`,
+    prepare: async () => ({
+      preview: isDrain ? await previewDrain(node, overview) : effects[availability],
+      action: isDrain ? "Drain" : "Change",
+      isDangerous: isDrain,
+      async run() {
+        const current = await apiRequest<NodeJson>("GET", `/nodes/${node.id}`);
+        const spec = { ...current.Spec, Availability: availability };
+        await apiRequest("POST", `/nodes/${node.id}/update?version=${current.Version.Index}`, spec);
+      },
+    }),
+  };
+}
+
+async function previewDrain(node: NodeRow, { nodes, volumes }: Overview): Promise<ComponentChild> {
+  const path = `/shoal/v1/nodes/forecast?drain=${node.id}`;
+  const { Tasks: tasks } = await apiRequest<{ Tasks: TaskForecastJson[] }>("GET", path);
+  if (tasks.length === 0) return "There are no tasks on this node.";
+  const managedModes = new Map(Object.values(volumes).map(({ name, mode }) => [name, mode]));
+  const describeVolume = (name: string) =>
+    managedModes.has(name)
+      ? `${name} (managed, mode ${managedModes.get(name)})`
+      : `${name} (local data stays on ${node.name})`;
+  const rows = tasks
+    .sort((a, b) => compareNames(a.Name, b.Name))
+    .map(({ Name, To, Reason, Volumes }) => ({
+      key: Name,
+      cells: [
+        Name,
+        To === null
+          ? h("span", { class: "short" }, `none: ${Reason}`)
+          : `on ${nodes[To]?.name ?? To}`,
+        Volumes.map(describeVolume).join(", "),
+      ],
+    }));
+  const replaced = tasks.filter(({ To }) => To !== null).length;
+  return [
+    h(
+      "p",
+      null,
+      `This change stops ${plural(tasks.length, "task")} and starts ${replaced} on other nodes.`,
+    ),
+    table(["Task", "Replacement", "Volumes"], rows),
+  ];
+}

@@ -1,0 +1,99 @@
+/** Renders the manager's plan of a change to a stack or a service. */
+import { type ComponentChild, h } from "preact";
+import type {
+  FieldChangeJson,
+  ObjectPlanJson,
+  PlanJson,
+  PlannedTaskJson,
+  ServicePlanJson,
+} from "../../model/stack-plan.ts";
+import { plural } from "./format.ts";
+
+/** The maximum number of tasks that are listed for one service. */
+const tasksShownMax = 20;
+const taskActions = ["create", "replace", "remove"] as const;
+
+export function planView(plan: PlanJson): ComponentChild {
+  const isShown = ({ Action, Warnings }: ServicePlanJson) =>
+    Action !== "none" || Warnings.length > 0;
+  const unchanged = plan.Services.filter((service) => !isShown(service)).map(({ Name }) => Name);
+  return h("div", { class: "plan" }, [
+    h("p", null, h("b", null, summarize(plan))),
+    plan.Objects.filter(({ Action }) => Action !== "none").map(objectHeading),
+    plan.Services.filter(isShown).map(serviceSection),
+    unchanged.length > 0 && h("p", { class: "why" }, `Unchanged: ${unchanged.join(", ")}`),
+    warningList(plan.Warnings),
+  ]);
+}
+
+export function warningList(warnings: readonly string[]): ComponentChild {
+  return warnings.map((warning) => h("p", { class: "warning" }, warning));
+}
+
+export function unschedulableNotice(tasks: number, reason: string): ComponentChild {
+  return h("p", { class: "error" }, `${plural(tasks, "task")} would not fit: ${reason}`);
+}
+
+/** Returns the warnings of an applied change that its plan has not shown already. */
+export function findNewWarnings(
+  plan: PlanJson,
+  warnings: readonly string[] | null | undefined,
+): readonly string[] {
+  const messages = plan.Services.flatMap(({ Warnings }) => Warnings.map(({ Message }) => Message));
+  const shown = [...plan.Warnings, ...messages];
+  return (warnings ?? []).filter((warning) => !shown.some((text) => text.includes(warning)));
+}
+
+function summarize({ HasChanges, Services }: PlanJson): string {
+  if (!HasChanges) return "Nothing changes.";
+  const tasks = Services.flatMap(({ Tasks }) => Tasks);
+  const counts = taskActions.flatMap((action) => {
+    const count = tasks.filter(({ Action }) => Action === action).length;
+    return count === 0 ? [] : `${action}s ${plural(count, "task")}`;
+  });
+  return counts.length === 0 ? "No tasks are replaced." : `This change ${counts.join(", ")}.`;
+}
+
+function heading(action: string, subject: string): ComponentChild {
+  const severity = action === "remove" ? "problem" : action === "update" ? "notice" : "ok";
+  const label = action === "none" ? "unchanged" : action;
+  return h("h3", null, [h("span", { class: `state ${severity}` }, label), ` ${subject}`]);
+}
+
+function objectHeading({ Kind, Name, Action, Changes }: ObjectPlanJson): ComponentChild {
+  const parts = Changes.map((part) => (part === "Data" ? "content" : "labels")).join(" and ");
+  return heading(Action, `${Kind} ${Name}${Action === "update" ? `: ${parts}` : ""}`);
+}
+
+function serviceSection(service: ServicePlanJson): ComponentChild {
+  const { Name, Action, Changes, Tasks, Unschedulable, Warnings } = service;
+  const omitted = Tasks.length - tasksShownMax;
+  return h("section", null, [
+    heading(Action, `service ${Name}`),
+    Changes.length > 0 && h("dl", { class: "differences" }, Changes.map(fieldChange)),
+    Tasks.length > 0 &&
+      h("ul", null, [
+        Tasks.slice(0, tasksShownMax).map((task) => h("li", null, describeTask(task))),
+        omitted > 0 && h("li", null, `and ${plural(omitted, "more task")}`),
+      ]),
+    Unschedulable.map(({ Tasks, Reason }) => unschedulableNotice(Tasks, Reason)),
+    warningList(Warnings.map(({ Message }) => Message)),
+  ]);
+}
+
+function fieldChange({ Field, Old, New }: FieldChangeJson): ComponentChild {
+  return [
+    h("dt", null, Field.replace(/^TaskTemplate\.(ContainerSpec\.)?/, "")),
+    h("dd", null, [
+      Old === null ? "(not set)" : h("del", null, Old),
+      " → ",
+      New === null ? "(not set)" : h("ins", null, New),
+    ]),
+  ];
+}
+
+function describeTask({ Action, Name, Node, NewNode }: PlannedTaskJson): string {
+  const node = Node ?? NewNode;
+  const isMoved = Node !== null && NewNode !== null && Node !== NewNode;
+  return `${Action} ${Name}${node === null ? "" : ` on ${node}`}${isMoved ? `, moving to ${NewNode}` : ""}`;
+}

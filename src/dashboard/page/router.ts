@@ -1,0 +1,75 @@
+/** Selects the view for the path in the URL's fragment. */
+import { type ComponentChild, h } from "preact";
+import { ClusterView } from "./cluster-view.ts";
+import type { Propose } from "./dialog.ts";
+import { eventsView } from "./events-view.ts";
+import { hasRole } from "./identity.ts";
+import { networksView, nodesView, servicesView } from "./lists.ts";
+import { NewService } from "./new-service.ts";
+import { NodeView } from "./node-view.ts";
+import type { Overview } from "./overview.ts";
+import { ServiceView } from "./service-view.ts";
+import { StackForm } from "./stack-form.ts";
+import { StackView, stacksView } from "./stack-view.ts";
+import type { ClusterState } from "./state.ts";
+import { storageView } from "./storage-view.ts";
+
+export interface RoutedView {
+  /** The title of the browser tab. */
+  readonly title: string;
+  readonly content: ComponentChild;
+}
+
+export function route(
+  path: string,
+  cluster: ClusterState,
+  overview: Overview,
+  propose: Propose,
+): RoutedView {
+  const [, view = "", id = "", section = "", taskId = ""] = path.split("/").map(decodeSegment);
+  const isStackForm = view === "deploy" || path === "/services/stack";
+  if (isStackForm || path === "/services/new") {
+    if (!hasRole("deployer")) return notice("Creating services requires the role deployer.");
+    return isStackForm
+      ? { title: "Deploy a stack", content: h(StackForm, { name: null, text: "", propose }) }
+      : { title: "New service", content: h(NewService, { overview, propose }) };
+  }
+  if (view === "stacks" && id !== "") {
+    return { title: id, content: h(StackView, { key: id, name: id, section, overview, propose }) };
+  }
+  if (view === "services" && id !== "") {
+    const service = Object.hasOwn(overview.services, id) ? overview.services[id] : undefined;
+    if (service === undefined) return notice("This service does not exist.");
+    const tasks = cluster.byService.get(id) ?? noTasks;
+    const props = { key: `${id}/${taskId}`, service, tasks, overview, section, taskId, propose };
+    return { title: service.name, content: h(ServiceView, props) };
+  }
+  if (view === "nodes" && id !== "") {
+    const node = Object.hasOwn(overview.nodes, id) ? overview.nodes[id] : undefined;
+    if (node === undefined) return notice("This node does not exist.");
+    const tasks = cluster.byNode.get(id) ?? noTasks;
+    return { title: node.name, content: h(NodeView, { key: id, node, overview, propose, tasks }) };
+  }
+  if (view === "stacks") return { title: "Stacks", content: stacksView(overview) };
+  if (view === "services") return { title: "Services", content: servicesView(overview) };
+  if (view === "nodes") return { title: "Nodes", content: nodesView(cluster, overview) };
+  if (view === "networks") return { title: "Networks", content: networksView(overview) };
+  if (view === "storage") return { title: "Storage", content: storageView(cluster, overview) };
+  if (view === "events") return { title: "Events", content: eventsView() };
+  return { title: "Cluster", content: h(ClusterView, { state: cluster, overview }) };
+}
+
+/** The list keeps its identity, so that a service without tasks is not loaded again on each render. */
+const noTasks = [] as const;
+
+function notice(text: string): RoutedView {
+  return { title: "Not available", content: h("p", { class: "empty" }, text) };
+}
+
+function decodeSegment(segment: string): string {
+  try {
+    return decodeURIComponent(segment);
+  } catch {
+    return segment;
+  }
+}

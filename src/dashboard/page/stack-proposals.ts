@@ -1,0 +1,90 @@
+/** Deploys and rolls back stacks. The manager plans each change, and applies it only if the plan is still current. */
+import { h } from "preact";
+import { toStackRequest } from "../../deploy/deploy-plan.ts";
+import { type DeployClient, Deployment } from "../../deploy/deployment.ts";
+import type { DeploymentJson, PlanJson } from "../../model/stack-plan.ts";
+import type { ParsedStack, StackSource } from "../stack-plan.ts";
+import type { Proposal } from "./dialog.ts";
+import { ApiError, apiRequest, jsonRequest } from "./engine.ts";
+import { findNewWarnings, planView, warningList } from "./plan-view.ts";
+import { dataRollbackNotice } from "./service-proposals.ts";
+
+export interface DeploymentInput {
+  readonly name: string;
+  readonly message: string;
+  /** Whether services that are missing from the file are removed. */
+  readonly prune: boolean;
+  readSource(): Promise<StackSource>;
+}
+
+export function stackApiPath(name: string): string {
+  return `/shoal/v1/stacks/${encodeURIComponent(name)}`;
+}
+
+export function stackLink(name: string): string {
+  return `#/stacks/${encodeURIComponent(name)}`;
+}
+
+export function proposeDeployment({ name, message, prune, readSource }: DeploymentInput): Proposal {
+  return {
+    title: `Deploy ${name}`,
+    async prepare() {
+      const parsed = await jsonRequest<ParsedStack>("POST", "/stack", await readSource());
+      const warnings = [...parsed.warnings];
+      if (parsed.ignored.length > 0) {
+        warnings.push(`Ignoring unsupported options: ${parsed.ignored.join(", ")}`);
+      }
+      const client = createClient((warning) => warnings.push(warning));
+      const deployment = new Deployment(client, parsed.stack, { prune, resolveImage: "always" });
+      const body = toStackRequest(parsed.stack, (await deployment.prepare()).steps, prune);
+      const plan = await apiRequest<PlanJson>("POST", `${stackApiPath(name)}/plan?values=1`, body);
+      return {
+        preview: [planView(plan), warningList(warnings)],
+        action: "Deploy",
+        isDangerous: isDangerous(plan),
+        async run() {
+          const request = { ...body, IfUnchanged: plan.Token, Message: message, File: parsed.text };
+          const path = `${stackApiPath(name)}/deploy`;
+          const { Warnings } = await apiRequest<DeploymentJson>("POST", path, request);
+          location.hash = stackLink(name);
+          return findNewWarnings(plan, Warnings);
+        },
+      };
+    },
+  };
+}
+
+export function proposeStackRollback(name: string, revision: number): Proposal {
+  const path = `${stackApiPath(name)}/rollback`;
+  return {
+    title: `Roll back ${name} to revision ${revision}`,
+    async prepare() {
+      const plan = await apiRequest<PlanJson>("POST", `${path}/plan?to=${revision}&values=1`);
+      return {
+        preview: [planView(plan), h("p", { class: "why" }, dataRollbackNotice)],
+        action: "Roll back",
+        isDangerous: isDangerous(plan),
+        async run() {
+          const body = { IfUnchanged: plan.Token };
+          const result = await apiRequest<DeploymentJson>("POST", `${path}?to=${revision}`, body);
+          return findNewWarnings(plan, result.Warnings);
+        },
+      };
+    },
+  };
+}
+
+function isDangerous({ Fits, Services }: PlanJson): boolean {
+  return !Fits || Services.some(({ Action }) => Action === "remove");
+}
+
+function createClient(warn: (message: string) => void): DeployClient {
+  return {
+    request: (method, path, { query, body } = {}) =>
+      apiRequest(method, `${path}?${new URLSearchParams(query)}`, body),
+    getStatus: (error) => (error instanceof ApiError ? error.status : null),
+    createError: (message, cause) => new Error(message, { cause }),
+    progress: () => {},
+    warn,
+  };
+}

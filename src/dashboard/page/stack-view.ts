@@ -1,0 +1,129 @@
+/** The list of stacks, and a stack's page with its services, file and history. */
+import { type ComponentChild, h } from "preact";
+import type { RevisionJson, StackFileJson } from "../../model/stack-plan.ts";
+import type { Propose } from "./dialog.ts";
+import { apiRequest } from "./engine.ts";
+import { compareNames, formatAge } from "./format.ts";
+import { formatState } from "./health.ts";
+import { historyTable } from "./history-table.ts";
+import { hasRole } from "./identity.ts";
+import { servicesTable } from "./lists.ts";
+import { loader } from "./loader.ts";
+import type { HealthRow, Overview, ServiceRow } from "./overview.ts";
+import { warningList } from "./plan-view.ts";
+import { StackForm } from "./stack-form.ts";
+import { proposeStackRollback, stackApiPath, stackLink } from "./stack-proposals.ts";
+import { SearchableTable } from "./table.ts";
+import { sectionTabs } from "./tabs.ts";
+
+const historyIntervalMs = 3_000;
+
+export function stacksView({ services, health }: Overview): ComponentChild {
+  const stacks = new Map<string, ServiceRow[]>();
+  for (const service of Object.values(services)) {
+    if (service.stack === "") continue;
+    stacks.set(service.stack, [...(stacks.get(service.stack) ?? []), service]);
+  }
+  const rows = [...stacks]
+    .sort(([a], [b]) => compareNames(a, b))
+    .map(([name, members]) => {
+      const verdicts = members.flatMap(({ id }) => health[id] ?? []);
+      const updatedAt = Math.max(...members.map((service) => service.updatedAt));
+      return {
+        key: name,
+        keywords: [...members.map((service) => service.name), ...verdicts.map(formatState)],
+        cells: [
+          h("a", { href: stackLink(name) }, name),
+          stateCounts(verdicts),
+          `${formatAge(updatedAt)} ago`,
+        ],
+      };
+    });
+  const headers = ["Name", "Services", "Last updated"];
+  return h("div", null, [
+    hasRole("deployer") &&
+      h(
+        "p",
+        { class: "controls" },
+        h("a", { class: "button main", href: "#/deploy" }, "Deploy a stack"),
+      ),
+    h(SearchableTable, { key: "stacks", headers, rows, emptyText: "There are no stacks yet." }),
+  ]);
+}
+
+/** Renders the number of services in each state, such as `2 healthy`. */
+function stateCounts(verdicts: readonly HealthRow[]): ComponentChild {
+  return [...new Map(verdicts.map((verdict) => [verdict.state, verdict])).values()].map(
+    (example) => {
+      const count = verdicts.filter(({ state }) => state === example.state).length;
+      return [
+        h("span", { class: `state ${example.severity}` }, `${count} ${formatState(example)}`),
+        " ",
+      ];
+    },
+  );
+}
+
+interface Props {
+  readonly name: string;
+  readonly section: string;
+  readonly overview: Overview;
+  readonly propose: Propose;
+}
+
+export function StackView(props: Props): ComponentChild {
+  const { name, section, overview } = props;
+  const labels = ["Services", ...(hasRole("operator") ? ["File", "Export"] : []), "History"];
+  const services = Object.values(overview.services).filter(({ stack }) => stack === name);
+  return h("article", null, [
+    h("h1", null, name),
+    sectionTabs(stackLink(name), labels, section),
+    section === "file" || section === "export"
+      ? fileSection(props)
+      : section === "history"
+        ? historySection(props)
+        : servicesTable(services, overview, "This stack has no services."),
+  ]);
+}
+
+/** The file is loaded only once, so that a reload never discards what the user has typed. */
+function fileSection({ name, section, propose }: Props): ComponentChild {
+  const query = section === "export" ? "?export=1" : "";
+  return loader(section, {
+    load: () => apiRequest<StackFileJson>("GET", `${stackApiPath(name)}/file${query}`),
+    render: ({ File: text, Source, Revision, Drifted, Warnings }) => [
+      h(
+        "p",
+        { class: "why" },
+        Source === "deployed"
+          ? `This file was deployed as revision ${Revision}.`
+          : "This file is generated from the current services. It refers to existing secrets and configs.",
+      ),
+      Drifted &&
+        warningList([
+          "The services have changed since this file was deployed. The Export tab shows their current settings.",
+        ]),
+      warningList(Warnings),
+      hasRole("deployer")
+        ? h(StackForm, { name, text, propose })
+        : h("pre", { class: "file" }, text),
+    ],
+  });
+}
+
+function historySection({ name, overview, propose }: Props): ComponentChild {
+  const rollBack = (revision: number) => propose(proposeStackRollback(name, revision));
+  return loader("history", {
+    load: () => apiRequest<RevisionJson[]>("GET", `${stackApiPath(name)}/history`),
+    dependencies: [overview.services],
+    intervalMs: historyIntervalMs,
+    render: (revisions) =>
+      revisions.length === 0
+        ? h("p", { class: "empty" }, [
+            "This stack has no history. Deployments from the dashboard and from ",
+            h("code", null, "shoal stack deploy"),
+            " are recorded.",
+          ])
+        : historyTable(revisions, hasRole("deployer") ? rollBack : null),
+  });
+}
