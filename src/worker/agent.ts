@@ -38,7 +38,7 @@ import { Signal } from "./signal.ts";
 import { StatusReports } from "./status-reports.ts";
 import { resolveTaskContent } from "./task-content.ts";
 import { TaskRunner } from "./task-runner.ts";
-import { findVolumeUsedByPredecessor } from "./volume-handover.ts";
+import { findHandoverReason } from "./volume-handover.ts";
 import { VolumeReconciler } from "./volumes/reconciler.ts";
 import type { VolumeHost } from "./volumes/volume-host.ts";
 import type { WorkerDb } from "./worker-db.ts";
@@ -498,13 +498,8 @@ class WorkerAgent implements Agent {
         volumes: this.volumes,
         resolveContent: (assignedTask) =>
           resolveTaskContent(assignedTask, () => this.#assignments, this.#requireDescription()),
-        getWaitReason: (assignedTask) => {
-          const volume = findVolumeUsedByPredecessor(assignedTask, this.#runners.values());
-          return (
-            volume &&
-            `waiting for a task of the removed service ${assignedTask.serviceName} to release volume ${volume}`
-          );
-        },
+        getWaitReason: (assignedTask, step) =>
+          findHandoverReason(assignedTask, step, this.#runners.values()),
         report,
         onRemoved: (taskId) => this.#onRemoved(taskId),
       },

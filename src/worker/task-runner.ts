@@ -35,8 +35,8 @@ export interface RunnerOptions {
   readonly leases: Pick<TaskLeases, "acquire">;
   readonly volumes: Pick<VolumeReconciler, "checkTask">;
   readonly resolveContent: (task: AssignedTask) => TaskContent;
-  /** Returns the reason why the task has to wait before it is prepared, or null. */
-  readonly getWaitReason?: (task: AssignedTask) => string | null;
+  /** Returns the reason why the task has to wait before it is prepared or started, or null. */
+  readonly getWaitReason?: (task: AssignedTask, step: "prepare" | "start") => string | null;
   readonly report: (taskId: string, status: TaskStatus) => void;
   /** Called when the task is no longer assigned and its container has been removed. */
   readonly onRemoved: (taskId: string) => void;
@@ -166,7 +166,7 @@ export class TaskRunner {
       case "accept":
         return this.#report("accepted", "accepted", {});
       case "prepare":
-        this.#throwIfBlocked();
+        this.#throwIfBlocked(step);
         this.#report("preparing", "preparing", {});
         // Fetch the image outside the semaphore so that a slow registry does not block other tasks.
         await this.#runAbortable((signal) =>
@@ -189,6 +189,7 @@ export class TaskRunner {
         );
         return this.#report("ready", "prepared", {});
       case "start": {
+        this.#throwIfBlocked(step);
         const setDeadline = isExclusive(this.#task.serviceLabels)
           ? await this.#runAbortable((signal) => this.#options.leases.acquire(this.#task, signal))
           : null;
@@ -254,8 +255,8 @@ export class TaskRunner {
     return exit ?? (await executor.wait(id, signal));
   }
 
-  #throwIfBlocked(): void {
-    const waitReason = this.#options.getWaitReason?.(this.#task) ?? null;
+  #throwIfBlocked(step: "prepare" | "start"): void {
+    const waitReason = this.#options.getWaitReason?.(this.#task, step) ?? null;
     if (waitReason !== null) throw failure("unavailable", waitReason);
   }
 
