@@ -22,7 +22,7 @@ import {
   servicesUsing,
   serviceVolumes,
 } from "../volumes/lookup.ts";
-import { unavailableReason } from "../volumes/status.ts";
+import { isDataAvailable, unavailableReason } from "../volumes/status.ts";
 import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volumes/targets.ts";
 import { failTransfer, isTransferred, newTransfer, withNewCopy } from "../volumes/transfers.ts";
 import { lookUp } from "./lookup.ts";
@@ -107,7 +107,9 @@ export function adoptVolume(
   const next = { nodeId: node.id, copyId: random.id(), state: "adopting" } as const;
   const changes = withNewCopy(volume, next, false, view);
   const oldCopies = changes.oldCopies?.filter(({ nodeId }) => nodeId !== node.id) ?? [];
-  return { group: [updateRow("volumes", volume, { ...changes, oldCopies })] };
+  // The standby copy is of other data, so it is updated as soon as the adopted copy is ready.
+  const standby = volume.standby && { ...volume.standby, runId: null, startedAt: null };
+  return { group: [updateRow("volumes", volume, { ...changes, oldCopies, standby })] };
 }
 
 /**
@@ -122,7 +124,7 @@ export function forgetVolume(view: View, name: string, random: Random): VolumeCh
     serviceVolumes(service, view).some((use) => use.name === name && hasManagedLabel(use.labels)),
   );
   if (declaring === undefined) return { group: [removeRow("volumes", volume)] };
-  if (unavailableReason(volume, view) === null || volume.state === "ambiguous") {
+  if (isDataAvailable(volume, view) || volume.state === "ambiguous") {
     const reason = `service ${declaring.spec.name} declares it; remove the labels from the volume there first`;
     throw refusal("forget", name, reason);
   }
@@ -143,10 +145,23 @@ export function checkVolumeDeclarations(
   if (!declaresVolumes(spec.task.container)) return;
   requireLevel(view, featureLevels.storage, "managed volumes");
   const nodesByName = new Map<string, Set<string>>();
-  for (const task of service === null ? [] : view.table("tasks").by("service", service.id)) {
-    if (task.nodeId === null || isTerminal(task.desired)) continue;
+  const tasks = [...view.table("services").by("mounts-volumes", "yes")].flatMap(({ id }) => [
+    ...view.table("tasks").by("service", id),
+  ]);
+  // The tasks of other services are compared with the volumes of this service's first slot.
+  const firstSlot = {
+    id: "",
+    serviceId: service?.id ?? "",
+    serviceName: spec.name,
+    serviceLabels: spec.labels,
+    slot: 1,
+    nodeId: null,
+  };
+  for (const task of tasks) {
+    if (task.nodeId === null || task.slot === 0 || isTerminal(task.desired)) continue;
     const mounted = mountedVolumes(task.spec.container, task).map(({ name }) => name);
-    for (const { name, labels } of mountedVolumes(spec.task.container, task)) {
+    const slot = task.serviceId === service?.id ? task : firstSlot;
+    for (const { name, labels } of mountedVolumes(spec.task.container, slot)) {
       if (!hasManagedLabel(labels) || !mounted.includes(name)) continue;
       if (findVolume(view, name) !== undefined) continue;
       const nodes = (nodesByName.get(name) ?? new Set<string>()).add(nodeName(view, task.nodeId));
@@ -155,7 +170,7 @@ export function checkVolumeDeclarations(
       throw failure(
         "failed-precondition",
         `cannot manage volume ${name}: tasks use separate copies of it on ${[...nodes].join(" and ")}; ` +
-          "scale the service to one replica first, or give each slot its own volume with {{.Task.Slot}}",
+          "first stop the tasks whose copy is not needed, or give each slot its own volume with {{.Task.Slot}}",
       );
     }
   }
@@ -170,7 +185,7 @@ export function requireNoTransfer(volume: ManagedVolume, verb: string, view: Vie
 
 /** Refuses to replace a copy that is in use, because its latest writes would be left behind. */
 function requireUnusable(volume: ManagedVolume, verb: string, view: View): void {
-  if (volume.nodeId === null || unavailableReason(volume, view) !== null) return;
+  if (volume.nodeId === null || !isDataAvailable(volume, view)) return;
   const advice = `to change its node without losing writes, run "shoal volume move"`;
   throw refusal(verb, volume.name, `its data is available on ${volume.nodeName}; ${advice}`);
 }

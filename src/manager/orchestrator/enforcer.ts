@@ -12,6 +12,7 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
+import { awaitsVolumeMove, taskVolumes } from "../volumes/lookup.ts";
 import { meetsConstraints } from "./constraints.ts";
 import { isExclusiveTask } from "./exclusive.ts";
 import { affectsEligibility } from "./service-keys.ts";
@@ -52,12 +53,13 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
     const fits =
       node.description === null ||
       (isWithin(reserved, free) && includesResources(freeGeneric, task.genericResources));
-    if (meetsConstraints(placement, node) && fits) {
+    if (fits && (meetsConstraints(placement, node) || awaitsVolumeMove(task, view))) {
       free = subtract(free, reserved);
       freeGeneric = subtractResources(freeGeneric, task.genericResources);
       continue;
     }
-    if (isExclusiveTask(task, view)) {
+    // A rejected task counts as stopped immediately, although its container may still be writing.
+    if (isExclusiveTask(task, view) || taskVolumes(task, view).length > 0) {
       groups.push([updateRow("tasks", task, { isEvicted: true })]);
       continue;
     }

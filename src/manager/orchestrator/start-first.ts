@@ -9,6 +9,7 @@ import { findRejectingFilter } from "../../scheduler/filters.ts";
 import { buildNodeView } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
+import { findVolumeNodeId } from "../volumes/lookup.ts";
 import { meetsConstraints } from "./constraints.ts";
 import { dataLocation } from "./data-location.ts";
 import { homeNodeId } from "./homes.ts";
@@ -20,11 +21,15 @@ import type { Slot } from "./slots.ts";
  * task waiting for the other.
  */
 export function canStartFirst(service: Service, slot: Slot, view: View, now: InstantMs): boolean {
-  const dataNode = view.table("nodes").get(dataLocation(service, slot.number, view)?.nodeId ?? "");
+  const volumeNodeId = findVolumeNodeId(service, slot.number, view);
+  const dataNodeId = volumeNodeId ?? dataLocation(service, slot.number, view)?.nodeId;
+  const dataNode = view.table("nodes").get(dataNodeId ?? "");
   // The new task must not move away from its data just because the old task is blocking that node.
   if (dataNode !== undefined && isEligible(service, dataNode)) {
     return fitsOn(service, dataNode, view, now);
   }
+  // A managed volume keeps the new task on a node that is drained or paused.
+  if (volumeNodeId !== null) return false;
   const ports = service.spec.ports.filter(
     ({ mode, published }) => mode === "host" && published > 0,
   );

@@ -18,6 +18,7 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { awaitsVolumeMove } from "../volumes/lookup.ts";
 import type { ReconcileContext } from "./context.ts";
 import { progressDeadlineMs } from "./limits.ts";
 import { createSuccessor, endedAt } from "./restart.ts";
@@ -83,9 +84,14 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
     yield* filterInSteps(progress, ({ slot, tried }) => !tried && isSlotDirty(context, slot)),
     (a, b) => Number(hasRunning(a.slot)) - Number(hasRunning(b.slot)),
   );
+  // The move of a volume replaces the tasks of its slot after the data has been copied.
+  const replaceableSlots = yield* filterInSteps(
+    remainingSlots,
+    ({ slot }) => !slot.live.some((task) => awaitsVolumeMove(task, context.view)),
+  );
   if (!isInProgress(status)) {
     if (remainingSlots.length === 0) return emptyPlan;
-    const slotsToReplace = nextBatch(remainingSlots, config.parallelism, 0);
+    const slotsToReplace = nextBatch(replaceableSlots, config.parallelism, 0);
     return { slotsToReplace, service: startUpdate(context), rollsBack: false };
   }
 
@@ -112,7 +118,7 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   if (remainingSlots.length > 0) {
     return {
       ...emptyPlan,
-      slotsToReplace: nextBatch(remainingSlots, config.parallelism, inProgressCount),
+      slotsToReplace: nextBatch(replaceableSlots, config.parallelism, inProgressCount),
     };
   }
   if (inProgressCount > 0) return emptyPlan;

@@ -76,9 +76,10 @@ function oldAssignments(volume: ManagedVolume, nodeId: string): readonly OldAssi
   return oldCopies
     .filter((copy) => copy.nodeId === nodeId)
     .map(({ copyId, isMoved }) => {
-      // A moved copy stays in place until the new one is ready, so that it can still be adopted.
-      const movedAction = state === "ready" ? "expire" : "seal";
-      return { role: "old", volumeId, name, copyId, action: isMoved ? movedAction : "rename" };
+      // An old copy stays in place until the new one is ready, so that it can still be adopted.
+      const finalAction = isMoved ? "expire" : "rename";
+      const action = state === "ready" ? finalAction : "seal";
+      return { role: "old", volumeId, name, copyId, action };
     });
 }
 

@@ -12,6 +12,7 @@ import { meetsConstraints } from "../orchestrator/constraints.ts";
 import { DecisionBuilder } from "../orchestrator/rows.ts";
 import { isInFuture } from "../orchestrator/slots.ts";
 import { movesPerNodeMax, retryDelayMs, retryDelayMsMax, targetRecheckMs } from "./limits.ts";
+import { taskVolumes } from "./lookup.ts";
 import { stepStandby } from "./standby.ts";
 import { chooseTarget, findGroup, findVolumeUsers, type VolumeGroup } from "./targets.ts";
 import {
@@ -69,8 +70,8 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
     yield;
     if (volume.transfer !== null || handled.has(volume)) continue;
     const mayMove = (movesByNode.get(volume.nodeId) ?? 0) < movesPerNodeMax;
-    const group = mayMove && mustLeave(volume, context) ? findGroup(volume, users, view) : null;
-    const move = group === null ? [] : startAutomaticMove(group, context, random);
+    const group = mayMove && needsMove(volume, context) ? findGroup(volume, users, view) : null;
+    const move = group === null ? [] : startAutomaticMove(volume, group, context, random);
     if (group === null || move.length === 0) {
       const action = dropLostCopies(volume, view) ?? stepStandby(volume, context, random);
       builder.add(action === null ? [] : [action]);
@@ -91,6 +92,29 @@ function groupByTransfer(volumes: readonly ManagedVolume[]): Map<string, Transfe
   return transfers;
 }
 
+function needsMove(volume: ManagedVolume, context: TransferContext): boolean {
+  return mustLeave(volume, context) || findPartnerNodeId(volume, context) !== null;
+}
+
+/**
+ * Returns the node of another volume that a pending task mounts together with this one, if this
+ * volume should move there. Volumes can become separated while no task links them.
+ */
+function findPartnerNodeId(volume: ManagedVolume, { view, users }: TransferContext): string | null {
+  if (volume.nodeId === null || !followsTasks(volume.labels)) return null;
+  for (const task of users.get(volume.id) ?? []) {
+    if (task.status.state !== "pending") continue;
+    // All tasks use the same order, so that two volumes never swap their nodes.
+    const placed = taskVolumes(task, view)
+      .filter(({ nodeId }) => nodeId !== null)
+      .toSorted((a, b) => (a.id < b.id ? -1 : 1));
+    const partner = placed.find(({ labels }) => !followsTasks(labels)) ?? placed[0];
+    const isSettled = partner?.state === "ready" && partner.transfer === null;
+    if (isSettled && partner.nodeId !== volume.nodeId) return partner.nodeId;
+  }
+  return null;
+}
+
 /** Returns true if the volume's node is drained, or no longer meets the constraints of a user. */
 function mustLeave(volume: ManagedVolume, { view, users }: TransferContext): boolean {
   const node = view.table("nodes").get(volume.nodeId ?? "");
@@ -109,15 +133,18 @@ function cancelIfUnnecessary(
   const isOptional = volumes.every(
     ({ transfer }) => transfer.isAutomatic && transfer.phase === "copying",
   );
-  if (!isOptional || volumes.some((volume) => mustLeave(volume, context))) return null;
+  if (!isOptional || volumes.some((volume) => needsMove(volume, context))) return null;
   return volumes.map((volume) => updateRow("volumes", volume, { transfer: null }));
 }
 
 function startAutomaticMove(
+  first: ManagedVolume,
   group: VolumeGroup,
-  { view, now, requeueAt }: TransferContext,
+  context: TransferContext,
   random: Random,
 ): ActionGroup {
+  const { view, now, requeueAt } = context;
+  const requiredNodeId = mustLeave(first, context) ? null : findPartnerNodeId(first, context);
   const canMove = ({ state, transfer, labels, nodeId }: ManagedVolume) =>
     state === "ready" &&
     transfer === null &&
@@ -125,6 +152,7 @@ function startAutomaticMove(
     view.table("nodes").get(nodeId ?? "")?.state === "ready";
   if (!group.volumes.every(canMove)) return [];
   const isAllowed = (nodeId: string) =>
+    (requiredNodeId ?? nodeId) === nodeId &&
     group.volumes.every((volume) => retryTime(volume, nodeId, now) <= now);
   const nodeId = chooseTarget(group, isAllowed, view, now);
   if (nodeId === null) {

@@ -3,21 +3,20 @@ import type { Random } from "../../lib/random.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
 import type { Service } from "../../model/service.ts";
-import { isTerminal } from "../../model/task-state.ts";
 import {
   declaresVolumes,
   hasManagedLabel,
-  mountedVolumes,
+  isManagedLabel,
   type VolumeDeclaration,
 } from "../../model/volume-declarations.ts";
 import { checkRow, insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, Change, View } from "../../store/types.ts";
 import { type Controller, noChange } from "../controller.ts";
 import { managersHaveLevel } from "../feature-levels.ts";
-import { dataLocation } from "../orchestrator/data-location.ts";
 import { isDeepEqual } from "../orchestrator/dirty.ts";
+import { createDataNodeLookup, toLocation } from "./existing-data.ts";
 import { managedVolumesMax } from "./limits.ts";
-import { findVolume, nodeName, serviceVolumes, templateTask } from "./lookup.ts";
+import { findVolume, serviceVolumes } from "./lookup.ts";
 
 /** The controller's keys are service IDs. */
 export const volumeDeclarationController: Controller = {
@@ -28,12 +27,12 @@ export const volumeDeclarationController: Controller = {
     const service = view.table("services").get(key);
     if (service === undefined || !managersHaveLevel(view, featureLevels.storage)) return noChange;
     let room = managedVolumesMax - view.table("volumes").size;
-    const findDataNode = createDataNodeLookup(service, view);
+    const findDataNodes = createDataNodeLookup(view);
     const actions = serviceVolumes(service, view).flatMap((declaration) => {
       const volume = findVolume(view, declaration.name);
-      if (volume !== undefined) return updateLabels(volume, declaration, service) ?? [];
+      if (volume !== undefined) return updateLabels(volume, declaration, service, view) ?? [];
       if (!hasManagedLabel(declaration.labels) || room-- <= 0) return [];
-      return createRow(declaration, service, findDataNode(declaration.name), view, random);
+      return createRow(declaration, service, findDataNodes(declaration.name), view, random);
     });
     const groups = actions.map((action) => [action, checkRow("services", service)]);
     return { groups, requeueAt: null };
@@ -66,59 +65,50 @@ function* servicesWithVolumes(view: View): Iterable<string> {
 function createRow(
   { name, labels }: VolumeDeclaration,
   { id: serviceId, specVersion }: Service,
-  nodeId: string | undefined,
+  nodeIds: readonly string[],
   view: View,
   random: Random,
 ): Action {
-  const location =
-    nodeId === undefined
-      ? ({ state: "locating" } as const)
-      : ({ state: "adopting", nodeId, nodeName: nodeName(view, nodeId) } as const);
   const labelSource = { serviceId, specVersion };
   const fields = { id: random.id(), name, labels, labelSource, copyId: random.id() };
+  // If no task has used the volume, the nodes are asked.
+  const location = toLocation(nodeIds, view) ?? { state: "locating" };
   return insertRow("volumes", newManagedVolume({ ...fields, ...location }));
 }
 
 /**
- * Returns a function that finds the node on which the service's tasks have used a volume. It
- * returns undefined if they have used none or several, because the nodes must then be asked.
- */
-function createDataNodeLookup(service: Service, view: View): (name: string) => string | undefined {
-  let nodesByName: Map<string, Set<string>> | null = null;
-  const build = () => {
-    const found = new Map<string, Set<string>>();
-    const { container } = service.spec.task;
-    const tasks = [...view.table("tasks").by("service", service.id)];
-    const slots = tasks.filter(({ desired }) => !isTerminal(desired)).map(({ slot }) => slot);
-    for (const slot of new Set(slots.length === 0 ? [1] : slots)) {
-      const data = dataLocation(service, slot, view);
-      if (data === null || view.table("nodes").get(data.nodeId) === undefined) continue;
-      const mounts = container.mounts.filter(({ source }) => data.volumes.includes(source ?? ""));
-      for (const { name } of mountedVolumes({ mounts }, templateTask(service, slot))) {
-        found.set(name, (found.get(name) ?? new Set<string>()).add(data.nodeId));
-      }
-    }
-    return found;
-  };
-  return (name) => {
-    nodesByName ??= build();
-    const nodeIds = [...(nodesByName.get(name) ?? [])];
-    return nodeIds.length === 1 ? nodeIds[0] : undefined;
-  };
-}
-
-/**
- * The newest spec with labels decides. A service that mounts the volume without labels changes
- * them only if it supplied them before.
+ * The newest spec with labels decides their values. A label is removed when no service declares it
+ * any longer, so that a second service does not end the backups that the first one has set up.
  */
 function updateLabels(
   volume: ManagedVolume,
-  { labels }: VolumeDeclaration,
+  { labels: declared }: VolumeDeclaration,
   { id: serviceId, specVersion }: Service,
+  view: View,
 ): Action | null {
   const source = volume.labelSource;
-  if (specVersion <= (source?.specVersion ?? 0)) return null;
-  if (!hasManagedLabel(labels) && source?.serviceId !== serviceId) return null;
-  if (isDeepEqual(labels, volume.labels) && source?.serviceId === serviceId) return null;
-  return updateRow("volumes", volume, { labels, labelSource: { serviceId, specVersion } });
+  const isSource = source?.serviceId === serviceId;
+  const isLabelled = hasManagedLabel(declared);
+  if (specVersion <= (source?.specVersion ?? 0) || (!isLabelled && !isSource)) return null;
+  if (isSource && isDeepEqual(declared, volume.labels)) return null;
+  const dropped = Object.entries(volume.labels).filter(
+    ([key]) => isManagedLabel(key) && declared[key] === undefined,
+  );
+  const others = dropped.length === 0 ? [] : findDeclaringServices(volume.name, view);
+  const kept = dropped.filter(([key]) => others.some(({ labels }) => labels[key] !== undefined));
+  return updateRow("volumes", volume, {
+    labels: { ...Object.fromEntries(kept), ...declared },
+    labelSource: {
+      serviceId: isLabelled ? serviceId : (others[0]?.serviceId ?? serviceId),
+      specVersion,
+    },
+  });
+}
+
+function findDeclaringServices(volumeName: string, view: View) {
+  return [...view.table("services").by("mounts-volumes", "yes")].flatMap((service) =>
+    serviceVolumes(service, view)
+      .filter(({ name, labels }) => name === volumeName && hasManagedLabel(labels))
+      .map(({ labels }) => ({ serviceId: service.id, labels })),
+  );
 }

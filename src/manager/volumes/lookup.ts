@@ -6,8 +6,13 @@ import type { Service } from "../../model/service.ts";
 import type { Mount, Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { isPerSlot, localVolumes } from "../../model/task-volumes.ts";
-import { mountedVolumes, type VolumeDeclaration } from "../../model/volume-declarations.ts";
+import {
+  followsTasks,
+  mountedVolumes,
+  type VolumeDeclaration,
+} from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
+import { meetsConstraints } from "../orchestrator/constraints.ts";
 
 const noVolumes: readonly ManagedVolume[] = [];
 
@@ -64,6 +69,32 @@ export function mustReleaseVolume(task: Task, view: View): boolean {
 /** Returns true if the task has to stay on its node, because a managed volume is there. */
 export function isHeldByVolume(task: Task, view: View): boolean {
   return task.slot > 0 && taskVolumes(task, view).some(({ nodeId }) => nodeId === task.nodeId);
+}
+
+/**
+ * Returns true if a running task's node no longer meets the constraints of its service, and its
+ * volumes will follow it. The task keeps running until the move stops it, as it does on a drain.
+ */
+export function awaitsVolumeMove(task: Task, view: View): boolean {
+  if (task.slot === 0 || task.status.state !== "running") return false;
+  const volumes = taskVolumes(task, view);
+  if (volumes.length === 0) return false;
+  const spec = view.table("services").get(task.serviceId)?.spec.task;
+  const node = view.table("nodes").get(task.nodeId ?? "");
+  if (spec === undefined || node === undefined || meetsConstraints(spec.placement, node))
+    return false;
+  const nextVolumes = taskVolumes({ ...task, spec }, view);
+  return volumes.every(
+    (volume) =>
+      volume.nodeId === node.id && followsTasks(volume.labels) && nextVolumes.includes(volume),
+  );
+}
+
+/** Returns the node to which the managed volumes of a slot tie its next task, or null. */
+export function findVolumeNodeId(service: Service, slot: number, view: View): string | null {
+  if (slot === 0 || view.table("volumes").size === 0) return null;
+  const mounted = mountedVolumes(service.spec.task.container, templateTask(service, slot));
+  return mounted.flatMap(({ name }) => findVolume(view, name)?.nodeId ?? [])[0] ?? null;
 }
 
 /** Returns the tasks that are on the volume's node, mount the volume and have not ended. */

@@ -6,15 +6,14 @@ import { removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type { AssignmentReport, ProbeResult } from "../../wire/volumes.ts";
 import { storeBackupReport } from "../backups/jobs.ts";
+import { toLocation } from "./existing-data.ts";
 import { reportedErrorLengthMax } from "./limits.ts";
-import { nodeName, servicesUsing } from "./lookup.ts";
+import { servicesUsing } from "./lookup.ts";
 
 type Report<K extends AssignmentReport["kind"]> = Extract<AssignmentReport, { readonly kind: K }>;
 
 /** A size is stored again only if it has changed by this share, which keeps idle swarms quiet. */
 const sizeChangeMin = 0.01;
-/** The maximum number of nodes that the message about an ambiguous volume names. */
-const namedNodesMax = 10;
 
 /** The fields of a report are not trusted, because any worker can send one. */
 export function storeReport(
@@ -59,15 +58,7 @@ export function storeLocation(
     [...results].flatMap(([nodeId, result]) => (result === wanted ? nodeId : []));
   const inUse = nodesWith("in-use");
   const candidates = inUse.length > 0 ? inUse : nodesWith("data");
-  const [nodeId] = candidates;
-  if (nodeId === undefined) return updateRow("volumes", volume, { state: "unplaced" });
-  if (candidates.length === 1) {
-    const location = { nodeId, nodeName: nodeName(view, nodeId) };
-    return updateRow("volumes", volume, { state: "adopting", ...location });
-  }
-  const names = candidates.map((id) => nodeName(view, id)).sort();
-  const problem = `has data on ${names.length} nodes (${names.slice(0, namedNodesMax).join(", ")})`;
-  return updateRow("volumes", volume, { state: "ambiguous", problem });
+  return updateRow("volumes", volume, toLocation(candidates, view) ?? { state: "unplaced" });
 }
 
 function isHolder(volume: ManagedVolume, nodeId: string, copyId: string): boolean {

@@ -6,7 +6,7 @@ import { isStoppedForBackup } from "../../model/volume-backup.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
 import { backupNotices } from "../backups/status.ts";
-import { nodeName } from "./lookup.ts";
+import { awaitsVolumeMove, nodeName, tasksOnVolume } from "./lookup.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
 export function displayState(volume: ManagedVolume, view: View): string {
@@ -30,10 +30,13 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
   if (nodeId === null) return `volume ${name} has no data; ${recoveryAdvice(volume)}`;
   const node = view.table("nodes").get(nodeId);
   if (node === undefined) {
-    return `volume ${name} was on ${holder}, which was removed from the swarm; ${recoveryAdvice(volume)}`;
+    return `volume ${name} was on ${holder}, which was removed from the swarm; ${rejoinAdvice(volume)}`;
   }
   if (node.state === "down") {
     if (volume.transfer !== null) return describeTransfer(volume, view);
+    if (node.silence?.hasLeft === true) {
+      return `volume ${name} is on ${holder}, which has left the swarm; ${rejoinAdvice(volume)}`;
+    }
     return `volume ${name} is on ${holder}, which is down; if the node does not return, ${recoveryAdvice(volume)}`;
   }
   if (isBelowLevel(node, featureLevels.storage)) {
@@ -46,10 +49,18 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
   return null;
 }
 
+/** Returns true if the valid copy is usable, or will be when a backup starts its tasks again. */
+export function isDataAvailable(volume: ManagedVolume, view: View): boolean {
+  return unavailableReason({ ...volume, backup: undefined }, view) === null;
+}
+
 /** Returns what an operator should know about the volume now, or null if all is well. */
 export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   if (volume.transfer !== null) return describeTransfer(volume, view);
-  const notices = [unavailableReason(volume, view), drainNotice(volume, view)];
+  const notices = [
+    unavailableReason(volume, view),
+    drainNotice(volume, view) ?? constraintNotice(volume, view),
+  ];
   const { name, state, problem, nodeName: holder, standby } = volume;
   if (problem !== null && state !== "missing" && state !== "ambiguous") {
     notices.push(`volume ${name} on ${holder}: ${problem}`);
@@ -75,6 +86,13 @@ function drainNotice(volume: ManagedVolume, view: View): string | null {
     : `volume ${name} is pinned to ${holder}, so its tasks stay there; move it with "shoal volume move ${name} NODE"`;
 }
 
+function constraintNotice(volume: ManagedVolume, view: View): string | null {
+  if (!followsTasks(volume.labels)) return null;
+  const task = tasksOnVolume(volume, view).find((user) => awaitsVolumeMove(user, view));
+  if (task === undefined) return null;
+  return `volume ${volume.name} waits to leave ${volume.nodeName}, which does not meet the constraints of service ${task.serviceName}, until another node can take it`;
+}
+
 function describeTransfer({ name, transfer, sizeBytes }: ManagedVolume, view: View): string {
   if (transfer === null) return "";
   const target = nodeName(view, transfer.nodeId);
@@ -94,6 +112,11 @@ function describeTransfer({ name, transfer, sizeBytes }: ManagedVolume, view: Vi
   }
   const total = pass === 1 && sizeBytes !== null ? ` of about ${formatMebibytes(sizeBytes)}` : "";
   return `${subject}: copying, pass ${pass}, ${formatMebibytes(bytes)}${total}`;
+}
+
+/** A node that joins again has a new ID, so the managers do not recognize its copy. */
+function rejoinAdvice(volume: ManagedVolume): string {
+  return `if it joins again, run "shoal volume adopt ${volume.name} NODE"; otherwise, ${recoveryAdvice(volume)}`;
 }
 
 function recoveryAdvice({ name, standby }: ManagedVolume): string {

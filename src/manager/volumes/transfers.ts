@@ -83,6 +83,8 @@ export function withNewCopy(
 ): Partial<ManagedVolume> {
   const { nodeId, copyId, generation } = volume;
   const previous = nodeId === null ? [] : [{ nodeId, copyId, isMoved }];
+  // Unless the data is carried over, the source of an earlier move may have the newest writes.
+  const earlier = volume.oldCopies.map((copy) => ({ ...copy, isMoved: copy.isMoved && isMoved }));
   return {
     ...next,
     nodeName: next.nodeId === null ? "" : nodeName(view, next.nodeId),
@@ -90,7 +92,7 @@ export function withNewCopy(
     problem: null,
     transfer: null,
     failures: [],
-    oldCopies: [...volume.oldCopies, ...previous],
+    oldCopies: [...earlier, ...previous],
   };
 }
 
@@ -176,7 +178,8 @@ function switchCopies(volumes: readonly TransferredVolume[], view: View): Action
     const { nodeId, copyId, kind } = volume.transfer;
     const next = { nodeId, copyId, state: "activating" } as const;
     const changes = withNewCopy(volume, next, kind === "move", view);
-    const standby = kind === "promote" ? null : volume.standby;
+    // After a restore, a promotion of the previous standby copy would undo the restore.
+    const standby = kind === "move" ? volume.standby : null;
     actions.push(updateRow("volumes", volume, { ...changes, standby }));
   }
   return actions;

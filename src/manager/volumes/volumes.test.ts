@@ -1,13 +1,21 @@
 import { describe, expect, test } from "vitest";
+import { defaultUpdate } from "../../model/defaults.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Mount } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
-import { removeRow } from "../../store/actions.ts";
+import { removeRow, updateRow } from "../../store/actions.ts";
 import type { AssignmentReport } from "../../wire/volumes.ts";
-import { checkVolumeDeclarations, forgetVolume, moveVolume } from "../control/volumes.ts";
+import { withSchedule } from "../backups/controller.ts";
+import {
+  adoptVolume,
+  checkVolumeDeclarations,
+  forgetVolume,
+  moveVolume,
+  promoteStandby,
+} from "../control/volumes.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { placementController } from "../placement/placement.ts";
 import { createClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
@@ -19,6 +27,8 @@ import { volumeController } from "./controller.ts";
 import { volumeDeclarationController } from "./declare.ts";
 import { requireVolume } from "./lookup.ts";
 import { storeLocation, storeReport } from "./reports.ts";
+import { volumeNotice } from "./status.ts";
+import { newTransfer } from "./transfers.ts";
 
 const follow = { "shoal.volume": "follow" };
 const nodeIds = ["n1", "n2", "n3"];
@@ -31,6 +41,11 @@ function spec(mounts: readonly Mount[], changes: Partial<ServiceSpec> = {}): Ser
     task: { ...task, container: { ...task.container, mounts } },
     ...changes,
   });
+}
+
+function constrained(base: ServiceSpec, constraint: string, maxReplicas = 0): ServiceSpec {
+  const placement = { constraints: [constraint], spreadOver: [], maxReplicas, platforms: [] };
+  return { ...base, task: { ...base.task, placement } };
 }
 
 /** Returns a cluster whose nodes complete every volume assignment. */
@@ -65,6 +80,9 @@ function createCluster() {
     fixture,
     random: createTestRandom(7),
     volume: (name: string): ManagedVolume => requireVolume(store.view(), name),
+    setVolume(name: string, changes: Partial<ManagedVolume>) {
+      proposer.commit([updateRow("volumes", requireVolume(store.view(), name), changes)]);
+    },
     drain(id: string) {
       fixture.setNode(id, { spec: { ...fixture.node(id).spec, availability: "drain" } });
     },
@@ -170,4 +188,169 @@ test("a node cannot report on a copy that it was not assigned", async () => {
   const other = nodeIds.find((id) => id !== nodeId) ?? "";
   const removed = { kind: "removed", volumeId, copyId } as const;
   expect(storeReport(removed, other, fixture.store.view(), fixture.clock.now())).toBeNull();
+});
+
+test.for(["service", "node"])(
+  "after a change to the %s breaks a constraint, the task runs until its volume is copied",
+  async (changed) => {
+    const { fixture, run, volume } = createCluster();
+    const setZone = (id: string, zone: string) =>
+      fixture.setNode(id, { spec: { ...fixture.node(id).spec, labels: { zone } } });
+    const base = spec([testVolumeMount("db", follow)]);
+    setZone("n1", "a");
+    fixture.createService("db", constrained(base, "node.labels.zone==a"));
+    await run(1_000);
+    const [before] = fixture.running("db");
+    if (changed === "node") setZone("n1", "b");
+    else fixture.updateService("db", constrained(base, "node.labels.zone==c"));
+    await run(1_000);
+    expect(volumeNotice(volume("db"), fixture.store.view())).toContain("waits to leave");
+    setZone("n2", changed === "node" ? "a" : "c");
+    await fixture.clock.advance(20_000);
+    expect(volume("db").transfer).toMatchObject({ nodeId: "n2", phase: "copying" });
+    expect(fixture.running("db").map(({ id }) => id)).toEqual([before?.id]);
+    await run(20_000);
+    expect(fixture.running("db").map(({ nodeId }) => nodeId)).toEqual(["n2"]);
+    expect(fixture.service("db").updateStatus?.state ?? "completed").toBe("completed");
+  },
+);
+
+test("a start-first update stops first if the volume's node has no room for both tasks", async () => {
+  const { fixture, run } = createCluster();
+  const update = { ...defaultUpdate, order: "start-first" } as const;
+  const base = constrained(spec([testVolumeMount("db", follow)], { update }), "node.id!=n3", 1);
+  fixture.createService("db", base);
+  await run(1_000);
+  fixture.updateService("db", { ...base, task: { ...base.task, forceUpdate: 1 } });
+  await run(2_000);
+  expect(fixture.running("db").map((task) => task.spec.forceUpdate)).toEqual([1]);
+});
+
+test("volumes on different nodes move together when a task mounts them", async () => {
+  const { fixture, run, volume } = createCluster();
+  const mounts = [testVolumeMount("a", follow), testVolumeMount("b", { "shoal.volume": "pinned" })];
+  for (const [index, mount] of mounts.entries()) {
+    fixture.createService("db", constrained(spec([mount]), `node.id==n${index + 1}`));
+    await run(1_000);
+    fixture.proposer.commit([removeRow("services", fixture.service("db"))]);
+    await run(1_000);
+  }
+  fixture.createService("both", spec(mounts, { name: "both" }));
+  await run(3_000);
+  expect(volume("a").nodeId).toBe("n2");
+  expect(fixture.running("both")).toHaveLength(1);
+});
+
+describe("a volume that two services use on different nodes", () => {
+  async function createServices() {
+    const cluster = createCluster();
+    for (const id of ["n1", "n2"]) {
+      const base = spec([testVolumeMount("db", {})], { name: id });
+      cluster.fixture.createService(id, constrained(base, `node.id==${id}`));
+    }
+    await cluster.run(1_000);
+    return cluster;
+  }
+
+  test("cannot be managed while both run", async () => {
+    const { fixture } = await createServices();
+    const labelled = spec([testVolumeMount("db", follow)], { name: "n1" });
+    expect(() =>
+      checkVolumeDeclarations(fixture.store.view(), labelled, fixture.service("n1")),
+    ).toThrow(/separate copies of it on n\d and n\d/);
+  });
+
+  test.for([
+    [["n1"], { state: "ready", nodeId: "n2" }],
+    [["n1", "n2"], { state: "ambiguous", nodeId: null }],
+  ] as const)("is not adopted from a stopped service: %j", async ([stopped, expected]) => {
+    const { fixture, run, volume } = await createServices();
+    const mode = { kind: "replicated", replicas: 0 } as const;
+    for (const name of stopped)
+      fixture.updateService(name, { ...fixture.service(name).spec, mode });
+    await run(1_000);
+    fixture.updateService("n1", spec([testVolumeMount("db", follow)], { name: "n1", mode }));
+    await run(1_000);
+    expect(volume("db")).toMatchObject(expected);
+  });
+});
+
+test("a label stays until no service declares it", async () => {
+  const { fixture, run, volume } = createCluster();
+  const withBackup = { ...follow, "shoal.backup": "offsite" };
+  const declare = (name: string, labels: Labels) => spec([testVolumeMount("db", labels)], { name });
+  fixture.createService("db", declare("db", withBackup));
+  await run(500);
+  fixture.createService("tool", declare("tool", follow));
+  await run(500);
+  expect(volume("db").labels).toEqual(withBackup);
+  for (const [name, labels, expected] of [
+    ["db", follow, follow],
+    ["db", {}, follow],
+    ["tool", {}, {}],
+  ] as const) {
+    fixture.updateService(name, declare(name, labels));
+    await run(500);
+    expect(volume("db").labels).toEqual(expected);
+  }
+});
+
+describe("recovery commands", () => {
+  async function createVolume() {
+    const cluster = createCluster();
+    const labels = { ...follow, "shoal.volume.standby": "1h" };
+    const base = spec([testVolumeMount("db", labels)]);
+    cluster.fixture.createService("db", constrained(base, "node.id==n1"));
+    await cluster.run(1_000);
+    const now = cluster.fixture.clock.now();
+    const complete = { nodeId: "n2", copyId: "standby", takenAt: now };
+    const standby = { complete, spare: null, runId: null, startedAt: now, error: null };
+    cluster.setVolume("db", { standby });
+    return { ...cluster, now };
+  }
+
+  test("are refused while a backup has stopped the tasks", async () => {
+    const { fixture, setVolume, volume, random, now } = await createVolume();
+    const job = {
+      id: "j",
+      kind: "backup",
+      secretId: "s",
+      copyId: volume("db").copyId,
+      mode: "stop",
+      isScheduled: true,
+      phase: "stopped",
+      phaseStartedAt: now,
+      progress: null,
+    } as const;
+    setVolume("db", { backup: { ...withSchedule(undefined, "off", now), job } });
+    const view = fixture.store.view();
+    expect(() => promoteStandby(view, "db", random)).toThrow("is available on");
+    expect(() => adoptVolume(view, "db", "n2", random)).toThrow("is available on");
+    expect(() => forgetVolume(view, "db", random)).toThrow("declares it");
+  });
+
+  test("leave old copies in place until the new one is ready, and never delete them", async () => {
+    const { fixture, setVolume, volume, random } = await createVolume();
+    const actions = (nodeId: string) =>
+      volumeAssignments(fixture.store.view(), nodeId).flatMap((job) =>
+        job.role === "old" ? job.action : [],
+      );
+    setVolume("db", {
+      state: "missing",
+      oldCopies: [{ nodeId: "n3", copyId: "moved", isMoved: true }],
+    });
+    fixture.proposer.commit(adoptVolume(fixture.store.view(), "db", "n2", random).group);
+    expect([...actions("n1"), ...actions("n3")]).toEqual(["seal", "seal"]);
+    setVolume("db", { state: "ready" });
+    expect([...actions("n1"), ...actions("n3")]).toEqual(["rename", "rename"]);
+    expect(volume("db").standby?.startedAt).toBeNull();
+  });
+
+  test("cannot promote the data that a restore has replaced", async () => {
+    const { run, setVolume, volume } = await createVolume();
+    const fields = { id: "t", kind: "restore", nodeId: "n1", copyId: "restored" } as const;
+    setVolume("db", { transfer: newTransfer(fields, []) });
+    await run(2_000);
+    expect(volume("db")).toMatchObject({ copyId: "restored", standby: { complete: null } });
+  });
 });
