@@ -36,9 +36,12 @@ printf 'root:x:0:\\npostgres:x:999:\\n' >etc/group
 chmod 1777 tmp var/run/postgresql
 tar -cf ../postgres.tar .`;
 
-/** Imports `postgres:15` on every machine. It also contains pgbench and pg_amcheck. */
-export async function loadPostgres(swarm: Swarm): Promise<void> {
-  const root = join(swarm.storage, "postgres-root");
+/**
+ * Builds the image's archive in `directory`, and returns the arguments of the `docker import` command
+ * that creates `postgres:15` from it. The image also contains pgbench and pg_amcheck.
+ */
+export async function buildPostgres(directory: string): Promise<readonly string[]> {
+  const root = join(directory, "postgres-root");
   await mkdir(root);
   await writeFile(join(root, "entrypoint"), entrypoint, { mode: 0o755 });
   await must("bash", ["-ec", `cd ${root}${assemble}`]);
@@ -47,8 +50,11 @@ export async function loadPostgres(swarm: Swarm): Promise<void> {
     `ENV PATH=${programDirectory}:/bin PGDATA=/var/lib/postgresql/data PGUSER=postgres TZ=UTC`,
     'CMD ["/entrypoint"]',
   ].flatMap((change) => ["--change", change]);
-  const tar = join(swarm.storage, "postgres.tar");
-  for (const machine of swarm.machines) {
-    await swarm.docker(machine, "import", ...changes, tar, "postgres:15");
-  }
+  return ["import", ...changes, join(directory, "postgres.tar"), "postgres:15"];
+}
+
+/** Imports `postgres:15` on every machine. */
+export async function loadPostgres(swarm: Swarm): Promise<void> {
+  const importCommand = await buildPostgres(swarm.storage);
+  for (const machine of swarm.machines) await swarm.docker(machine, ...importCommand);
 }

@@ -1,5 +1,6 @@
 /** Defines the command tree and the global flags of `shoal`, and runs one invocation. */
 
+import { existsSync } from "node:fs";
 import { Command, CommanderError } from "commander";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { type Cli, createOutputs, type Terminal } from "./cli.ts";
@@ -80,6 +81,12 @@ const volumeGroup: LazyGroup = {
   name: "volume",
   summary: "Manage the volumes that follow their tasks or are pinned to a node",
   load: async () => (await import("./commands/volume.ts")).volumeCommands,
+};
+/** `shoal import docker` shares its first word with the command that imports an image. */
+const importGroup: LazyGroup = {
+  name: "import",
+  summary: "Take over another engine",
+  load: async () => [(await import("./commands/import-docker.ts")).importDockerGroup],
 };
 const groups: readonly (GroupSpec | LazyGroup)[] = [
   imageGroup,
@@ -178,7 +185,9 @@ export async function runShoal(
   // Build only the commands that appear in the arguments. Building all of them takes as long as
   // running one.
   const specs = await Promise.all(
-    [...groups, ...commands].filter((spec) => appearsInArgs(spec, args)).map(loadSpec),
+    [...groups, ...commands]
+      .filter((spec) => appearsInArgs(spec, args))
+      .map((spec) => loadSpec(spec.name === "import" && isDockerImport(args) ? importGroup : spec)),
   );
   for (const spec of specs) {
     root.addCommand(buildCommand(spec, "shoal", async () => cli, setExitCode));
@@ -231,6 +240,13 @@ async function loadSpec(
   if (!("load" in spec)) return spec;
   const { load, ...group } = spec;
   return { ...group, commands: await load.call(spec) };
+}
+
+/** Returns false for `shoal import docker IMAGE` if `docker` is a file that may be an image archive. */
+function isDockerImport(args: readonly string[]): boolean {
+  const [source, step = ""] = args.slice(args.indexOf("import") + 1);
+  const isStep = /^(check|prepare|switch|back|finish|agent|--help|-h)$/.test(step);
+  return source === "docker" && (isStep || !existsSync(source));
 }
 
 function appearsInArgs(

@@ -1,0 +1,109 @@
+/** Hosts that run Debian's dockerd and shoald side by side, for the tests of `shoal import docker`. */
+import { spawn } from "node:child_process";
+import { existsSync, readFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { must, type Outcome, programs, until } from "./command.ts";
+import { LoneNode } from "./lone-node.ts";
+
+const dockerd = "/usr/sbin/dockerd";
+export const hasDockerd: boolean = existsSync(dockerd);
+
+/** A replacement for ssh and sshd. It listens only in the private network of the test's hosts. */
+const shellPort = 2222;
+const shellClient = `#!/bin/sh
+address=\${1#*@}; shift
+{ echo "$*"; exec cat; } | exec busybox nc "$address" ${shellPort}
+`;
+const shellServer = `#!/bin/sh
+read -r command
+PATH=${programs}:$PATH exec sh -c "$command"
+`;
+
+export class DockerHost {
+  readonly node: LoneNode;
+  readonly name: string;
+  readonly dockerRoot: string;
+  readonly stateDirectory: string;
+
+  private constructor(node: LoneNode) {
+    this.node = node;
+    this.name = node.name;
+    this.dockerRoot = join(node.folder, "docker");
+    this.stateDirectory = join(node.folder, "import");
+  }
+
+  static async create(name: string, number: number, first: DockerHost | null): Promise<DockerHost> {
+    return new DockerHost(await LoneNode.create(name, number, first?.node ?? null));
+  }
+
+  /**
+   * Starts both daemons at their default socket paths. Unless `canRename` is set, dockerd makes its
+   * data root a separate mount, so that volumes must be copied.
+   */
+  async start({ canRename }: { readonly canRename: boolean }): Promise<void> {
+    const { folder, socket, cgroupParent } = this.node;
+    await writeFile(join(folder, "ssh"), shellClient, { mode: 0o755 });
+    await writeFile(join(folder, "sshd"), shellServer, { mode: 0o755 });
+    await writeFile(join(folder, "docker.json"), `{"deprecated-key-path": "${folder}/key.json"}`);
+    const script = `
+      ${canRename ? "mount --make-rshared /" : ""}
+      mkdir /run/shoal && ln -s ${socket} /run/shoal/shoal.sock
+      busybox nc -ll -p ${shellPort} -e ${folder}/sshd &
+      DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 ${dockerd} --data-root ${this.dockerRoot} \\
+        --config-file ${folder}/docker.json --storage-driver overlay2 \\
+        -H unix:///var/run/docker.sock -H unix://${folder}/dockerd.sock \\
+        --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent ${cgroupParent}/docker &`;
+    await this.node.inside("sh", "-ec", `exec </dev/null >${folder}/dockerd.log 2>&1${script}`);
+    await until(`dockerd on ${this.name}`, () => this.docker("version"), 60_000);
+    // The first host has the bridge that connects all hosts, and dockerd drops forwarded packets.
+    await this.node.inside(
+      ...("iptables -w -A FORWARD -i lone0 -o lone0 -j ACCEPT".split(" ") as [string]),
+    );
+    await this.node.start();
+  }
+
+  /** Runs the Docker CLI against dockerd. `node.docker` runs it against shoald. */
+  docker(...args: string[]): Promise<string> {
+    const { folder } = this.node;
+    const env = {
+      DOCKER_HOST: `unix://${folder}/dockerd.sock`,
+      DOCKER_CONFIG: join(folder, "cli"),
+    };
+    return must("docker", args, { env });
+  }
+
+  async signalDockerd(signal: "STOP" | "CONT"): Promise<void> {
+    await this.node.inside("sh", "-c", `kill -${signal} $(cat /run/docker.pid)`);
+  }
+
+  /** Runs `shoal import docker`. `onLine` receives each line of its output and can kill it. */
+  import(
+    args: readonly string[],
+    onLine?: (line: string, kill: () => void) => void,
+  ): Promise<Outcome> {
+    const options = ["--ssh", join(this.node.folder, "ssh"), "--state-dir", this.stateDirectory];
+    const command = [join(programs, "shoal"), "import", "docker", ...args, ...options];
+    const child = spawn("nsenter", this.node.enter(...command), {
+      stdio: ["ignore", "pipe", "pipe"],
+    });
+    const kill = (): void => {
+      // nsenter runs the command as its child, which may already have exited.
+      const path = `/proc/${child.pid}/task/${child.pid}/children`;
+      const pid = existsSync(path) ? Number.parseInt(readFileSync(path, "utf8"), 10) : 0;
+      if (pid > 0) process.kill(pid, "SIGKILL");
+    };
+    let [out, err] = ["", ""];
+    createInterface({ input: child.stdout }).on("line", (line) => {
+      out += `${line}\n`;
+      onLine?.(line, kill);
+    });
+    child.stderr.on("data", (chunk) => {
+      err += String(chunk);
+    });
+    return new Promise((resolve) => {
+      child.once("close", (code) => resolve({ code: code ?? 137, out, err }));
+    });
+  }
+}

@@ -1,0 +1,21 @@
+/** The timeouts and size limits of `shoal import docker`. */
+
+/** The time that an engine has to respond to an ordinary request. */
+export const requestTimeoutMs = 20_000;
+/** The time that an engine has to create, join or leave a swarm, or to start a container. */
+export const slowRequestTimeoutMs = 120_000;
+/** The time limit for copying one image or volume. */
+export const copyTimeoutMs: number = 24 * 3_600_000;
+/** The time that the SSH connection may add to an operation. */
+export const transportTimeoutMs = 10_000;
+/** The default time that a group has to stop or to start. */
+export const defaultWaitMs = 120_000;
+/** The time for which the same tasks must keep running before a switch counts as successful. */
+export const settleMs = 3_000;
+/** The same time for going back. It also lets Docker place tasks before their constraints are removed. */
+export const backSettleMs = 1_000;
+export const pollIntervalMs = 150;
+/** The maximum size of an engine's response. */
+export const responseBytesMax: number = 256 * 1024 * 1024;
+/** The time after which the secret reader exits, in case the command was killed. */
+export const secretReaderSeconds = 300;
