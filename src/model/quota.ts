@@ -1,6 +1,8 @@
 /** Quotas, which limit the total resources that the services of a stack may use. */
+import { readCanaryPolicy } from "./canary.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Stored } from "./stored.ts";
+import type { TaskSpec } from "./task.ts";
 
 export const quotaResources = ["nanoCpus", "memoryBytes", "tasks"] as const;
 export type QuotaResource = (typeof quotaResources)[number];
@@ -13,23 +15,42 @@ export interface Quota extends Stored {
   readonly limits: QuotaLimits;
 }
 
+/** A service as a quota counts it. */
+export interface CountedService {
+  readonly spec: ServiceSpec;
+  /** The earlier task specs with which its replicas may run while canaries hold an update. */
+  readonly heldTasks: readonly TaskSpec[];
+}
+
 /** Returns the total usage of services: each one's limits multiplied by its number of tasks. */
-export function computeUsage(specs: Iterable<ServiceSpec>, nodeCount: number): QuotaUsage {
+export function computeUsage(services: Iterable<CountedService>, nodeCount: number): QuotaUsage {
   const usage = { nanoCpus: 0, memoryBytes: 0, tasks: 0 };
-  for (const spec of specs) {
-    const tasks = countTasks(spec, nodeCount);
-    const { limits, reservations } = spec.task;
-    usage.tasks += tasks;
-    // A reservation above the limit still keeps other stacks from using those resources.
+  for (const { spec, heldTasks } of services) {
+    const [replicas, canaries] = [countReplicas(spec, nodeCount), countCanaries(spec)];
+    usage.tasks += replicas + canaries;
     for (const resource of ["nanoCpus", "memoryBytes"] as const) {
-      usage[resource] += tasks * Math.max(limits?.[resource] ?? 0, reservations?.[resource] ?? 0);
+      // A reservation above the limit still keeps other stacks from using those resources.
+      const measure = ({ limits, reservations }: TaskSpec) =>
+        Math.max(limits?.[resource] ?? 0, reservations?.[resource] ?? 0);
+      const amount = measure(spec.task);
+      const largest = heldTasks.reduce((max, task) => Math.max(max, measure(task)), amount);
+      usage[resource] += replicas * largest + canaries * amount;
     }
   }
   return usage;
 }
 
-/** Returns the largest number of tasks that a service runs at the same time, apart from updates. */
-export function countTasks({ mode }: ServiceSpec, nodeCount: number): number {
+/** Returns the largest number of tasks that a service runs at the same time, apart from rolling updates. */
+export function countTasks(spec: ServiceSpec, nodeCount: number): number {
+  return countReplicas(spec, nodeCount) + countCanaries(spec);
+}
+
+/** Canaries always count, so that the quota has room for them when an update starts. */
+function countCanaries(spec: ServiceSpec): number {
+  return readCanaryPolicy(spec)?.count ?? 0;
+}
+
+function countReplicas({ mode }: ServiceSpec, nodeCount: number): number {
   switch (mode.kind) {
     case "replicated":
       return mode.replicas;

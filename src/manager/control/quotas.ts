@@ -1,7 +1,9 @@
 /** Sets and removes the quotas of stacks, and enforces them when a service is written. */
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { usesCanaryLabels } from "../../model/canary.ts";
 import {
+  type CountedService,
   computeUsage,
   countTasks,
   type Quota,
@@ -10,7 +12,8 @@ import {
   type QuotaUsage,
   quotaResources,
 } from "../../model/quota.ts";
-import type { ServiceSpec } from "../../model/service.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
+import { isTerminal } from "../../model/task-state.ts";
 import { AccessDenied, getStack } from "../../model/user.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -55,7 +58,7 @@ export function removeQuota(view: View, stack: string): ActionGroup {
 }
 
 export function computeStackUsage(view: View, stack: string): QuotaUsage {
-  return computeUsage(listSpecs(view, stack).values(), view.table("nodes").size);
+  return computeUsage(listServices(view, stack).values(), view.table("nodes").size);
 }
 
 /**
@@ -71,13 +74,14 @@ export function enforceQuotas(view: View, group: ActionGroup): ActionGroup {
   return [...stacks].flatMap((stack) => {
     const [quota] = view.table("quotas").by("stack", stack);
     if (quota === undefined) return [];
-    const before = listSpecs(view, stack);
+    const before = listServices(view, stack);
     const after = new Map(before);
     const nodeCount = view.table("nodes").size;
-    for (const { id, spec } of written) {
+    for (const service of written) {
+      const { id, spec } = service;
       if (getStack(spec.labels) !== stack) continue;
-      requireLimits(quota, before.get(id), spec, nodeCount);
-      after.set(id, spec);
+      requireLimits(quota, before.get(id)?.spec, spec, nodeCount);
+      after.set(id, toCountedService(view, service));
     }
     const oldUsage = computeUsage(before.values(), nodeCount);
     const newUsage = computeUsage(after.values(), nodeCount);
@@ -86,10 +90,12 @@ export function enforceQuotas(view: View, group: ActionGroup): ActionGroup {
       const limit = quota.limits[resource];
       if (limit === null || newUsage[resource] <= limit) continue;
       const format = formats[resource];
+      const hasCanaries = [...after.values()].some(({ spec }) => usesCanaryLabels(spec.labels));
+      const canaryNote = hasCanaries ? " (canaries count as additional tasks)" : "";
       throw new AccessDenied(
         "forbidden",
         "quota",
-        `stack ${stack} would exceed its quota: it would use ${format(newUsage[resource])}, and the quota is ${format(limit)}; use less, or ask an admin to raise it with \`shoal quota set\``,
+        `stack ${stack} would exceed its quota: it would use ${format(newUsage[resource])}, and the quota is ${format(limit)}${canaryNote}; use less, or ask an admin to raise it with \`shoal quota set\``,
       );
     }
     return grown.length === 0 ? [] : [updateRow("quotas", quota, {})];
@@ -122,10 +128,23 @@ function requireLimits(
   }
 }
 
-function listSpecs(view: View, stack: string): Map<string, ServiceSpec> {
-  const specs = new Map<string, ServiceSpec>();
-  for (const { id, spec } of view.table("services").all()) {
-    if (getStack(spec.labels) === stack) specs.set(id, spec);
+function listServices(view: View, stack: string): Map<string, CountedService> {
+  const services = new Map<string, CountedService>();
+  for (const service of view.table("services").by("stack", stack)) {
+    services.set(service.id, toCountedService(view, service));
   }
-  return specs;
+  return services;
+}
+
+/** While canaries hold an update, scaling adds tasks with the old spec, and an abort restores it. */
+function toCountedService(view: View, service: Omit<Service, "meta">): CountedService {
+  const { id, spec, previousSpec, updateStatus, canary = null } = service;
+  if (canary === null && !usesCanaryLabels(spec.labels)) return { spec, heldTasks: [] };
+  const heldTasks = [...view.table("tasks").by("service", id)]
+    .filter(({ desired }) => !isTerminal(desired))
+    .map((task) => task.spec);
+  if (canary !== null) heldTasks.push(canary.stableSpec.task);
+  // The leader has not begun the update yet, and the rehearsal of a deployment has no tasks.
+  else if (updateStatus === null && previousSpec !== null) heldTasks.push(previousSpec.task);
+  return { spec, heldTasks };
 }
