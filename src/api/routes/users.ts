@@ -3,6 +3,8 @@ import { auditPath } from "../../backend/access.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { QuotaLimits } from "../../model/quota.ts";
+import type { Service } from "../../model/service.ts";
+import { readTaskApiAccess } from "../../model/task-api.ts";
 import {
   certificateLifetimeMsDefault,
   formatPortRange,
@@ -115,17 +117,25 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
     async (request, reply) => {
       const query = getQuery(request);
       const serial = query.has("serial") ? query.get("serial") : null;
-      const serials = await getBackend(request).users.revoke(
-        pathParameter(request, "name"),
-        serial,
-      );
-      return sendJson(reply, { Serials: serials });
+      const { users, services } = getBackend(request);
+      const { id, spec } = await users.get(pathParameter(request, "name"));
+      const warnings = listTaskSocketWarnings(spec.name, await services.list());
+      return sendJson(reply, { Serials: await users.revoke(id, serial), Warnings: warnings });
     },
   );
 
   routes.delete(`${usersPath}/:name`, { action: "delete", resource }, async (request, reply) => {
     await getBackend(request).users.remove(pathParameter(request, "name"));
     return sendEmpty(reply, 200);
+  });
+}
+
+/** Names the services whose tasks act as the user. They need no certificate. */
+function listTaskSocketWarnings(userName: string, services: readonly Service[]): string[] {
+  return services.flatMap(({ spec: { name, labels } }) => {
+    const access = readTaskApiAccess(labels);
+    if (access === null || access.kind === "discover" || access.userName !== userName) return [];
+    return `service ${name} keeps the rights of user ${userName}, because its label shoal.api needs no certificate; to end them, run \`docker service update --label-rm shoal.api ${name}\` or \`shoal user rm ${userName}\``;
   });
 }
 

@@ -171,11 +171,14 @@ const revoke: CommandSpec = {
   summary: "Revoke one certificate of a user, or all of them",
   arguments: [1, 2],
   run: async ({ cli, args: [name = "", serial] }) => {
-    const { Serials } = await cli
+    const { Serials, Warnings = [] } = await cli
       .engine()
-      .json<{ Serials: string[] }>("POST", `${userPath(name)}/revoke`, { query: { serial } });
+      .json<{ Serials: string[]; Warnings?: string[] }>("POST", `${userPath(name)}/revoke`, {
+        query: { serial },
+      });
     if (Serials.length === 0) warn(cli, `User ${name} has no certificates.`);
     for (const revoked of Serials) printLine(cli, revoked);
+    for (const warning of Warnings) warn(cli, `WARNING: ${warning}`);
     return 0;
   },
 };
