@@ -133,6 +133,9 @@ export class AuditRecord {
   }
 
   #findTarget(): Target {
+    // A deployment writes many rows, and the first one need not name the stack.
+    if (this.#target !== null && this.#audited.match?.route.resource === "stack")
+      return this.#target;
     const row: {
       spec?: { name: string; labels?: Labels };
       stack?: string;
@@ -182,7 +185,9 @@ function getVerb({ route, params }: RouteMatch, url: string): string {
   if (route.resource === "service" && parseQuery(url).get("rollback") === "previous") {
     return "rollback";
   }
-  const isNamedByPath = route.action === "control" || route.action === "administer";
+  const isRollout =
+    route.action === "update" && /^\/shoal\/v1\/(services|stacks)\//.test(route.path);
+  const isNamedByPath = isRollout || route.action === "control" || route.action === "administer";
   const lastSegment = route.path.slice(route.path.lastIndexOf("/") + 1);
   return isNamedByPath && /^[\w-]+$/.test(lastSegment) ? lastSegment : route.action;
 }

@@ -102,7 +102,7 @@ export interface AccessBackend<B> {
    * must also be allowed to deploy the task's spec.
    */
   findTaskContainer(user: UserSpec, reference: string, isInteractive: boolean): TaskContainer;
-  /** Returns the name and the stack of a service, task or task container, for the audit log. */
+  /** Returns the name and the stack of a swarm object or task container, for the audit log. */
   describe(kind: string, reference: string): { name: string; stack: string } | null;
 }
 

@@ -7,9 +7,10 @@ import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { authenticate } from "../../manager/access/authenticate.ts";
 import { checkActions, checkTaskAccess } from "../../manager/access/check.ts";
-import { getTaskLabels, restrictView } from "../../manager/access/visibility.ts";
+import { getTaskLabels, getVolumeStack, restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
+import { findVolume } from "../../manager/volumes/lookup.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
 import { discoveryUser } from "../../model/task-api.ts";
@@ -88,6 +89,11 @@ export class AccessControl implements AccessBackend<Backend> {
   describe(kind: string, reference: string): { name: string; stack: string } | null {
     const view = this.#options.swarm.managerOrNull()?.store.view();
     if (view === undefined || reference === "") return null;
+    if (kind === "stack") return { name: reference, stack: reference };
+    if (kind === "volume") {
+      const volume = findVolume(view, reference);
+      return volume ? { name: volume.name, stack: getVolumeStack(view, volume) ?? "" } : null;
+    }
     try {
       if (kind === "service" || kind === "network" || kind === "secret" || kind === "config") {
         const { name, labels } = lookUp(view, `${kind}s`, reference).spec;

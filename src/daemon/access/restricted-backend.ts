@@ -21,10 +21,16 @@ import {
   prepareServiceSpec,
   requireOwnObject,
 } from "../../manager/access/check.ts";
-import { redactTask, redactText, redactVolume } from "../../manager/access/redact.ts";
+import {
+  hideVolumeErrors,
+  redactTask,
+  redactText,
+  redactVolume,
+} from "../../manager/access/redact.ts";
 import { isVisible, restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { explainReach } from "../../manager/network-policy/reach.ts";
+import { taskVolumes } from "../../manager/volumes/lookup.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
   hasNodeError,
@@ -115,7 +121,9 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
         for (const explanation of explanations) {
           const task = view().table("tasks").get(explanation.taskId);
           const isHidden = isViewer && (task === undefined || hasNodeError(task));
-          const reason = isHidden ? hiddenErrorText : redactText(explanation.reason, user, view());
+          const volumes = task === undefined ? [] : taskVolumes(task, view());
+          const text = hideVolumeErrors(explanation.reason, volumes, view());
+          const reason = isHidden ? hiddenErrorText : redactText(text, user, view());
           yield { ...explanation, reason };
         }
       })();
@@ -220,7 +228,7 @@ function restrictManagedVolumes(
 ): ManagedVolumeBackend {
   const present = (described: ManagedVolumeView): ManagedVolumeView => ({
     ...described,
-    ...redactVolume(described, user, view()),
+    ...redactVolume(described.volume, user, view()),
   });
   return {
     ...volumes,

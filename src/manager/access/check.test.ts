@@ -140,6 +140,13 @@ test.each([
   },
 );
 
+test("a deployer may mount a shared volume, but cannot make it a managed one", () => {
+  const user = { ...ana, shares: ["volume:common"] };
+  expect(create(user, withVolume("common"))).not.toThrow();
+  const managed = withVolume("common", { labels: { "shoal.volume": "follow" } });
+  expect(create(user, managed)).toThrow("not in the user's stacks");
+});
+
 test("a deployer cannot write the secret that holds the destination of backups", () => {
   const labels = { "shoal.backup": "shop_offsite" };
   const volume = newManagedVolume({ id: "v", name: "data", labels, copyId: "c", state: "ready" });

@@ -25,7 +25,13 @@ import {
 import type { VolumeSpec } from "../../model/volume.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { lookUp } from "../control/lookup.ts";
-import { checkPlacement, checkTaskNode, withWorkerConstraint } from "./managers.ts";
+import { isDeepEqual } from "../orchestrator/dirty.ts";
+import {
+  checkPlacement,
+  checkTaskNode,
+  excludesManagers,
+  withWorkerConstraint,
+} from "./managers.ts";
 import { requireOwnName } from "./names.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
@@ -69,8 +75,16 @@ function checkAction(user: UserSpec, view: View, action: Action): void {
   if (action.kind === "remove" || (action.table === "networks" && action.row.removed)) {
     if (before !== undefined) requireOwnObject(user, "remove", noun, before.spec);
     requireRole(user, "deployer", `remove a ${noun}`);
+    if (table === "secrets" && before !== undefined) {
+      checkBackupSecret({ user, view, name: before.spec.name, stack: "" });
+    }
   } else if (action.table === "services") {
-    checkService(user, view, (before as Service | undefined) ?? null, action.row.spec);
+    const service = (before as Service | undefined) ?? null;
+    const { spec, canary } = action.row;
+    checkService(user, view, service, spec);
+    if (canary?.phase === "aborting" && service?.canary?.phase !== "aborting") {
+      checkAbort(user, view, spec, canary.stableSpec);
+    }
   } else if (action.table === "networks") {
     // Attaching a service rewrites the network's row unchanged.
     if (
@@ -102,6 +116,28 @@ export function checkService(
   }
   checkFields(serviceRules, spec, context);
   checkPlacement(spec, context);
+}
+
+/**
+ * Checks the settings that an abort of canaries would restore, because an admin may have removed
+ * them. Unchanged settings pass, so that an operator can stop a bad update of any service.
+ */
+function checkAbort(user: UserSpec, view: View, current: ServiceSpec, stable: ServiceSpec): void {
+  const context = checkOwnership(user, view, "service", current, stable);
+  const [from, to] = [withSortedMounts(current), withSortedMounts(stable)];
+  const container = pickChanged(from.task.container, to.task.container);
+  const task = { ...pickChanged(from.task, to.task), container };
+  const restored = { ...pickChanged(from, to), labels: pickChanged(from.labels, to.labels), task };
+  checkFields(serviceRules, restored as ServiceSpec, context);
+  if (excludesManagers(current)) checkPlacement(stable, context);
+}
+
+/** Returns the fields of `after` whose values differ from those of `before`. */
+function pickChanged<T extends object>(before: T, after: T): Partial<T> {
+  const entries = Object.entries(after).filter(
+    ([key, value]) => !isDeepEqual(before[key as keyof T], value),
+  );
+  return Object.fromEntries(entries) as Partial<T>;
 }
 
 export function checkNetwork(

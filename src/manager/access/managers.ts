@@ -50,7 +50,7 @@ function mayUseManagers(user: UserSpec, view: View): boolean {
   return true;
 }
 
-function excludesManagers({ task }: ServiceSpec): boolean {
+export function excludesManagers({ task }: ServiceSpec): boolean {
   return (task.placement?.constraints ?? []).some((text) =>
     /^node\.role\s*(==\s*worker|!=\s*manager)$/i.test(text.trim()),
   );

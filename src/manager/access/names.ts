@@ -42,19 +42,19 @@ export function requireOwnName(
  * variable part must already determine the stack.
  */
 export function checkVolumeName(source: string, context: RuleContext): void {
-  const { user, view, stack, name } = context;
-  if (isShared(user, "volume", source)) return;
-  const { prefix, isTemplate } = parseVolumeName(source, context);
-  const isOwn =
-    prefix.includes("_") &&
-    ownsStack(user, prefix.split("_")[0]) &&
-    !isReservedName(view, prefix, isTemplate);
-  if (isOwn) return;
+  const { user, stack, name } = context;
+  if (isShared(user, "volume", source) || isOwnVolumeName(source, context)) return;
   throw deny(
     user,
     "share volume",
     `mount volume ${source} in ${name}: the name must begin with ${stack}_ and must not belong to another stack, or an admin must share the volume with \`shoal user update ${user.name} --share-add volume:NAME\``,
   );
+}
+
+export function isOwnVolumeName(source: string, context: RuleContext): boolean {
+  const { prefix, isTemplate } = parseVolumeName(source, context);
+  if (!prefix.includes("_") || !ownsStack(context.user, prefix.split("_")[0])) return false;
+  return !isReservedName(context.view, prefix, isTemplate);
 }
 
 /** Returns the part of a volume's name that is the same for all tasks of the service. */

@@ -1,11 +1,15 @@
 /** Removes the names of other stacks' objects from the messages that a user receives. */
+import { readBackupPolicy } from "../../model/backup-policy.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
 import type { UserSpec } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
+import { findSecretProblem } from "../backups/status.ts";
+import { volumeNotice } from "../volumes/status.ts";
 import { isVisible } from "./visibility.ts";
 
 const hiddenName = "(another stack's)";
+const hiddenVolumeError = "the details of this error require the role admin";
 /** Matches "by service 'web' (ID)", "by task ID" and "of network backend". */
 const singleReference = /\b(by|of) (service|network|task) '?([\w.-]+)'?(?: \(\w+\))?/g;
 /** Matches the lists of services that use a secret or that wait for each other. */
@@ -45,40 +49,59 @@ export function redactTask(task: Task, user: UserSpec, view: View): Task {
   };
 }
 
-interface VolumeStatus {
-  readonly volume: ManagedVolume;
-  readonly notice: string | null;
+/**
+ * Hides the errors of the volumes' backups, restores and other transfers in a text. They can quote
+ * the backup secret, such as the location of the repository.
+ */
+export function hideVolumeErrors(
+  text: string,
+  volumes: readonly ManagedVolume[],
+  view: View,
+): string {
+  const errors = volumes.flatMap(({ backup, failures, labels }) => {
+    const policy = readBackupPolicy(labels);
+    return [
+      policy && findSecretProblem(view, policy.secretName),
+      backup?.failure?.reason,
+      backup?.maintenance.error,
+      backup?.last?.warning,
+      ...failures.map(({ reason }) => reason),
+    ];
+  });
+  // `shoal service explain` may show only some clauses of an error.
+  return errors
+    .flatMap((error) => (error ? [error, ...error.split("; ")] : []))
+    .filter((error) => error !== "")
+    .sort((a, b) => b.length - a.length)
+    .reduce((rest, error) => rest.replaceAll(error, hiddenVolumeError), text);
 }
 
-/** Also hides the errors of backups, which can quote the repository's location from its secret. */
+/** Returns the volume and its notice for a user. `view` must contain all rows. */
 export function redactVolume(
-  { volume, notice }: VolumeStatus,
+  volume: ManagedVolume,
   user: UserSpec,
   view: View,
-): VolumeStatus {
-  const hiddenError = "the details of this error require the role admin";
-  const { backup } = volume;
-  const backupErrors = [backup?.failure?.reason, backup?.maintenance.error, backup?.last?.warning];
-  const redact = (text: string): string =>
-    redactText(
-      backupErrors.reduce<string>(
-        (rest, error) => (error ? rest.replaceAll(error, hiddenError) : rest),
-        text,
-      ),
-      user,
-      view,
-    );
+): { readonly volume: ManagedVolume; readonly notice: string | null } {
+  const { backup, failures } = volume;
+  // In the user's own view, the backup secret would appear to be missing.
+  const notice = volumeNotice(volume, view);
   return {
-    notice: notice && redact(notice),
+    notice: notice && redactText(hideVolumeErrors(notice, [volume], view), user, view),
     volume: {
       ...volume,
-      failures: volume.failures.map((entry) => ({ ...entry, reason: redact(entry.reason) })),
+      failures: failures.map((entry) => ({ ...entry, reason: hiddenVolumeError })),
       ...(backup && {
         backup: {
           ...backup,
-          last: backup.last && { ...backup.last, warning: backup.last.warning && hiddenError },
-          failure: backup.failure && { ...backup.failure, reason: hiddenError },
-          maintenance: { ...backup.maintenance, error: backup.maintenance.error && hiddenError },
+          last: backup.last && {
+            ...backup.last,
+            warning: backup.last.warning && hiddenVolumeError,
+          },
+          failure: backup.failure && { ...backup.failure, reason: hiddenVolumeError },
+          maintenance: {
+            ...backup.maintenance,
+            error: backup.maintenance.error && hiddenVolumeError,
+          },
         },
       }),
     },

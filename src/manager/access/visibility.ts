@@ -1,4 +1,5 @@
 /** Decides which rows a user who is limited to some stacks can see. */
+import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Secret } from "../../model/secret.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
@@ -16,12 +17,8 @@ const rules: { readonly [T in TableName]?: VisibilityRule<T> } = {
     spec.ingress || ownsLabels(user, spec.labels) || isShared(user, "network", spec.name),
   secrets: (user, row) => isFileVisible(user, "secret", row),
   configs: (user, row) => isFileVisible(user, "config", row),
-  volumes: (user, { name, labels, labelSource }, view) => {
-    const source = view.table("services").get(labelSource?.serviceId ?? "");
-    const namedStack = /^([^_]+)_/.exec(name)?.[1];
-    const stack = getStack(labels) ?? (source ? getStack(source.spec.labels) : namedStack);
-    return ownsStack(user, stack) || isShared(user, "volume", name);
-  },
+  volumes: (user, volume, view) =>
+    ownsStack(user, getVolumeStack(view, volume)) || isShared(user, "volume", volume.name),
   quotas: (user, { stack }) => ownsStack(user, stack),
   // The services of every stack use the logins of the whole swarm.
   registryLogins: (user, { stack }) => stack === "" || ownsStack(user, stack),
@@ -34,6 +31,13 @@ export function ownsLabels(user: UserSpec, labels: Labels): boolean {
 /** Returns the labels of the task's service, which an admin may have moved to another stack. */
 export function getTaskLabels(view: View, task: Task): Labels {
   return view.table("services").get(task.serviceId)?.spec.labels ?? task.serviceLabels;
+}
+
+/** Returns the stack in the volume's labels, or else the stack of its service or its name. */
+export function getVolumeStack(view: View, volume: ManagedVolume): string | undefined {
+  const source = view.table("services").get(volume.labelSource?.serviceId ?? "");
+  const namedStack = /^([^_]+)_/.exec(volume.name)?.[1];
+  return getStack(volume.labels) ?? (source ? getStack(source.spec.labels) : namedStack);
 }
 
 export function isVisible<T extends TableName>(

@@ -5,7 +5,7 @@ import type { Labels } from "../../model/stored.ts";
 import { deny } from "../../model/user.ts";
 import { hasManagedLabel } from "../../model/volume-declarations.ts";
 import { checkLabels } from "./label-rules.ts";
-import { parseVolumeName } from "./names.ts";
+import { isOwnVolumeName, parseVolumeName } from "./names.ts";
 import { type RuleContext, requireAdmin } from "./rule.ts";
 import { isVisible } from "./visibility.ts";
 
@@ -16,15 +16,20 @@ import { isVisible } from "./visibility.ts";
 export function checkVolumeLabels(source: string, labels: Labels, context: RuleContext): void {
   const { user, view } = context;
   const relabeled = findRelabeledVolumes(source, labels, context);
+  // A shared volume is visible, but belongs to another stack. Making it a managed volume would
+  // move its data, and the tasks of every service that mounts it.
+  const isForeign =
+    relabeled.length === 0
+      ? source !== "" && hasManagedLabel(labels) && !isOwnVolumeName(source, context)
+      : relabeled.some((volume) => !isVisible({ ...user, shares: [] }, view, "volumes", volume));
+  if (isForeign) {
+    throw deny(
+      user,
+      "stack",
+      `change the labels of volume ${source}, which is not in the user's stacks`,
+    );
+  }
   for (const volume of relabeled) {
-    // A shared volume is visible, but belongs to another stack.
-    if (!isVisible({ ...user, shares: [] }, view, "volumes", volume)) {
-      throw deny(
-        user,
-        "stack",
-        `change the labels of volume ${source}, which is not in the user's stacks`,
-      );
-    }
     const key = Object.keys({ ...volume.labels, ...labels }).find(
       (candidate) => isBackupLabel(candidate) && volume.labels[candidate] !== labels[candidate],
     );
