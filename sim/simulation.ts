@@ -84,7 +84,11 @@ export async function runSeed(
       new ExclusiveWorkload(cluster).start(world.after(cluster.mix.faultMs));
       new LeaseFaults(cluster).start(world.after(cluster.mix.faultMs));
     }
-    if (volumes !== null) new VolumeWorkload(cluster).start(world.after(cluster.mix.faultMs));
+    if (volumes !== null) {
+      const volumeWorkload = new VolumeWorkload(cluster);
+      volumeWorkload.start(world.after(cluster.mix.faultMs));
+      volumeWorkload.loseStartingNodes(world.after(cluster.mix.faultMs));
+    }
     await cluster.advance(cluster.mix.faultMs);
     nemesis.heal();
     await workload.settle();

@@ -32,7 +32,6 @@ const exclusiveSample = exclusiveMutants.slice(
   0,
   process.env["ALL_MUTANTS"] === "1" ? undefined : 2,
 );
-const volumeSample = volumeMutants.slice(0, process.env["ALL_MUTANTS"] === "1" ? undefined : 2);
 const exclusiveSeedsMax = 150;
 
 let base = "";
@@ -124,7 +123,7 @@ test.each(exclusiveSample)("$name is caught", { timeout: silenceLimitMs }, async
   });
 });
 
-test.each(volumeSample)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
+test.each(volumeMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
   const folder = join(base, mutant.name);
   createMutatedCopy(original, mutant, folder);
   const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "volumes");

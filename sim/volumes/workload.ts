@@ -13,6 +13,7 @@ import type { ServiceSpec } from "../../src/model/service.ts";
 import { updateRow } from "../../src/store/actions.ts";
 import type { ActionGroup, View } from "../../src/store/types.ts";
 import type { Cluster } from "../cluster.ts";
+import type { Machine } from "../machine.ts";
 import type { SimRandom } from "../random.ts";
 
 const volumesByService: Readonly<Record<string, readonly string[]>> = {
@@ -21,7 +22,13 @@ const volumesByService: Readonly<Record<string, readonly string[]>> = {
   writer: ["shared", "journal"],
   reader: ["shared"],
 };
+/** The volumes of one task could be promoted on different nodes, so only single ones are listed. */
+const promotableVolumes = ["single", "slot-1", "slot-2"];
 const fullPerMille = 100;
+/** How long a node stays down for a promotion. */
+const outageMs = 20_000;
+const isolationMs = 3_000;
+const watchIntervalMs = 25;
 
 export class VolumeWorkload {
   readonly #cluster: Cluster;
@@ -56,16 +63,57 @@ export class VolumeWorkload {
       return;
     }
     world.schedule(at, "volume client", () => {
-      this.#send().catch((error: unknown) => {
-        if (!(error instanceof ShoalError)) world.fail(`a request failed: ${errorMessage(error)}`);
-      });
+      this.#request((view) => this.#decide(view));
       this.start(until);
     });
   }
 
-  async #send(): Promise<void> {
+  /**
+   * Crashes a node that is about to start a task, promotes the standby copy of the task's volume,
+   * and restarts the node. Its database then has a task for an old generation. Random faults rarely
+   * produce this sequence.
+   */
+  loseStartingNodes(until: number): void {
+    const { world, machines, network } = this.#cluster;
+    const volumes = this.#cluster.leader()?.store.view().table("volumes");
+    const hasStandby = (name: string) =>
+      promotableVolumes.includes(name) &&
+      volumes?.by("name", name).next().value?.standby?.complete != null;
+    const later = (delayMs: number, work: () => void) => {
+      if (world.after(delayMs) < until) world.schedule(world.after(delayMs), "volume fault", work);
+    };
+    for (const machine of machines) {
+      const name = findStartingVolumes(machine).find(hasStandby);
+      if (name === undefined) continue;
+      machine.crash();
+      for (let delayMs = 1_000; delayMs < outageMs; delayMs += 1_000) {
+        later(delayMs, () =>
+          this.#request((view) => promoteStandby(view, name, this.#random).group),
+        );
+      }
+      later(outageMs, () => {
+        // The node acts on its database before it can reach a manager.
+        for (const { host } of machines.filter((other) => other !== machine)) {
+          network.stall(machine.host, host, world.after(isolationMs));
+        }
+        machine.start();
+      });
+      later(2 * outageMs, () => this.loseStartingNodes(until));
+      return;
+    }
+    later(watchIntervalMs, () => this.loseStartingNodes(until));
+  }
+
+  #request(decide: (view: View) => ActionGroup): void {
+    this.#send(decide).catch((error: unknown) => {
+      if (error instanceof ShoalError) return;
+      this.#cluster.world.fail(`a request failed: ${errorMessage(error)}`);
+    });
+  }
+
+  async #send(decide: (view: View) => ActionGroup): Promise<void> {
     const leader = this.#cluster.leader();
-    const group = leader === null ? [] : this.#decide(leader.store.view());
+    const group = leader === null ? [] : decide(leader.store.view());
     if (leader === null || group.length === 0) return;
     const { proposalId, index } = await commit(leader.raft, group, "volumes");
     this.#cluster.safety.acknowledge(proposalId, index);
@@ -84,8 +132,7 @@ export class VolumeWorkload {
     const volumes = [...view.table("volumes").all()];
     if (volumes.length === 0) return [];
     const { name } = random.pick(volumes);
-    // The volumes of one task could end up on different nodes, which needs an operator.
-    const promotable = random.pick(["single", "slot-1", "slot-2"]);
+    const promotable = random.pick(promotableVolumes);
     const requests: readonly (() => ActionGroup)[] = [
       () => (random.chance(300) ? removeService(view, id).group : []),
       () => updateService(view, id, meta.version, this.#spec(spec.name), now).group,
@@ -115,4 +162,12 @@ export class VolumeWorkload {
       task: { ...task, container: { ...task.container, mounts, env } },
     });
   }
+}
+
+/** Returns the volumes of the tasks that a node has been told to start, but has not started yet. */
+function findStartingVolumes({ agent, executor }: Machine): readonly string[] {
+  return [...(agent?.assignments.tasks.values() ?? [])]
+    .filter(({ id, desired }) => desired === "running" && !executor.isRunning(id))
+    .filter(({ id }) => agent?.statusOf(id)?.state === "starting")
+    .flatMap(({ volumes = [] }) => volumes.map(({ name }) => name));
 }
