@@ -118,6 +118,17 @@ test("existing data is adopted, and several copies need a choice", options, asyn
   await services.printed("old", /^vol-w2$/);
   expect(await readdir(volumes.dataDirectory(first, "old"))).toEqual(["origin"]);
 
+  // After a reset, the task does not start on the copy that was not chosen.
+  const adopted = join(volumes.directory(second), "old");
+  await rename(adopted, `${adopted}.away`);
+  await services.update("old", "--force");
+  await waitForReason("old", /volume old is missing/);
+  await services.update("old", "--constraint-add", `node.hostname==${first}`);
+  await volumes.shoal("volume", "forget", "old");
+  await services.placedOn("old", [first]);
+  expect(await readdir(volumes.dataDirectory(first, "old"))).toEqual([]);
+  expect(await swarm.docker(first, "volume", "ls", "-q")).toContain("old-replaced-");
+
   await swarm.docker(manager, "volume", "create", "--label", "shoal.volume=pinned", "made");
   await volumes.until("made", ({ Node, State }) => Node === manager && State === "ready");
   await services.create("made", ["--replicas", "2", ...managedMount("made")]);

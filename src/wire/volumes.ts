@@ -33,6 +33,8 @@ export interface HolderAssignment extends NamedCopy {
   readonly labels: Labels;
   /** If true, no container may mount the volume, because the last pass of a move reads it. */
   readonly isSealed: boolean;
+  /** True if the volume was reset, so that data that the node has under its name must not be used. */
+  readonly startsEmpty?: boolean;
   /** The nodes that may read the volume, each for one transfer or standby run. */
   readonly readers: readonly { readonly nodeId: string; readonly jobId: string }[];
   readonly backup?: AssignedBackup | undefined;

@@ -41,6 +41,11 @@ export class LocalVolumes {
   hold(assignment: HolderAssignment): Promise<void> {
     const { name, copyId, state, isSealed } = assignment;
     const { store, copies, clock } = this.#options;
+    const create = () => {
+      const mountpoint = store.getMountpoint(name);
+      const created = { createdAt: clock.now(), mountpoint, containerId: null, copyId };
+      return store.save({ name, labels: assignment.labels, options: {}, ...created });
+    };
     return this.#withVolume(name, async (volume, users) => {
       if (volume?.copyId === copyId) {
         await requireData(volume);
@@ -55,17 +60,16 @@ export class LocalVolumes {
       }
       if (volume === undefined) {
         if (state !== "creating") throw problem(`${store.getMountpoint(name)} does not exist`);
-        const mountpoint = store.getMountpoint(name);
-        const created = { createdAt: clock.now(), mountpoint, containerId: null, copyId };
-        return await store.save({ name, labels: assignment.labels, options: {}, ...created });
+        return await create();
       }
       if (state !== "creating" && state !== "adopting") throw problem(otherVolumeText(name));
       if (!isPlainDirectory(volume)) throw problem("it has mount options or a volume driver");
       await requireData(volume);
       // The managers have given up this copy, so it must not come back as the new, empty volume.
-      if (state === "creating" && isMarked(volume)) {
+      const isLeftOver = assignment.startsEmpty === true && !(await isEmpty(volume));
+      if (state === "creating" && (isMarked(volume) || isLeftOver)) {
         await this.#clearName(volume, users);
-        throw problem("its previous copy was just renamed");
+        return await create();
       }
       await store.save({ ...volume, containerId: null, copyId });
       await setSealed(volume, isSealed);

@@ -33,7 +33,9 @@ function holderAssignments(
   }
   const isSealed = transfer?.phase === "last-pass" || volume.backup?.job?.phase === "stopped";
   const backup = assignBackup(volume, view);
-  return [{ role: "holder", volumeId, name, copyId, state, labels, isSealed, readers, backup }];
+  const startsEmpty = state === "creating" && volume.generation > 1;
+  const job = { state, labels, isSealed, startsEmpty, readers, backup };
+  return [{ role: "holder", volumeId, name, copyId, ...job }];
 }
 
 function targetAssignments(
