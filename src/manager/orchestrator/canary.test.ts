@@ -113,6 +113,35 @@ test("during the hold, new replicas have the old spec and an update replaces onl
   expect(serving()).toBe("v1 v1 v1 v1");
 });
 
+describe.each([{ "shoal.api": "discover" }, { "shoal.devices": "/dev/fuse" }])(
+  "the label %j is never combined with the image of another spec",
+  (privileges) => {
+    const privileged = { ...one, ...privileges };
+
+    test("in a replica that is added during the hold", async () => {
+      const { fixture, clock, serving } = await startUpdate(one);
+      fixture.updateService("web", spec("v3", privileged, 4));
+      await clock.advance(20_000);
+      expect(serving()).toBe("v1 v1 v1 v1 v3*");
+      for (const { isCanary, serviceLabels } of fixture.running("web")) {
+        expect(serviceLabels).toEqual(isCanary ? privileged : one);
+      }
+    });
+
+    test("by an abort after two updates", async () => {
+      const { fixture, clock, control } = await startUpdate(one);
+      control("abort");
+      await clock.advance(20_000);
+      fixture.updateService("web", spec("v2", privileged));
+      fixture.updateService("web", spec("v3", one));
+      await clock.advance(20_000);
+      control("abort");
+      await clock.advance(20_000);
+      expect(fixture.service("web").spec).toEqual(spec("v1", one));
+    });
+  },
+);
+
 test("a time promotes healthy canaries, and a failure aborts them", async () => {
   const labels = { ...one, "shoal.canary.promote": "10m" };
   const { serving, clock, update, fixture, status } = await startUpdate(labels);

@@ -4,17 +4,20 @@
  */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { type CanaryPolicy, readCanaryPolicy } from "../../model/canary.ts";
+import { shoalLabels } from "../../model/labels.ts";
 import {
   type CanaryState,
   type Service,
   specVersionOfThisWrite,
   type UpdateStatus,
 } from "../../model/service.ts";
+import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { decideHold, enterPhase } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
+import { containerLabels, isSameTaskSpec } from "./dirty.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
 import { setDesiredState } from "./rows.ts";
 import { freeSlotNumbers } from "./scale.ts";
@@ -75,10 +78,14 @@ function begin(context: ReconcileContext, others: readonly Slot[]): OtherSlots {
     .flatMap(({ live }) => live)
     .find((task) => task.status.state === "running" && isDirty(task));
   if (stable === undefined) return update;
+  const previous = service.previousSpec ?? service.spec;
+  const labels = isSameTaskSpec(previous.task, stable.spec)
+    ? previous.labels
+    : withContainerLabels(previous.labels, stable.serviceLabels);
   const canary: CanaryState = {
     phase: "starting",
     phaseStartedAt: now,
-    stableSpec: { ...(service.previousSpec ?? service.spec), task: stable.spec },
+    stableSpec: { ...previous, labels, task: stable.spec },
     stableSpecVersion: stable.specVersion,
     check: null,
     abortReason: null,
@@ -214,13 +221,28 @@ function keepOthers(
   takenNumbers: readonly number[],
 ): OtherSlots {
   const { service } = context;
-  const spec = { ...service.spec, task: stableSpec.task };
+  const labels = withContainerLabels(service.spec.labels, stableSpec.labels);
+  const spec = { ...service.spec, labels, task: stableSpec.task };
   const stable = { ...service, spec, specVersion: stableSpecVersion, updateStatus: null };
   return {
     kind: "keep",
     context: { ...context, service: stable, isDirty: () => false },
     takenNumbers,
   };
+}
+
+/**
+ * Returns `labels` with the labels that configure a container taken from `source`. They must stay
+ * with their task spec, or one user's image could get the socket or devices that an admin gave another.
+ */
+function withContainerLabels(labels: Labels, source: Labels): Labels {
+  const keys = new Set(
+    [...containerLabels, shoalLabels.devices].flatMap(({ spellings }) => spellings),
+  );
+  return Object.fromEntries([
+    ...Object.entries(labels).filter(([key]) => !keys.has(key)),
+    ...Object.entries(source).filter(([key]) => keys.has(key)),
+  ]);
 }
 
 function endUpdate(

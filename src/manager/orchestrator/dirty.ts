@@ -15,7 +15,7 @@ import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
 
 /** The service labels that a node applies when it creates a task's container. */
-const containerLabels: readonly LabelDefinition[] = [
+export const containerLabels: readonly LabelDefinition[] = [
   shoalLabels.api,
   shoalLabels.secretEnv,
   shoalLabels.health,
