@@ -130,8 +130,12 @@ describe.skipIf(!hasBrowser)(
 
 async function showsVerdicts(): Promise<void> {
   await Promise.all([
-    createService("pay", "--restart-delay 1s", "echo no database >&2; exit 3"),
-    createService("mailer", "--restart-delay 0s --restart-max-attempts 1", "exit 4"),
+    createService("pay", "--restart-delay 1s", "exit 3"),
+    createService(
+      "mailer",
+      "--restart-delay 0s --restart-max-attempts 1",
+      "echo no mail server >&2; exit 4",
+    ),
     createService("migrate", "--mode replicated-job", "true"),
     docker(
       ..."service create -d --no-resolve-image --name backup --mode replicated-job".split(" "),
@@ -158,15 +162,16 @@ async function showsVerdicts(): Promise<void> {
     /Last error: .*exit \(3\)\s+Next step: Read the output/,
   );
   await checkLayout("crash-loop");
+  await openService("mailer");
   await browser.click("Logs", "table");
-  await browser.untilShown("no database");
+  await browser.untilShown("no mail server");
 
   await browser.click("Services", "header");
   await browser.untilShown("Last updated");
   await checkLayout("services");
   await browser.fill("state", "completed");
   await expect.poll(() => readText("tbody"), poll).toMatch(/^migrate[^\n]+\n?$/);
-  await docker("service", "update", "-d", "--restart-delay", "1h", "pay");
+  await docker("service", "rm", "pay");
 }
 
 async function editsStack(): Promise<void> {
@@ -205,6 +210,14 @@ async function editsStack(): Promise<void> {
   await browser.untilShown("Rollback to revision 1");
   expect(await readVersion()).toBe("one");
   await checkLayout("stack-history");
+
+  await browser.click("Export");
+  await browser.click("Show plan");
+  await browser.untilShown("Nothing changes.");
+  await docker("service", "update", "-d", "--label-add", "owner=ops", "shop_web");
+  await browser.click("Deploy", "dialog");
+  await expect.poll(() => readText("dialog .error"), poll).toContain("changed");
+  await browser.click("Cancel");
   await openService("shop_web");
   await expect.poll(() => readText(".verdict"), poll).toMatch(/healthy 2 of 2/);
 }
@@ -216,7 +229,9 @@ async function showsLogs(): Promise<void> {
     `[...document.querySelectorAll(".logs time")].map(({ title }) => title)`,
   );
   expect(times).toEqual(times.toSorted());
-  expect(await readText(".logs")).toMatch(/shop_web\.1\.[\s\S]+shop_web\.2\.[\s\S]+shop_web\.1\./);
+  await expect
+    .poll(() => readText(".logs"), poll)
+    .toMatch(/shop_web\.1\.[\s\S]+shop_web\.2\.[\s\S]+shop_web\.1\./);
   await checkLayout("logs");
   await browser.fill("search", "REQUEST 3");
   await expect.poll(() => readText(".logs"), poll).not.toContain(markup);
@@ -276,6 +291,8 @@ async function showsUsage(): Promise<void> {
 }
 
 async function previewsChanges(): Promise<void> {
+  const pinned = "--mount src=rows,dst=/data,volume-label=shoal.volume=pinned";
+  await createService("db", `--constraint node.role==worker ${pinned}`, "sleep 1d");
   await createService(
     "cache",
     "--replicas-max-per-node 1 --mount src=entries,dst=/data",
@@ -292,10 +309,12 @@ async function previewsChanges(): Promise<void> {
   await confirm("Roll back");
   await browser.untilShown("1 of 1 tasks running");
 
+  await swarm.converged(first, "db", 1);
   await browser.click("Nodes");
   await browser.click(worker, "table");
   await browser.click("Drain");
   await expect.poll(() => readText("dialog"), poll).toMatch(/shop_web\.1\s+none: no suitable node/);
+  expect(await readText("dialog")).toMatch(/db\.1\s+none: it keeps running until/);
   await checkLayout("drain");
   await browser.click("Cancel");
 }

@@ -222,6 +222,10 @@ test.skipIf(!hasBrowser)(
     expect(await readAudit("--user", "bo", "--since", since)).toMatchObject([
       { Verb: "exec", Stack: "shop", Via: "dashboard", Result: "allowed" },
     ]);
+    await shoal("user", "update", "bo", "--share-rm", "network:proxy");
+    await browser.untilShown("The connection is closed.");
+    await browser.click("Connect");
+    await browser.untilShown("permission denied");
     await shoal("user", "update", "bo", "--role", "viewer");
     await browser.untilShown("bo (viewer)");
     await browser.click("Tasks");

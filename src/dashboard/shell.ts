@@ -24,11 +24,12 @@ export function connectShell(
   };
   const fail = (message: string) => browser.end(`${message}\r\n`).resume();
   browser.on("error", close).on("end", close).on("close", close);
-  // The API destroys its side when the user's rights change. The pair does not forward that.
   server.on("error", () => {});
+  // The API destroys its side when the node disconnects or the user's rights change. The browser
+  // still receives the buffered output.
   server.on("close", () => {
-    if (server.writableEnded) browser.unpipe(client).resume();
-    else close();
+    browser.unpipe(client).resume();
+    client.push(null);
   });
   serveConnection(server);
   const body = JSON.stringify({ Tty: true });

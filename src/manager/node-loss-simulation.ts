@@ -30,6 +30,8 @@ const simulatedMsMax = 10 * 60_000;
 /** The assumed start time of a task if none of its service's tasks has run yet. */
 const defaultStartMs = 1_000;
 const defaultStopMs = 100;
+const keptByVolumeReason =
+  "it keeps running until its managed volume has moved; a pinned volume moves only on request";
 
 export interface NodeLossSimulationOptions {
   readonly rows: StoreSnapshot;
@@ -123,7 +125,15 @@ export async function simulateNodeLoss(
   loop.stop();
   nodes.stop();
   return await runInSlices(
-    mapInSteps(lostTasks, (task) => taskOutcome(store, task, lostNodeIds, options.now)),
+    mapInSteps(lostTasks, (task) => {
+      const outcome = taskOutcome(store, task, lostNodeIds, options.now);
+      // The simulation does not move managed volumes, which hold their tasks on a drained node.
+      const isKept =
+        isDrain &&
+        store.view().table("tasks").get(task.id)?.desired === "running" &&
+        findReplacement(store, task, lostNodeIds) === undefined;
+      return isKept ? { ...outcome, reason: keptByVolumeReason } : outcome;
+    }),
   );
 }
 

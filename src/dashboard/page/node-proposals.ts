@@ -45,11 +45,10 @@ async function previewDrain(node: NodeRow, { nodes, volumes }: Overview): Promis
   const path = `/shoal/v1/nodes/forecast?drain=${node.id}`;
   const { Tasks: tasks } = await apiRequest<{ Tasks: TaskForecastJson[] }>("GET", path);
   if (tasks.length === 0) return "There are no tasks on this node.";
-  const managedModes = new Map(Object.values(volumes).map(({ name, mode }) => [name, mode]));
-  const describeVolume = (name: string) =>
-    managedModes.has(name)
-      ? `${name} (managed, mode ${managedModes.get(name)})`
-      : `${name} (local data stays on ${node.name})`;
+  const isManaged = (source: string, taskName: string) =>
+    Object.values(volumes).some(({ name, services }) =>
+      source.includes("{{") ? services.includes(taskName.replace(/\.\d+$/, "")) : name === source,
+    );
   const rows = tasks
     .sort((a, b) => compareNames(a.Name, b.Name))
     .map(({ Name, To, Reason, Volumes }) => ({
@@ -59,7 +58,7 @@ async function previewDrain(node: NodeRow, { nodes, volumes }: Overview): Promis
         To === null
           ? h("span", { class: "short" }, `none: ${Reason}`)
           : `on ${nodes[To]?.name ?? To}`,
-        Volumes.map(describeVolume).join(", "),
+        Volumes.filter((source) => !isManaged(source, Name)).join(", "),
       ],
     }));
   const replaced = tasks.filter(({ To }) => To !== null).length;
@@ -67,8 +66,8 @@ async function previewDrain(node: NodeRow, { nodes, volumes }: Overview): Promis
     h(
       "p",
       null,
-      `This change stops ${plural(tasks.length, "task")} and starts ${replaced} on other nodes.`,
+      `This node has ${plural(tasks.length, "task")}. The scheduler would replace ${replaced} on other nodes.`,
     ),
-    table(["Task", "Replacement", "Volumes"], rows),
+    table(["Task", "Replacement", "Volumes left behind"], rows),
   ];
 }
