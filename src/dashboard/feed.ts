@@ -27,12 +27,14 @@ export type FeedMessage =
    * next message of another kind ends the outage.
    */
   | { readonly kind: "outage"; readonly outage: Outage; readonly ageMs?: number };
+const slowReadMs = 1_500;
+
 type Viewer = (message: Message) => void;
 
 export interface FeedOptions {
   readonly backend: Backend;
   readonly clock: Clock;
-  readonly outages: Pick<OutageProbe, "describe">;
+  readonly outages: Pick<OutageProbe, "describe" | "startProbe">;
   /** Waits for all committed changes, and rejects without a quorum. A user's backend does neither. */
   readonly synchronize: () => Promise<unknown>;
 }
@@ -143,7 +145,10 @@ export class Feed {
   }
 
   async #readRows() {
-    await this.#options.synchronize();
+    const { synchronize, outages } = this.#options;
+    // If the read is slow, the other managers are checked while it is still waiting for a quorum.
+    const probeAt = after(this.#clock.now(), slowReadMs);
+    await synchronize().finally(this.#clock.wakeAt(probeAt, () => outages.startProbe()));
     this.#refreshLoads();
     const { nodes, services, tasks, networks, secrets, configs } = this.#backend;
     const [nodeRows, managers, serviceRows, taskRows, networkRows, secretRows, configRows] =

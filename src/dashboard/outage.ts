@@ -26,6 +26,16 @@ export class OutageProbe {
     if (!message.includes("The swarm does not have a leader")) {
       return { message, hasNoLeader: false, silentManagers: [] };
     }
+    this.startProbe();
+    await new Promise<void>((resolve) => {
+      const cancel = this.#clock.wakeAt(after(this.#clock.now(), probeWaitMs), resolve);
+      void this.#probe.then(cancel).then(resolve);
+    });
+    return { message, hasNoLeader: true, silentManagers: this.#silentManagers };
+  }
+
+  /** Starts a check of the other managers, unless one has been started recently. */
+  startProbe(): void {
     const now = this.#clock.now();
     const elapsedMs = Math.abs(now - this.#probedAt);
     // The names from an earlier outage no longer apply.
@@ -34,11 +44,6 @@ export class OutageProbe {
       this.#probedAt = now;
       this.#probe = this.#findSilentManagers();
     }
-    await new Promise<void>((resolve) => {
-      const cancel = this.#clock.wakeAt(after(now, probeWaitMs), resolve);
-      void this.#probe.then(cancel).then(resolve);
-    });
-    return { message, hasNoLeader: true, silentManagers: this.#silentManagers };
   }
 
   async #findSilentManagers(): Promise<void> {
