@@ -17,7 +17,7 @@ interface Answer {
   /** The parameters of an event notification. */
   readonly params?: {
     readonly exceptionDetails?: { readonly exception?: { readonly description?: string } };
-    readonly entry?: { readonly text: string };
+    readonly entry?: { readonly text: string; readonly url?: string };
   };
 }
 
@@ -31,6 +31,8 @@ export class Browser {
   #onLoad: () => void = () => {};
   #session: string | undefined;
   #last = 0;
+  /** Chromium aborts its requests when another test adds or removes a network interface. */
+  #wasScriptAborted = false;
 
   private constructor(process: ChildProcess, folder: string, socket: WebSocket) {
     this.#process = process;
@@ -43,6 +45,8 @@ export class Browser {
       const trouble =
         answer.params?.exceptionDetails?.exception?.description ?? answer.params?.entry?.text;
       if (trouble !== undefined) this.troubles.push(trouble);
+      const isScript = /\.m?js$/.test(answer.params?.entry?.url ?? "");
+      if (isScript && trouble?.includes("ERR_NETWORK_CHANGED")) this.#wasScriptAborted = true;
     });
   }
 
@@ -156,6 +160,13 @@ export class Browser {
       if (Date.now() > end) {
         const shown = await this.evaluate<string>("document.body?.innerText.slice(0, 2000)");
         throw new Error(`not so: ${expression}; ${this.troubles.join("; ")}; it shows ${shown}`);
+      }
+      if (this.#wasScriptAborted) {
+        this.#wasScriptAborted = false;
+        // The evaluation fails if the page is already navigating.
+        await this.evaluate(`document.querySelector("main") === null && location.reload()`).catch(
+          () => {},
+        );
       }
       await new Promise((resolve) => setTimeout(resolve, askEveryMs));
     }

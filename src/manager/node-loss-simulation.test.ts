@@ -2,7 +2,7 @@
  * Checks that a simulated node loss predicts the real outcome. For each seed, the loss is simulated
  * on a copy and then applied to a test cluster.
  */
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { ServiceSpec } from "../model/service.ts";
 import { allocatorController } from "./allocator/allocator.ts";
 import { keepsMajority, simulateNodeLoss } from "./node-loss-simulation.ts";
@@ -66,6 +66,9 @@ test.each([
 
 describe.each([1, 2, 3, 4])("seed %i", (seed) => {
   test("tasks move to the predicted nodes", async () => {
+    // The simulation batches its work by elapsed time, which changes the order of placements.
+    const stopwatch = vi.spyOn(performance, "now").mockReturnValue(0);
+    onTestFinished(() => stopwatch.mockRestore());
     const world = await worldWith(seed, [replicated("web", 7 + seed), replicated("big", 3, 3e9)]);
     const index = world.store.view().index;
     const before = world.running("web").filter(({ nodeId }) => nodeId === "n2");
