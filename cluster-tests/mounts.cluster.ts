@@ -141,11 +141,16 @@ test.each([
 ])("a mount below a bind with %s reaches the host: %s", async (mode, reaches) => {
   const below = at(`propagation-${mode}/below`);
   await node.inside("mkdir", "-p", below);
-  const before = await node.inside("cat", "/proc/self/mountinfo");
+  // The node also has copies of other tests' mounts, which disappear when those tests remove them.
+  const ownMounts = async () =>
+    (await node.inside("cat", "/proc/self/mountinfo"))
+      .split("\n")
+      .filter((line) => line.includes(node.folder));
+  const before = await ownMounts();
   const bind = ["--privileged", "-v", `${at(`propagation-${mode}`)}:/h:${mode}`];
   await seen(bind, "mount -t tmpfs inner /h/below");
   expect((await node.tryInside("umount", below)).code === 0).toBe(reaches);
-  expect(await node.inside("cat", "/proc/self/mountinfo")).toBe(before);
+  expect(await ownMounts()).toEqual(before);
 });
 
 test("a bind of a parent of the data root follows host mounts, and cannot be private", async () => {
