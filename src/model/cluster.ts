@@ -91,6 +91,11 @@ export interface Cluster extends Stored {
   readonly signIns?: SignInRecord;
   /** Absent until the first user is created. */
   readonly userAuthority?: UserAuthority;
+  /**
+   * Changes whenever the swarm is restored from a backup or forced to a single manager. The original
+   * swarm may still be running with the same cluster ID.
+   */
+  readonly recoveryId?: string;
   /** The IDs of removed nodes. Their certificates are rejected. */
   readonly removedNodes: readonly string[];
 }

@@ -23,11 +23,13 @@ export const featureLevels = {
   accessControl: 6,
   /** Revisions, canaries, health checks by the node and more log drivers. */
   delivery: 7,
+  /** Volumes with one writer, an owner and a lineage, kept copies, and verified backups. */
+  dataSafety: 8,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.delivery;
+export const currentLevel: FeatureLevel = featureLevels.dataSafety;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {

@@ -102,6 +102,13 @@ export interface ManagedVolume extends Stored {
   readonly copyId: string;
   /** The number of valid copies that the volume has had, starting at 1. */
   readonly generation: number;
+  /**
+   * Identifies the history of the data. Moves and promotions keep it, and it changes when other data
+   * takes the name. Absent in a row of an earlier release until then: use `lineageOf`.
+   */
+  readonly lineage?: string | undefined;
+  /** The stack that owns the data. It is "" for the admins, and absent in a row of an earlier release. */
+  readonly stack?: string | undefined;
   /** The reason why the volume cannot be used, as reported by the nodes. */
   readonly problem: string | null;
   /** The disk usage that the node last reported. */
@@ -114,6 +121,8 @@ export interface ManagedVolume extends Stored {
   /** Absent unless the volume has the label `shoal.backup`. */
   readonly backup?: VolumeBackup | undefined;
 }
+
+export type TransferredVolume = ManagedVolume & { readonly transfer: Transfer };
 
 /** The copy of a managed volume that a task was placed on. */
 export interface VolumeBinding {
@@ -131,6 +140,7 @@ export function newManagedVolume(
     nodeId: null,
     nodeName: "",
     generation: 1,
+    lineage: fields.copyId,
     problem: null,
     sizeBytes: null,
     transfer: null,
@@ -139,6 +149,10 @@ export function newManagedVolume(
     standby: null,
     ...fields,
   };
+}
+
+export function lineageOf({ lineage, id }: ManagedVolume): string {
+  return lineage ?? id;
 }
 
 /** Returns true if a transfer requires that no task uses the volume. */

@@ -64,6 +64,8 @@ export interface BackupFailure {
 export interface RestoreSource {
   readonly secretId: string;
   readonly snapshot: BackupSnapshot;
+  /** The lineage that the volume has after the restore. If absent, it keeps its own. */
+  readonly lineage?: string | undefined;
 }
 
 /** Returns true if a backup in the mode `stop` requires that no task uses the volume. */

@@ -33,8 +33,9 @@ export function getTaskLabels(view: View, task: Task): Labels {
   return view.table("services").get(task.serviceId)?.spec.labels ?? task.serviceLabels;
 }
 
-/** Returns the stack in the volume's labels, or else the stack of its service or its name. */
+/** Returns the stack that owns a volume. A row of an earlier release does not record it. */
 export function getVolumeStack(view: View, volume: ManagedVolume): string | undefined {
+  if (volume.stack !== undefined) return volume.stack || undefined;
   const source = view.table("services").get(volume.labelSource?.serviceId ?? "");
   const namedStack = /^([^_]+)_/.exec(volume.name)?.[1];
   return getStack(volume.labels) ?? (source ? getStack(source.spec.labels) : namedStack);

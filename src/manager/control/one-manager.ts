@@ -29,7 +29,7 @@ export function makeSoleManager(view: View, survivor: SurvivingManager): ActionG
   const cluster = requireCluster(view);
   const removedNodes = cluster.removedNodes.filter((id) => id !== survivor.nodeId);
   return [
-    updateRow("clusters", cluster, { removedNodes }),
+    updateRow("clusters", cluster, { removedNodes, recoveryId: survivor.raftId }),
     writeManagerRow(view, survivor),
     ...otherManagers(view, survivor.nodeId).map((node) =>
       updateRow("nodes", node, {

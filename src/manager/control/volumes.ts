@@ -23,8 +23,9 @@ import {
   serviceVolumes,
 } from "../volumes/lookup.ts";
 import { isDataAvailable, unavailableReason } from "../volumes/status.ts";
+import { withNewCopy } from "../volumes/switch.ts";
 import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volumes/targets.ts";
-import { failTransfer, isTransferred, newTransfer, withNewCopy } from "../volumes/transfers.ts";
+import { failTransfer, isTransferred, newTransfer } from "../volumes/transfers.ts";
 import { lookUp } from "./lookup.ts";
 
 export interface VolumeChange {
@@ -104,7 +105,8 @@ export function adoptVolume(
     const reason = `node ${nodeName(view, node.id)} is not ready, or runs an earlier release`;
     throw refusal("adopt", name, reason);
   }
-  const next = { nodeId: node.id, copyId: random.id(), state: "adopting" } as const;
+  const copyId = random.id();
+  const next = { nodeId: node.id, copyId, state: "adopting", lineage: copyId } as const;
   const changes = withNewCopy(volume, next, false, view);
   const oldCopies = changes.oldCopies?.filter(({ nodeId }) => nodeId !== node.id) ?? [];
   // The standby copy is of other data, so it is updated as soon as the adopted copy is ready.
@@ -128,7 +130,8 @@ export function forgetVolume(view: View, name: string, random: Random): VolumeCh
     const reason = `service ${declaring.spec.name} declares it; remove the labels from the volume there first`;
     throw refusal("forget", name, reason);
   }
-  const next = { nodeId: null, copyId: random.id(), state: "unplaced" } as const;
+  const copyId = random.id();
+  const next = { nodeId: null, copyId, state: "unplaced", lineage: copyId } as const;
   const changes = { ...withNewCopy(volume, next, false, view), sizeBytes: null, standby: null };
   return { group: [updateRow("volumes", volume, changes)] };
 }

@@ -2,7 +2,7 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
+import type { ManagedVolume, TransferredVolume } from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -15,13 +15,7 @@ import { movesPerNodeMax, retryDelayMs, retryDelayMsMax, targetRecheckMs } from 
 import { taskVolumes } from "./lookup.ts";
 import { stepStandby } from "./standby.ts";
 import { chooseTarget, findGroup, findVolumeUsers, type VolumeGroup } from "./targets.ts";
-import {
-  isTransferred,
-  newTransfer,
-  stepTransfer,
-  type TransferContext,
-  type TransferredVolume,
-} from "./transfers.ts";
+import { isTransferred, newTransfer, stepTransfer, type TransferContext } from "./transfers.ts";
 
 /** The controller has a single key, because transfers span volumes and wait for each other. */
 const controllerKey = "volumes";

@@ -3,16 +3,15 @@
  * leaves the old copy valid and lets the tasks start on it again.
  */
 import { after, type InstantMs } from "../../lib/clock.ts";
-import type { ManagedVolume, Transfer } from "../../model/managed-volume.ts";
+import type { ManagedVolume, Transfer, TransferredVolume } from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { checkRow, updateRow } from "../../store/actions.ts";
-import type { Action, ActionGroup, View } from "../../store/types.ts";
+import { updateRow } from "../../store/actions.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
 import { failuresMax, siblingStartMsMax } from "./limits.ts";
 import { nodeName, tasksOnVolume, taskVolumes } from "./lookup.ts";
+import { switchCopies } from "./switch.ts";
 import { findGroup, targetProblem, type VolumeUsers } from "./targets.ts";
-
-export type TransferredVolume = ManagedVolume & { readonly transfer: Transfer };
 
 export interface TransferContext {
   readonly view: View;
@@ -72,28 +71,6 @@ export function failTransfer(
     const failures = [...volume.failures, { transferId, nodeId, reason, at }].slice(-failuresMax);
     return updateRow("volumes", volume, { transfer: null, failures });
   });
-}
-
-/** Returns the fields that make a new copy the valid one. The previous copy is listed as old. */
-export function withNewCopy(
-  volume: ManagedVolume,
-  next: Pick<ManagedVolume, "nodeId" | "copyId" | "state">,
-  isMoved: boolean,
-  view: View,
-): Partial<ManagedVolume> {
-  const { nodeId, copyId, generation } = volume;
-  const previous = nodeId === null ? [] : [{ nodeId, copyId, isMoved }];
-  // Unless the data is carried over, the source of an earlier move may have the newest writes.
-  const earlier = volume.oldCopies.map((copy) => ({ ...copy, isMoved: copy.isMoved && isMoved }));
-  return {
-    ...next,
-    nodeName: next.nodeId === null ? "" : nodeName(view, next.nodeId),
-    generation: generation + 1,
-    problem: null,
-    transfer: null,
-    failures: [],
-    oldCopies: [...earlier, ...previous],
-  };
 }
 
 function findError({ transfer, nodeId, state }: TransferredVolume, view: View): string | null {
@@ -169,20 +146,6 @@ function enterPhase(volumes: readonly TransferredVolume[], phase: Transfer["phas
   return volumes.map((volume) =>
     updateRow("volumes", volume, { transfer: { ...volume.transfer, phase, isPhaseDone: false } }),
   );
-}
-
-function switchCopies(volumes: readonly TransferredVolume[], view: View): ActionGroup {
-  const target = view.table("nodes").get(volumes[0]?.transfer.nodeId ?? "");
-  const actions: Action[] = target === undefined ? [] : [checkRow("nodes", target)];
-  for (const volume of volumes) {
-    const { nodeId, copyId, kind } = volume.transfer;
-    const next = { nodeId, copyId, state: "activating" } as const;
-    const changes = withNewCopy(volume, next, kind === "move", view);
-    // After a restore, a promotion of the previous standby copy would undo the restore.
-    const standby = kind === "move" ? volume.standby : null;
-    actions.push(updateRow("volumes", volume, { ...changes, standby }));
-  }
-  return actions;
 }
 
 function keyById(task: Task): [string, Task] {
