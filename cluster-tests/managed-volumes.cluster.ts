@@ -30,14 +30,6 @@ async function startOnFirst(name: string, flags: readonly string[], ...command: 
   await services.update(name, "--constraint-rm", constraint);
 }
 
-async function waitForReason(service: string, pattern: RegExp): Promise<void> {
-  await until(`the explanation of ${service} to match ${pattern}`, async () => {
-    const text = await volumes.shoal("service", "explain", service);
-    if (!pattern.test(text)) throw new Error(text);
-    return true;
-  });
-}
-
 const createTree = `
   mkdir -p dir/empty && echo one > dir/file && ln dir/file link && ln -s /etc/passwd symlink
   echo odd > "$(printf '#new\\nline \\377')" && mkfifo fifo && mknod null c 1 3
@@ -113,7 +105,7 @@ test("existing data is adopted, and several copies need a choice", options, asyn
     await swarm.docker(machine, "run", "--rm", "-v", "old:/data", "busybox", "sh", "-c", write);
   }
   await services.create("old", managedMount("old", follow), "sh", "-c", "cat /data/*; sleep 1d");
-  await waitForReason("old", /has data on 2 nodes \(vol-w1, vol-w2\)/);
+  await volumes.explained("old", /has data on 2 nodes \(vol-w1, vol-w2\)/);
   await volumes.shoal("volume", "adopt", "old", second);
   await services.printed("old", /^vol-w2$/);
   expect(await readdir(volumes.dataDirectory(first, "old"))).toEqual(["origin"]);
@@ -122,7 +114,7 @@ test("existing data is adopted, and several copies need a choice", options, asyn
   const adopted = join(volumes.directory(second), "old");
   await rename(adopted, `${adopted}.away`);
   await services.update("old", "--force");
-  await waitForReason("old", /volume old is missing/);
+  await volumes.explained("old", /volume old is missing/);
   await services.update("old", "--constraint-add", `node.hostname==${first}`);
   await volumes.shoal("volume", "forget", "old");
   await services.placedOn("old", [first]);
@@ -141,7 +133,7 @@ test("a task does not start on a directory that has vanished", options, async ()
   const directory = join(volumes.directory(first), "gone");
   await rename(directory, `${directory}.away`);
   await services.update("gone", "--force");
-  await waitForReason("gone", /volume gone is missing on vol-w1: .* does not exist/);
+  await volumes.explained("gone", /volume gone is missing on vol-w1: .* does not exist/);
   expect(existsSync(directory)).toBe(false);
   await rename(`${directory}.away`, directory);
   await services.placedOn("gone", [first]);
@@ -157,7 +149,7 @@ test("a standby copy is promoted after the loss of its node", options, async () 
   expect((await volumes.run("volume", "promote", "log")).err).toContain("is available on vol-w1");
 
   await swarm.machine("kill", first);
-  await waitForReason("log", /volume log is on vol-w1, which is down/);
+  await volumes.explained("log", /volume log is on vol-w1, which is down/);
   expect(await volumes.shoal("volume", "promote", "log")).toMatch(/on vol-w2 is \d+ seconds old/);
   await services.placedOn("log", [second]);
   await services.printed("log", /found row/);

@@ -44,6 +44,24 @@ export class ManagedVolumes {
     return until(`volume ${name} to meet ${condition}`, check, timeoutMs);
   }
 
+  /** Waits until `shoal service explain` matches a pattern, and returns its output. */
+  explained(service: string, pattern: RegExp): Promise<string> {
+    return until(`the explanation of ${service} to match ${pattern}`, async () => {
+      const text = await this.shoal("service", "explain", service);
+      if (!pattern.test(text)) throw new Error(text);
+      return text;
+    });
+  }
+
+  /** Runs the first command in quotes in `text` that matches, with its placeholders filled in. */
+  follow(text: string, pattern: RegExp, values: Record<string, string> = {}): Promise<string> {
+    const commands = [...text.matchAll(/"((?:shoal|docker) [^"]+)"/g)].map(([, line = ""]) => line);
+    const command = commands.find((line) => pattern.test(line));
+    if (command === undefined) throw new Error(`no command matches ${pattern} in: ${text}`);
+    const [program, ...args] = command.split(" ").map((word) => values[word] ?? word);
+    return program === "shoal" ? this.shoal(...args) : this.#swarm.docker(this.manager, ...args);
+  }
+
   /** Returns the directory that contains a machine's volumes. */
   directory(machine: string): string {
     return join(this.#swarm.storage, "machines", machine, "data", "volumes");

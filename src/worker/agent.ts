@@ -209,9 +209,7 @@ class WorkerAgent implements Agent {
       clock: options.clock,
       log: options.log,
       send: (report) => this.#session.send({ kind: "volume-report", report }),
-      onReady: () => {
-        for (const runner of this.#runners.values()) if (runner.task.volumes) runner.retryNow();
-      },
+      onReady: () => this.#retryTasksWithVolumes(),
     });
     this.#session = new Session({
       timeouts: options.timeouts,
@@ -484,6 +482,7 @@ class WorkerAgent implements Agent {
         this.#exitsReported.fire();
       }
       this.#trackWrite(`the status of task ${taskId}`, db.saveStatus(taskId, status));
+      if (isTerminal(status.state) && task.volumes !== undefined) this.#retryTasksWithVolumes();
     };
     const lastStatus = this.#removedTaskStatuses.get(task.id);
     if (lastStatus !== undefined) report(task.id, lastStatus);
@@ -509,6 +508,10 @@ class WorkerAgent implements Agent {
     this.#runners.set(task.id, runner);
     this.#leases.track(task);
     runner.start();
+  }
+
+  #retryTasksWithVolumes(): void {
+    for (const runner of this.#runners.values()) if (runner.task.volumes) runner.retryNow();
   }
 
   #onRemoved(taskId: string): void {

@@ -30,3 +30,20 @@ test.for([
   const other = { task: createTask("old", slot), status: { state } as TaskStatus, isStopping };
   expect(findHandoverReason(createTask("new", 1), "start", [other])).toBe(reason);
 });
+
+const inStack = (stack: string) => ({ "com.docker.stack.namespace": stack });
+
+test.for([
+  ["a managed volume", "start", {}, "shutdown", true],
+  ["an ordinary volume of a removed service of its stack", "prepare", inStack("a"), "remove", true],
+  ["an ordinary volume of another stack", "prepare", inStack("b"), "remove", false],
+  ["an ordinary volume of a service that is updated", "prepare", inStack("a"), "shutdown", false],
+] as const)("under another service name, %s", ([, step, serviceLabels, desired, waits]) => {
+  const names = { serviceId: "old-service", serviceName: "old-name" };
+  const task = { ...createTask("old", 1), ...names, serviceLabels, desired };
+  const other = { task, status: { state: "running" } as TaskStatus, isStopping: true };
+  const renamed = { ...createTask("new", 1), serviceLabels: inStack("a") };
+  expect(findHandoverReason(renamed, step, [other])).toBe(
+    waits ? "waiting for task old to release volume db-1" : null,
+  );
+});

@@ -1,9 +1,7 @@
-/**
- * Prevents a task from starting on a volume that a stopping task of its service, or of a removed
- * service with the same name, is still using.
- */
+/** Prevents a task from starting on a volume that a stopping task is still using. */
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
+import { getStack } from "../model/user.ts";
 import { mountedVolumes } from "../model/volume-declarations.ts";
 import type { AssignedTask } from "../wire/session.ts";
 
@@ -19,54 +17,46 @@ export function findHandoverReason(
   step: "prepare" | "start",
   others: Iterable<OtherTask>,
 ): string | null {
-  if (step === "start") return findManagedVolumeReason(task, others);
-  const volume = findVolumeUsedByPredecessor(task, others);
-  return (
-    volume &&
-    `waiting for a task of the removed service ${task.serviceName} to release volume ${volume}`
-  );
-}
-
-/**
- * A managed volume sends a new task to the node on which its predecessor may still be stopping, such
- * as after scaling to zero and back. Two databases on one directory would corrupt it.
- */
-function findManagedVolumeReason(task: AssignedTask, others: Iterable<OtherTask>): string | null {
-  if (task.volumes === undefined) return null;
+  if (task.spec.container.mounts.length === 0) return null;
   for (const { task: other, status, isStopping } of others) {
-    if (!isStopping || other.serviceName !== task.serviceName) continue;
-    if (isBefore(status.state, "starting") || isTerminal(status.state)) continue;
-    const mounted = mountedVolumes(other.spec.container, other).map(({ name }) => name);
-    const shared = task.volumes.find(({ name }) => mounted.includes(name));
-    if (shared !== undefined)
-      return `waiting for task ${other.id} to release volume ${shared.name}`;
+    if (!isStopping || isBefore(status.state, "starting") || isTerminal(status.state)) continue;
+    const volume =
+      step === "start" ? findManagedVolume(task, other) : findInheritedVolume(task, other);
+    if (volume === undefined) continue;
+    return step === "prepare" && other.serviceName === task.serviceName
+      ? `waiting for a task of the removed service ${task.serviceName} to release volume ${volume}`
+      : `waiting for task ${other.id} to release volume ${volume}`;
   }
   return null;
 }
 
 /**
- * Returns the name of a writable volume of `task` that a stopping task of an earlier service with
- * the same name still mounts, or null. Service names are unique, so the earlier service must have
- * been removed.
+ * A managed volume sends a new task to the node on which its predecessor may still be stopping,
+ * whichever service that one belongs to. Two databases on one directory would corrupt it.
  */
-function findVolumeUsedByPredecessor(
-  task: AssignedTask,
-  others: Iterable<OtherTask>,
-): string | null {
-  const taskVolumes = writableVolumes(task);
-  if (taskVolumes.length === 0) return null;
-  for (const { task: other, status, isStopping } of others) {
-    if (!isStopping || other.serviceName !== task.serviceName || other.serviceId === task.serviceId)
-      continue;
-    if (isBefore(status.state, "starting") || isTerminal(status.state)) continue;
-    const shared = writableVolumes(other).find((name) => taskVolumes.includes(name));
-    if (shared !== undefined) return shared;
-  }
-  return null;
+function findManagedVolume(task: AssignedTask, other: AssignedTask): string | undefined {
+  const written = writableVolumes(other);
+  return task.volumes?.find(({ name }) => written.includes(name))?.name;
 }
 
-function writableVolumes({ spec }: AssignedTask): readonly string[] {
-  return spec.container.mounts.flatMap(({ kind, readOnly, source }) =>
-    kind === "volume" && !readOnly ? (source ?? []) : [],
-  );
+/**
+ * Returns a volume that the task takes over from a service that it replaces: an earlier one with the
+ * same name, or one that was renamed in the same stack.
+ */
+function findInheritedVolume(task: AssignedTask, other: AssignedTask): string | undefined {
+  if (other.serviceId === task.serviceId) return undefined;
+  const stack = getStack(task.serviceLabels);
+  const mayBeRenamed =
+    stack !== undefined && stack === getStack(other.serviceLabels) && other.desired !== "shutdown";
+  if (other.serviceName !== task.serviceName && !mayBeRenamed) return undefined;
+  const written = writableVolumes(other);
+  return writableVolumes(task).find((name) => written.includes(name));
+}
+
+/** A name that cannot be expanded here is returned as its template. */
+function writableVolumes(task: AssignedTask): readonly string[] {
+  return task.spec.container.mounts.flatMap((mount) => {
+    if (mount.kind !== "volume" || mount.readOnly || mount.source === null) return [];
+    return mountedVolumes({ mounts: [mount] }, task)[0]?.name ?? mount.source;
+  });
 }
