@@ -31,7 +31,7 @@ const mutants: readonly (readonly [string, string, Change])[] = [
   [
     "a template that completes another stack's name",
     "names.ts",
-    { find: "prefix, isTemplate);", replace: "prefix, false);" },
+    { find: "view, prefix, isTemplate)", replace: "view, prefix, false)" },
   ],
   ["another stack's secret", "spec-rules.ts", free("secrets", "(references")],
   ["another stack's config", "spec-rules.ts", free("configs", "(references")],

@@ -67,6 +67,7 @@ const constants: Readonly<Record<string, string>> = {
   Mounts: "model/spec-limits.ts#mountsMax",
   "Exposed ports": "api/limits.ts#containerPortsMax",
   "Name of a volume": "model/volume.ts#nameLengthMax",
+  "Names of volumes that a node reports": "model/node-volumes.ts#listedVolumesMax",
   "Volume plugins that a node reports": "engine/plugins/limits.ts#reportedDriversMax",
   "Response of a volume plugin": "io/plugins/plugin-transport.ts#responseBytesMax",
   "Configuration of a plugin": "model/plugin-config.ts#pluginConfigBytesMax",

@@ -1,4 +1,5 @@
 /** Drives managed volumes in a test swarm through the `shoal` command. */
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ManagedVolumeJson } from "../../src/specs/volume-types.ts";
 import { type Outcome, programs, run, until } from "./command.ts";
@@ -42,6 +43,14 @@ export class ManagedVolumes {
       return volume;
     };
     return until(`volume ${name} to meet ${condition}`, check, timeoutMs);
+  }
+
+  /** Deploys a stack file, which is given as an object, with the Docker CLI. */
+  async deploy(stack: string, file: object, ...flags: string[]): Promise<void> {
+    const path = join(this.#swarm.storage, `${stack}.json`);
+    await writeFile(path, JSON.stringify(file));
+    const command = ["stack", "deploy", "-d", "--resolve-image=never", ...flags];
+    await this.#swarm.docker(this.manager, ...command, "-c", path, stack);
   }
 
   /** Waits until `shoal service explain` matches a pattern, and returns its output. */

@@ -37,3 +37,4 @@ volumes:
     name: "{{.Service.Name}}-{{.Task.Slot}}"
     labels:
       shoal.volume: follow
+      shoal.volume.writers: one

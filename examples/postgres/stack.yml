@@ -12,6 +12,7 @@ services:
       interval: 2s
       # Recovery after a restore replays the write-ahead log.
       start_period: 5m
+      start_interval: 200ms
     stop_signal: SIGINT
     stop_grace_period: 1m
 
@@ -19,6 +20,8 @@ volumes:
   db:
     labels:
       shoal.volume: follow
+      # Two servers on one directory would corrupt it, so a second task waits.
+      shoal.volume.writers: one
       shoal.backup: offsite
       shoal.backup.schedule: "30 2 * * *"
       shoal.backup.keep: 7d,4w,6m

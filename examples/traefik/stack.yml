@@ -31,4 +31,5 @@ volumes:
   certificates:
     labels:
       shoal.volume: follow
+      shoal.volume.writers: one
       shoal.volume.standby: 1h

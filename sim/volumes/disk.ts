@@ -76,7 +76,7 @@ export class SimVolumeDisk {
         unregistered: [],
       }),
       onChange: () => () => {},
-      probe: (name) => step(() => (this.volumes.has(name) ? "data" : "none")),
+      probe: (name) => step(() => ({ result: this.volumes.has(name) ? "data" : "none" }) as const),
       hold: (assignment) => step(() => this.#hold(assignment)),
       verify: (name, copyId) =>
         step(() => {
@@ -114,7 +114,7 @@ export class SimVolumeDisk {
     };
   }
 
-  #hold({ name, copyId, state, isSealed }: HolderAssignment): void {
+  #hold({ name, copyId, state, isSealed }: HolderAssignment): undefined {
     const volume = this.volumes.get(name);
     const incoming = this.#copies.get(copyId);
     if (volume?.copyId === copyId) {

@@ -73,6 +73,7 @@ const routesByRole: Readonly<Record<Exclude<Role, "admin">, readonly string[]>> 
     "DELETE /configs/:id",
     "POST /volumes/create",
     "DELETE /volumes/:name",
+    "DELETE /shoal/v1/volumes/:name",
     "GET /distribution/*",
     "POST /auth",
     "GET /shoal/v1/registry-logins",

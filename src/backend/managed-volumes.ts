@@ -9,6 +9,10 @@ export interface ManagedVolumeView {
   readonly notice: string | null;
   /** The names of the services that mount the volume. */
   readonly services: readonly string[];
+  /** The stack that owns the data, or "" for the admins. */
+  readonly stack: string;
+  /** The volume's former data, newest first. */
+  readonly keptCopies: readonly ManagedVolume[];
   /** The hostnames of the nodes that the row refers to, by node ID. */
   readonly nodeNames: ReadonlyMap<string, string>;
 }
@@ -23,7 +27,11 @@ export interface ManagedVolumeBackend {
   promote(name: string): Promise<StartedTransfer>;
   cancel(name: string): Promise<void>;
   adopt(name: string, node: string): Promise<void>;
-  forget(name: string): Promise<void>;
+  /** Makes a kept copy the valid one again. */
+  adoptCopy(name: string, keptName: string): Promise<void>;
+  forget(name: string, isForced: boolean): Promise<void>;
+  /** Deletes a managed or ordinary volume on any node. `node` selects among ordinary ones. */
+  remove(request: { name: string; node: string | null; isForced: boolean }): Promise<void>;
 }
 
 /** A transfer has succeeded once `copyId` is the volume's copy. */

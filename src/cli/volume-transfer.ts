@@ -70,3 +70,16 @@ export function waitForTransfer(
     throw failure("failed-precondition", escapeLine(text + location));
   });
 }
+
+export function postVolume<T>(
+  cli: Cli,
+  name: string,
+  operation: string,
+  query: Record<string, string | undefined> = {},
+): Promise<T> {
+  return cli.engine().unversionedJson<T>("POST", volumePath(name, operation), { query });
+}
+
+export function printLocation(cli: Cli, { Name, Node }: ManagedVolumeJson): void {
+  printLine(cli, escapeLine(`volume ${Name} is on ${Node}`));
+}

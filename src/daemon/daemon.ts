@@ -30,6 +30,7 @@ import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
+import type { VolumeRequest } from "../wire/volumes.ts";
 import { AccessControl } from "./access/access-backend.ts";
 import { AuditLog } from "./access/audit-log.ts";
 import { serveRegistryLogins } from "./access/registry-logins.ts";
@@ -199,6 +200,7 @@ async function openNode(
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     registryLogins: (body, { nodeId }) => serveRegistryLogins(swarm, body, nodeId),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
+    volumes: (body) => worker.handleVolumeRequest(body as VolumeRequest),
     beforeLeave: () => networks.leaveCluster(),
     onFatal,
   });

@@ -12,6 +12,7 @@ import { waitForNoClients } from "../io/containers/clients.ts";
 import { watchReadiness } from "../io/containers/readiness.ts";
 import { createLoadMeter } from "../io/host/load.ts";
 import { DiskVolumeHost } from "../io/volumes/volume-host.ts";
+import { handleVolumeRequest } from "../io/volumes/volume-requests.ts";
 import { openWorkerDb } from "../io/worker-db/worker-db.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
@@ -24,6 +25,7 @@ import type { Network } from "../model/network.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import { clusterPaths } from "../wire/session.ts";
+import type { VolumeProbe, VolumeRequest } from "../wire/volumes.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor, type TaskSocketProvider } from "../worker/engine-executor.ts";
 
@@ -42,6 +44,7 @@ export interface WorkerOpener {
   refreshDescription(): void;
   /** Serves a connection from a node that copies a managed volume. */
   serveVolumeCopy(connection: Duplex, peerNodeId: string): void;
+  handleVolumeRequest(request: VolumeRequest): Promise<VolumeProbe>;
   /** Lists the snapshots of a volume in a backup repository. */
   listSnapshots(request: SnapshotsRequest): Promise<readonly BackupSnapshot[]>;
 }
@@ -79,6 +82,7 @@ export function createWorkerOpener(dependencies: {
         const { signal } = new AbortController();
         return volumeHost.backups.store.snapshots(repository, volumeName, signal);
       }),
+    handleVolumeRequest: (request) => handleVolumeRequest(request, volumeHost, engine),
     serveVolumeCopy: (connection, peerNodeId) =>
       volumeHost.serve(connection, peerNodeId, (name) => agent?.volumes.holder(name)),
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],

@@ -46,6 +46,8 @@ import { createRolesController } from "./roles.ts";
 import { createSilenceController } from "./silence-controller.ts";
 import { volumeController } from "./volumes/controller.ts";
 import { volumeDeclarationController } from "./volumes/declare.ts";
+import { fallbackController } from "./volumes/fallback.ts";
+import { nodeListController } from "./volumes/node-lists.ts";
 
 export interface Manager {
   readonly store: Store;
@@ -106,6 +108,8 @@ class ClusterManager implements Manager {
       networkRemovalController,
       volumeDeclarationController,
       volumeController,
+      fallbackController,
+      nodeListController,
       backupController,
       placementController,
       rebalanceController,

@@ -28,6 +28,7 @@ export function createClusterHandlers(options: {
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly snapshots: ClusterHandlers["snapshots"];
+  readonly volumes: ClusterHandlers["volumes"];
 }): Omit<ClusterHandlers, "access"> {
   function requireManager(): Manager {
     const manager = options.openedManager()?.manager;
@@ -83,6 +84,7 @@ export function createClusterHandlers(options: {
     networkCheck: options.networkCheck,
     registryLogins: options.registryLogins,
     snapshots: options.snapshots,
+    volumes: options.volumes,
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {
       const { raft, store } = requireManager();
       await raft.linearize();

@@ -83,6 +83,7 @@ function open(dataRoot: string): SwarmNode {
     networkCheck: async () => ({}),
     registryLogins: async () => ({ logins: [] }),
     snapshots: async () => [],
+    volumes: async () => ({}),
     engine: () => {},
     onFatal: (error) => {
       throw error;

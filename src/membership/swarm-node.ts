@@ -58,6 +58,7 @@ export interface SwarmNodeOptions
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly snapshots: ClusterHandlers["snapshots"];
+  readonly volumes: ClusterHandlers["volumes"];
   /**
    * Releases the swarm resources of standalone containers while the managers are still reachable.
    */
@@ -144,6 +145,7 @@ class DefaultSwarmNode implements SwarmNode {
         networkCheck: options.networkCheck,
         registryLogins: options.registryLogins,
         snapshots: options.snapshots,
+        volumes: options.volumes,
       }),
       changes: this.#changes,
       saves: new SerialQueue(),

@@ -5,6 +5,8 @@ import { isSticky } from "./placement-labels.ts";
 import type { Service, ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 import { localVolumes } from "./task-volumes.ts";
+import { declaredWriters } from "./volume-declarations.ts";
+import { writtenMounts } from "./volume-writers.ts";
 
 export interface CanaryPolicy {
   readonly count: number;
@@ -78,7 +80,9 @@ function findConflict(spec: ServiceSpec): string | null {
   if (isExclusive(labels)) return `${additional}, which shoal.exclusive does not allow`;
   if (isSticky(spec)) return `${additional}, which have no data of a sticky slot`;
   if (ports.some((port) => port.mode === "host")) return `${additional}, which need the host ports`;
-  const [volume] = localVolumes({ mounts: task.container.mounts.filter((one) => !one.readOnly) });
+  const written = writtenMounts(task.container);
+  const soleWriter = written.find(({ volume }) => declaredWriters(volume?.labels ?? {}) === "one");
+  const [volume = soleWriter?.source] = localVolumes({ mounts: written });
   if (volume !== undefined) return `${additional}, which would write to volume ${volume}`;
   const hasShare = labelText(shoalLabels.canaryTraffic, labels) !== undefined;
   return hasShare && endpointMode === "dnsrr"

@@ -121,6 +121,8 @@ export interface Container {
    * containers can be restarted after they exit.
    */
   readonly host?: HostConfig;
+  /** Set for a task that mounts volumes. */
+  readonly volumeUse?: TaskVolumeUse;
   /** The devices of a task, if any. */
   readonly devices?: TaskDevices;
   /** The number of restarts by the restart policy since the last manual start. Defaults to 0. */
@@ -136,4 +138,11 @@ export interface Container {
    * True if a user stopped the container, so that the `unless-stopped` policy does not restart it.
    */
   readonly stoppedByUser?: boolean;
+}
+
+/** What the service of a task means for the volumes that the task mounts. */
+export interface TaskVolumeUse {
+  readonly stack: string | null;
+  /** True if the service is exclusive, so that the task shares no volume with another writer. */
+  readonly isExclusive: boolean;
 }

@@ -82,7 +82,9 @@ interface LabelValues {
   secretEnv: readonly parse.SecretEnvEntry[] | null;
   sticky: boolean;
   volume: "pinned" | "follow";
+  volumeStacks: string | null;
   volumeStandby: number | null;
+  volumeWriters: "one" | "many" | null;
 }
 
 export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<LabelValues[N]> } = {
@@ -340,12 +342,27 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     fallback: "pinned",
     level: featureLevels.storage,
   }),
+  volumeStacks: label({
+    key: "shoal.volume.stacks",
+    targets: ["volume"],
+    parser: parse.text,
+    fallback: null,
+    level: featureLevels.dataSafety,
+    isInternal: true,
+  }),
   volumeStandby: label({
     key: "shoal.volume.standby",
     targets: ["volume"],
     parser: parse.standbyIntervalMs,
     fallback: null,
     level: featureLevels.storage,
+  }),
+  volumeWriters: label({
+    key: "shoal.volume.writers",
+    targets: ["volume"],
+    parser: parse.oneOf("one", "many"),
+    fallback: null,
+    level: featureLevels.dataSafety,
   }),
 };
 

@@ -8,7 +8,10 @@ import type { Labels, Stored } from "./stored.ts";
 import { isStoppedForBackup, type RestoreSource, type VolumeBackup } from "./volume-backup.ts";
 
 export type ManagedVolumeState =
-  /** The nodes are asked whether they already have a volume of this name. */
+  /**
+   * The nodes are asked whether they have a volume of this name. If the row names a node, the swarm
+   * was recovered from an earlier state, and that location may be outdated.
+   */
   | "locating"
   /** Several nodes have data under this name, so an operator must choose one. */
   | "ambiguous"
@@ -34,6 +37,23 @@ export interface VolumeCopy {
 export interface OldCopy extends VolumeCopy {
   /** True if the new copy has all of its data. Any other old copy is kept without a time limit. */
   readonly isMoved: boolean;
+  /** When a move was about to replace it. */
+  readonly movedAt?: InstantMs;
+  /** True if it was the volume's `fallback`, and its time is over. */
+  readonly isExpired?: boolean;
+}
+
+/** The origin of a kept copy. */
+export interface KeptFrom {
+  /** The name of the volume whose data it was. */
+  readonly name: string;
+  /** When it was set aside. */
+  readonly at: InstantMs;
+}
+
+/** A complete copy of the data as it was at some time. */
+export interface DatedCopy extends VolumeCopy {
+  readonly takenAt: InstantMs;
 }
 
 /**
@@ -77,7 +97,7 @@ export interface TransferFailure {
 
 /** The state of `shoal.volume.standby`. Two copies alternate, so that one is always complete. */
 export interface Standby {
-  readonly complete: (VolumeCopy & { readonly takenAt: InstantMs }) | null;
+  readonly complete: DatedCopy | null;
   /** The copy that the next or current run updates. */
   readonly spare: VolumeCopy | null;
   /** The ID of the run in progress. */
@@ -118,6 +138,10 @@ export interface ManagedVolume extends Stored {
   readonly failures: readonly TransferFailure[];
   readonly oldCopies: readonly OldCopy[];
   readonly standby: Standby | null;
+  /** The copy that the last move has left on its source. It can be promoted like a standby copy. */
+  readonly fallback?: DatedCopy | undefined;
+  /** Set if the volume is a kept copy (kept-copy.ts). */
+  readonly keptFrom?: KeptFrom | undefined;
   /** Absent unless the volume has the label `shoal.backup`. */
   readonly backup?: VolumeBackup | undefined;
 }
@@ -155,6 +179,18 @@ export function lineageOf({ lineage, id }: ManagedVolume): string {
   return lineage ?? id;
 }
 
+/** Returns true if no node may act as the holder, even if the row names one. */
+export function isInDoubt({ state }: ManagedVolume): boolean {
+  return state === "locating" || state === "ambiguous";
+}
+
+/** Returns the newest complete copy that could replace a lost one, or null. */
+export function findSpareCopy({ standby, fallback }: ManagedVolume): DatedCopy | null {
+  const complete = standby?.complete ?? null;
+  const isNewer = fallback !== undefined && fallback.takenAt > (complete?.takenAt ?? -1);
+  return isNewer ? fallback : complete;
+}
+
 /** Returns true if a transfer requires that no task uses the volume. */
 export function isClosedForTransfer({ transfer }: ManagedVolume): boolean {
   return transfer !== null && transfer.phase !== "copying";
@@ -167,7 +203,7 @@ export function isClosed(volume: ManagedVolume): boolean {
 
 /** Returns the IDs of the nodes that have a copy of the volume or are receiving one. */
 export function involvedNodeIds(volume: ManagedVolume): readonly string[] {
-  const { transfer, oldCopies, standby } = volume;
-  const copies = [volume, transfer, standby?.complete, standby?.spare, ...oldCopies];
+  const { transfer, oldCopies, standby, fallback } = volume;
+  const copies = [volume, transfer, standby?.complete, standby?.spare, fallback, ...oldCopies];
   return [...new Set(copies.flatMap((copy) => copy?.nodeId ?? []))];
 }

@@ -24,13 +24,23 @@ export interface VolumeDeclaration {
 /** The template fields whose values are unknown before placement, or change with every task. */
 const unstableFields = /\.Node\b|\.Task\.(ID|Name)\b/;
 
-/** Returns true if any of the labels makes the managers track the volume. */
+/** Returns true if any of the labels makes the managers track a plain local volume. */
 export function hasManagedLabel(labels: Labels): boolean {
-  return Object.keys(labels).some(isManagedLabel);
+  return findTrackingLabel(labels) !== undefined || declaredWriters(labels) === "one";
 }
 
+/** Returns true if a mount with these labels replaces those of a volume that is already managed. */
+export function setsVolumeLabels(labels: Labels): boolean {
+  return hasManagedLabel(labels) || declaredWriters(labels) !== null;
+}
+
+/** Returns true for a label that the managers apply, so that changing it needs no new container. */
 export function isManagedLabel(key: string): boolean {
   return key.startsWith("shoal.") && findLabel(key)?.targets.includes("volume") === true;
+}
+
+export function declaredWriters(labels: Labels): "one" | "many" | null {
+  return readLabel(shoalLabels.volumeWriters, labels);
 }
 
 export function followsTasks(labels: Labels): boolean {
@@ -50,15 +60,18 @@ export function mountedVolumes(
   return container.mounts.flatMap((mount) => {
     const [source] = localVolumes({ mounts: [mount] });
     const name = source === undefined ? null : stableName(source, task);
-    return name === null ? [] : [{ name, labels: mount.volume?.labels ?? {} }];
+    const labels = hasOptions(mount) ? {} : (mount.volume?.labels ?? {});
+    return name === null ? [] : [{ name, labels }];
   });
 }
 
 /** Throws ShoalError("invalid") if a mount has the label of a managed volume but cannot be one. */
 export function validateVolumeDeclarations({ mode, task }: ServiceSpec): void {
-  for (const { source, volume } of task.container.mounts.filter(isDeclaration)) {
+  for (const mount of task.container.mounts) {
+    const { source, volume } = mount;
     const { labels = {}, driver = null } = volume ?? {};
     validateManagedVolume(labels, driver?.name ?? "", driver?.options ?? {});
+    if (!isDeclaration(mount)) continue;
     if (mode.kind === "global" || mode.kind === "global-job") {
       throw refusal(labels, "a global service has a separate volume on every node");
     }
@@ -75,8 +88,9 @@ export function validateManagedVolume(
   driver: string,
   options: Readonly<Record<string, string>>,
 ): void {
-  if (!hasManagedLabel(labels)) return;
   validateLabelValues("volume", labels);
+  // The number of writers can also be declared for storage that the managers do not track.
+  if (findTrackingLabel(labels) === undefined) return;
   validateBackupLabels(labels);
   if (!["", "local", "default"].includes(driver)) {
     throw refusal(labels, `the volume uses the driver ${driver}, which stores the data itself`);
@@ -92,16 +106,31 @@ export function validateManagedVolume(
 }
 
 function refusal(labels: Labels, reason: string): ShoalError {
-  const key = Object.keys(labels).find(isManagedLabel) ?? shoalLabels.volume.key;
+  const key = findTrackingLabel(labels) ?? shoalLabels.volumeWriters.key;
   return failure("invalid", `invalid volume label ${key}=${labels[key]}: ${reason}`);
 }
 
-function isDeclaration({ kind, volume }: Mount): boolean {
-  return kind === "volume" && volume !== null && hasManagedLabel(volume.labels);
+/** Returns the key of a label that only a managed volume can have. */
+function findTrackingLabel(labels: Labels): string | undefined {
+  const others = [shoalLabels.volumeWriters.key, shoalLabels.volumeStacks.key];
+  return Object.keys(labels).find((key) => isManagedLabel(key) && !others.includes(key));
+}
+
+function isDeclaration(mount: Mount): boolean {
+  const { kind, volume } = mount;
+  return (
+    kind === "volume" && volume !== null && hasManagedLabel(volume.labels) && !hasOptions(mount)
+  );
+}
+
+/** Returns true if a driver or mount options put the data elsewhere than in the data root. */
+function hasOptions({ volume }: Mount): boolean {
+  const { name = "", options = {} } = volume?.driver ?? {};
+  return !["", "local", "default"].includes(name) || Object.keys(options).length > 0;
 }
 
 /** Returns the expanded name, or null if it is not the same for all tasks of the slot. */
-function stableName(source: string, task: TemplateTask): string | null {
+export function stableName(source: string, task: TemplateTask): string | null {
   if (!source.includes("{{")) return source;
   if (unstableFields.test(source)) return null;
   try {

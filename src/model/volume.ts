@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import type { KeptFrom } from "./managed-volume.ts";
 import type { Labels } from "./stored.ts";
 import type { VolumeOptions } from "./task.ts";
 import { isLocalDriver } from "./volume-driver.ts";
@@ -26,6 +27,12 @@ export interface Volume extends VolumeSpec {
   readonly containerId: string | null;
   /** Set if the volume is a copy of a managed volume. It is null once the managers have released it. */
   readonly copyId?: string | null;
+  /** The stack that owns the data, which takes precedence over the label. It is "" for the admins. */
+  readonly stack?: string | undefined;
+  /** What the managers last said about this copy. It outlives their record of the volume. */
+  readonly history?: CopyHistory | undefined;
+  /** Set if the volume was set aside when other data took its name. No prune removes it. */
+  readonly keptFrom?: KeptFrom | undefined;
   /** If true, no container may mount the volume, because another copy is replacing it. */
   readonly isSealed?: boolean;
   /** The plugin that provides the volume. Absent for a local volume. */
@@ -34,6 +41,13 @@ export interface Volume extends VolumeSpec {
   readonly scope?: "local" | "global";
   /** The details that the plugin reports when the volume is inspected. */
   readonly status?: Readonly<Record<string, unknown>>;
+}
+
+export interface CopyHistory {
+  /** The ID of the managed volume, whose copies are ordered by `generation`. */
+  readonly volumeId: string;
+  readonly generation: number;
+  readonly lineage: string;
 }
 
 /** The label that identifies anonymous volumes for `docker volume ls` and `docker volume prune`. */

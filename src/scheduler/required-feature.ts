@@ -7,6 +7,7 @@ import { forwardsLogs } from "../model/log-options.ts";
 import { hasAllowFrom } from "../model/network-policy.ts";
 import { usesProbes } from "../model/probes.ts";
 import type { Task } from "../model/task.ts";
+import { declaresOneWriter } from "../model/volume-writers.ts";
 
 export interface RequiredFeature {
   readonly level: FeatureLevel;
@@ -26,12 +27,17 @@ const probes: RequiredFeature = {
   level: featureLevels.delivery,
   name: "shoal.health and shoal.ready",
 };
+const oneWriter: RequiredFeature = {
+  level: featureLevels.dataSafety,
+  name: "shoal.volume.writers",
+};
 const managedVolumes: RequiredFeature = { level: featureLevels.storage, name: "managed volumes" };
 
 /** Returns the task's feature with the highest level, or null if every release can run the task. */
 export function findRequiredFeature(
   task: Pick<Task, "serviceLabels" | "spec" | "volumes">,
 ): RequiredFeature | null {
+  if (declaresOneWriter(task.spec.container)) return oneWriter;
   if (forwardsLogs(task.spec.logDriver)) return logForwarding;
   if (usesProbes(task.serviceLabels)) return probes;
   if (readLabel(shoalLabels.api, task.serviceLabels) !== null) return taskApi;

@@ -15,6 +15,13 @@ export interface ManagedVolumeJson extends NodeReferenceJson {
   readonly Notice: string;
   readonly CopyID: string;
   readonly Generation: number;
+  readonly Lineage: string;
+  readonly Stack: string;
+  /** Set for a kept copy: the volume whose data it was, and when it was set aside. */
+  readonly KeptFrom: { readonly Name: string; readonly At: string } | null;
+  readonly KeptCopies: readonly string[];
+  /** The copy that the last move has left on its source. */
+  readonly Fallback: (NodeReferenceJson & { readonly TakenAt: string }) | null;
   /** The disk usage in bytes, or null if it has not been measured. */
   readonly Size: number | null;
   readonly Services: readonly string[];

@@ -129,6 +129,13 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.registryLogins,
     name: (row) => row.host,
   },
+  nodeVolumes: {
+    noun: "list of volumes",
+    level: featureLevels.dataSafety,
+    feature: "the lists of the nodes' volumes",
+    indexes: tableIndexes.nodeVolumes,
+    name: (row) => row.id,
+  },
 };
 
 export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];

@@ -15,6 +15,7 @@ import { slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import { localVolumes } from "../model/task-volumes.ts";
 import { getStack } from "../model/user.ts";
+import { writtenSources, writtenVolumeNames } from "../model/volume-writers.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
 export interface IndexDefinition<R> {
@@ -91,6 +92,8 @@ export const tableIndexes: TableIndexes = {
       indexValues: (row: Service) =>
         localVolumes(row.spec.task.container).length > 0 ? ["yes"] : [],
     },
+    // The names of the volumes that the service writes to. Templates are not expanded.
+    "writes-volume": { unique: null, indexValues: ({ spec }: Service) => writtenSources(spec) },
     // The only value is "yes", for services that a user or a label has asked to rebalance.
     rebalances: {
       unique: null,
@@ -111,6 +114,12 @@ export const tableIndexes: TableIndexes = {
     // running ones.
     state: { unique: null, indexValues: (row: Task) => [row.status.state] },
     exclusive: { unique: null, indexValues: exclusiveKeys },
+    // The volumes that a task writes to, until it has both ended and been replaced.
+    "writes-volume": {
+      unique: null,
+      indexValues: (row: Task) =>
+        isTerminal(row.status.state) && isTerminal(row.desired) ? [] : writtenVolumeNames(row),
+    },
     // The only value is "yes", for assigned tasks that have a lease and have not ended.
     leased: { unique: null, indexValues: (row: Task) => (holdsLease(row) ? ["yes"] : []) },
   },
@@ -162,6 +171,13 @@ export const tableIndexes: TableIndexes = {
     // This includes the nodes that have an incoming, standby or old copy.
     node: { unique: null, indexValues: involvedNodeIds },
     state: { unique: null, indexValues: (row: ManagedVolume) => [row.state] },
+    "kept-from": {
+      unique: null,
+      indexValues: ({ keptFrom }: ManagedVolume) => (keptFrom === undefined ? [] : [keptFrom.name]),
+    },
+  },
+  nodeVolumes: {
+    name: { unique: null, indexValues: ({ volumes }) => volumes.map(({ name }) => name) },
   },
   hostedManifests: {
     repository: { unique: null, indexValues: (row: HostedManifest) => [row.repository] },

@@ -7,6 +7,7 @@ import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { ManagedVolume } from "../model/managed-volume.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
+import type { NodeVolumes } from "../model/node-volumes.ts";
 import type { Quota } from "../model/quota.ts";
 import type { RegistryLogin } from "../model/registry-login.ts";
 import type { ServiceRevision, StackRevision } from "../model/revision.ts";
@@ -26,6 +27,7 @@ export interface Tables {
   configs: Config;
   hostedManifests: HostedManifest;
   volumes: ManagedVolume;
+  nodeVolumes: NodeVolumes;
   users: User;
   quotas: Quota;
   serviceRevisions: ServiceRevision;
@@ -88,13 +90,24 @@ export interface Indexes {
     | "dependency"
     | "lacks-endpoint"
     | "mounts-volumes"
+    | "writes-volume"
     | "rebalances";
-  tasks: "service" | "node" | "network" | "slot" | "waits-for" | "state" | "exclusive" | "leased";
+  tasks:
+    | "service"
+    | "node"
+    | "network"
+    | "slot"
+    | "waits-for"
+    | "state"
+    | "exclusive"
+    | "leased"
+    | "writes-volume";
   networks: "name" | "vni" | "subnet" | "ingress";
   secrets: "name";
   configs: "name";
   hostedManifests: "repository" | "tag";
-  volumes: "name" | "node" | "state";
+  volumes: "name" | "node" | "state" | "kept-from";
+  nodeVolumes: "name";
   users: "name" | "certificate";
   quotas: "stack";
   serviceRevisions: "service";

@@ -354,6 +354,8 @@ export const clusterPaths = {
   networkCheck: "/shoal/v1/network-check",
   /** POST a SnapshotsRequest (see backups.ts) to any node, with a manager's certificate. */
   snapshots: "/shoal/v1/snapshots",
+  /** POST a VolumeRequest with a manager's certificate. Earlier releases return 404. */
+  volumes: "/shoal/v1/volumes",
   /**
    * POST an AttachmentRequest with any node's certificate, for that node's standalone containers.
    */

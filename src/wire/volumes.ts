@@ -3,9 +3,17 @@
  * assignments, and the node reports the result of each. Both are idempotent.
  */
 
-import type { ManagedVolumeState, Transfer, TransferProgress } from "../model/managed-volume.ts";
+import type { InstantMs } from "../lib/clock.ts";
+import type {
+  KeptFrom,
+  ManagedVolumeState,
+  Transfer,
+  TransferProgress,
+} from "../model/managed-volume.ts";
+import type { VolumeList } from "../model/node-volumes.ts";
 import type { Labels } from "../model/stored.ts";
 import type { ContainerSpec } from "../model/task.ts";
+import type { CopyHistory } from "../model/volume.ts";
 import type { AssignedBackup, AssignedRestore, BackupReport } from "./backups.ts";
 
 interface NamedVolume {
@@ -35,6 +43,9 @@ export interface HolderAssignment extends NamedCopy {
   readonly isSealed: boolean;
   /** True if the volume was reset, so that data that the node has under its name must not be used. */
   readonly startsEmpty?: boolean;
+  /** The node stores these with the data. They are absent if the leader runs an earlier release. */
+  readonly history?: CopyHistory;
+  readonly stack?: string | undefined;
   /** The nodes that may read the volume, each for one transfer or standby run. */
   readonly readers: readonly { readonly nodeId: string; readonly jobId: string }[];
   readonly backup?: AssignedBackup | undefined;
@@ -68,9 +79,9 @@ export interface OldAssignment extends NamedCopy {
   readonly role: "old";
   /**
    * `seal` only prevents mounts, until the new copy is in place. `expire` sets the copy aside and
-   * removes it later. `rename` keeps it as an ordinary volume with another name.
+   * `remove` deletes it afterward. `rename` makes it a kept copy with another name.
    */
-  readonly action: "seal" | "expire" | "rename";
+  readonly action: "seal" | "expire" | "remove" | "rename";
 }
 export type VolumeAssignment =
   | ProbeAssignment
@@ -83,15 +94,35 @@ export type VolumeAssignment =
 /** What a node has under the name of a volume. */
 export type ProbeResult = "none" | "empty" | "data" | "in-use";
 
+export interface VolumeProbe {
+  readonly result: ProbeResult;
+  /** Set if the volume is a copy of a managed volume. */
+  readonly copyId?: string | undefined;
+  readonly history?: CopyHistory | undefined;
+  readonly stack?: string | undefined;
+  /** The name of a running container that uses the volume and is not a task. */
+  readonly standaloneUser?: string | undefined;
+  /** The newest complete copy that is not in use, such as a standby copy. */
+  readonly spare?: { readonly copyId: string; readonly takenAt: InstantMs } | undefined;
+}
+
+/** A manager's request about one of a node's volumes. The response is a `VolumeProbe`. */
+export type VolumeRequest =
+  | { readonly operation: "probe"; readonly name: string }
+  /** The volume is removed only if it still has the copy ID of an earlier probe. */
+  | { readonly operation: "remove"; readonly name: string; readonly copyId: string | null };
+
 /** The result of one assignment. */
 export type AssignmentReport = { readonly volumeId: string } & (
-  | { readonly kind: "probe"; readonly result: ProbeResult }
+  | ({ readonly kind: "probe" } & VolumeProbe)
   /** `problem` is null if the node has the copy. `sizeBytes` is null until it is measured. */
   | {
       readonly kind: "holder";
       readonly copyId: string;
       readonly problem: string | null;
       readonly sizeBytes: number | null;
+      /** The lineage that is stored with the data. An adopted volume continues it. */
+      readonly lineage?: string | undefined;
     }
   /** A user has removed the volume from its node. */
   | { readonly kind: "removed"; readonly copyId: string }
@@ -117,8 +148,17 @@ export type VolumeReport =
   | AssignmentReport
   /** The node has copies on its disk, so it needs its list of assignments even if that is empty. */
   | { readonly kind: "sync" }
+  /** It is sent in every new session, and when the list changes. */
+  | ({ readonly kind: "list" } & VolumeList)
   /** A user has created a volume on the node with the label of a managed volume. */
-  | { readonly kind: "created"; readonly name: string; readonly labels: Labels };
+  | ({ readonly kind: "created" } & UnregisteredVolume);
+
+export interface UnregisteredVolume {
+  readonly name: string;
+  readonly labels: Labels;
+  readonly stack?: string | undefined;
+  readonly keptFrom?: KeptFrom | undefined;
+}
 
 /** The first line that a node sends on a connection to the node that it copies a volume from. */
 export interface CopyRequest {

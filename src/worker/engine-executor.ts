@@ -6,6 +6,7 @@ import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
+import { isExclusive } from "../model/exclusive.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/probes.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
@@ -173,7 +174,12 @@ function toContainerRequest(
   files: () => readonly ContainerFile[],
 ): ContainerRequest {
   const name = taskName(task);
-  const devices = parseTaskDevices(task.serviceLabels);
+  const { serviceLabels } = task;
+  const devices = parseTaskDevices(serviceLabels);
+  const volumeUse = {
+    stack: getStack(serviceLabels) ?? null,
+    isExclusive: isExclusive(serviceLabels),
+  };
   return {
     id: taskContainerId(task.id),
     name,
@@ -193,5 +199,6 @@ function toContainerRequest(
     hostNetwork: networking.host,
     ports: networking.ports,
     ...(devices !== null && { devices }),
+    ...(task.spec.container.mounts.length > 0 && { volumeUse }),
   };
 }

@@ -2,7 +2,7 @@
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import { getStack } from "../model/user.ts";
-import { mountedVolumes } from "../model/volume-declarations.ts";
+import { writtenVolumeNames } from "../model/volume-writers.ts";
 import type { AssignedTask } from "../wire/session.ts";
 
 interface OtherTask {
@@ -35,7 +35,7 @@ export function findHandoverReason(
  * whichever service that one belongs to. Two databases on one directory would corrupt it.
  */
 function findManagedVolume(task: AssignedTask, other: AssignedTask): string | undefined {
-  const written = writableVolumes(other);
+  const written = writtenVolumeNames(other);
   return task.volumes?.find(({ name }) => written.includes(name))?.name;
 }
 
@@ -49,14 +49,6 @@ function findInheritedVolume(task: AssignedTask, other: AssignedTask): string | 
   const mayBeRenamed =
     stack !== undefined && stack === getStack(other.serviceLabels) && other.desired !== "shutdown";
   if (other.serviceName !== task.serviceName && !mayBeRenamed) return undefined;
-  const written = writableVolumes(other);
-  return writableVolumes(task).find((name) => written.includes(name));
-}
-
-/** A name that cannot be expanded here is returned as its template. */
-function writableVolumes(task: AssignedTask): readonly string[] {
-  return task.spec.container.mounts.flatMap((mount) => {
-    if (mount.kind !== "volume" || mount.readOnly || mount.source === null) return [];
-    return mountedVolumes({ mounts: [mount] }, task)[0]?.name ?? mount.source;
-  });
+  const written = writtenVolumeNames(other);
+  return writtenVolumeNames(task).find((name) => written.includes(name));
 }

@@ -2,12 +2,13 @@
 
 import type { ManagedVolumeView } from "../../backend/managed-volumes.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
+import { lineageOf } from "../../model/managed-volume.ts";
 import { formatTime } from "./time.ts";
 import { writeVolumeBackup } from "./volume-backup.ts";
 
 export function writeManagedVolume(described: ManagedVolumeView): object {
-  const { volume, state, notice, services, nodeNames } = described;
-  const { transfer, standby } = volume;
+  const { volume, state, notice, services, nodeNames, stack, keptCopies } = described;
+  const { transfer, standby, fallback, keptFrom } = volume;
   const writeNode = (id: string) => ({ NodeID: id, Node: nodeNames.get(id) ?? id });
   return {
     ID: volume.id,
@@ -21,6 +22,13 @@ export function writeManagedVolume(described: ManagedVolumeView): object {
     Node: volume.nodeName,
     CopyID: volume.copyId,
     Generation: volume.generation,
+    Lineage: lineageOf(volume),
+    Stack: stack,
+    KeptFrom: keptFrom ? { Name: keptFrom.name, At: formatTime(keptFrom.at) } : null,
+    KeptCopies: keptCopies.map(({ name }) => name),
+    Fallback: fallback
+      ? { ...writeNode(fallback.nodeId), TakenAt: formatTime(fallback.takenAt) }
+      : null,
     Size: volume.sizeBytes,
     Services: services,
     Transfer: transfer && {

@@ -42,14 +42,28 @@ export function managedVolumeRoutes(routes: RouteTable): void {
   });
   routes.post("/shoal/v1/volumes/:name/adopt", administer, async (request, reply) => {
     const [node] = getQuery(request).all("node");
-    if (!node) throw failure("invalid", "adopting a volume: the parameter node is missing");
-    await getVolumes(request).adopt(pathParameter(request, "name"), node);
+    const [copy] = getQuery(request).all("copy");
+    const name = pathParameter(request, "name");
+    if (node && !copy) await getVolumes(request).adopt(name, node);
+    else if (copy && !node) await getVolumes(request).adoptCopy(name, copy);
+    else throw failure("invalid", "adopting a volume: specify either the parameter node or copy");
     return sendEmpty(reply, 200);
   });
   routes.post("/shoal/v1/volumes/:name/forget", administer, async (request, reply) => {
-    await getVolumes(request).forget(pathParameter(request, "name"));
+    const isForced = getQuery(request).flag("force");
+    await getVolumes(request).forget(pathParameter(request, "name"), isForced);
     return sendEmpty(reply, 200);
   });
+  routes.delete(
+    "/shoal/v1/volumes/:name",
+    { action: "delete", resource: "volume" },
+    async (request, reply) => {
+      const query = getQuery(request);
+      const options = { node: query.get("node") || null, isForced: query.flag("force") };
+      await getVolumes(request).remove({ name: pathParameter(request, "name"), ...options });
+      return sendEmpty(reply, 204);
+    },
+  );
 }
 
 export function writeStartedTransfer({ transferId, copyId }: StartedTransfer): object {

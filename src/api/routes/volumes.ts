@@ -1,5 +1,7 @@
 /** Routes for this node's volumes. */
 
+import type { ManagedVolumeBackend } from "../../backend/managed-volumes.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import { anonymousLabel, type Volume } from "../../model/volume.ts";
@@ -85,11 +87,27 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
     "/volumes/:name",
     { action: "delete", resource: "volume" },
     async (request, reply) => {
-      const { volumes } = getBackend(request);
-      await volumes.remove(pathParameter(request, "name"), getQuery(request).flag("force"));
+      const { volumes, managedVolumes } = getBackend(request);
+      const name = pathParameter(request, "name");
+      await volumes.remove(name, getQuery(request).flag("force")).catch(async (error: unknown) => {
+        throw await withManagedLocation(error, name, managedVolumes);
+      });
       return sendEmpty(reply, 204);
     },
   );
+}
+
+/** Adds to "no such volume" that another node has a managed volume of this name. */
+async function withManagedLocation(
+  error: unknown,
+  name: string,
+  managed: ManagedVolumeBackend,
+): Promise<unknown> {
+  if (!(error instanceof ShoalError) || error.code !== "not-found") return error;
+  const found = await managed.get(name).catch(() => null);
+  if (found?.volume.nodeId == null) return error;
+  const advice = `it is on ${found.volume.nodeName}, so run "shoal volume rm ${name}"`;
+  return failure("not-found", `${error.message} on this node; ${advice}`);
 }
 
 function volumeMatches({ labels, driver = "local" }: Volume, filters: Filters): boolean {

@@ -14,7 +14,9 @@ export const fakeManagedVolumes: ManagedVolumeBackend = {
   promote: notFound,
   cancel: notFound,
   adopt: notFound,
+  adoptCopy: notFound,
   forget: notFound,
+  remove: ({ name }) => notFound(name),
 };
 
 export const fakeVolumeBackups: VolumeBackupBackend = {

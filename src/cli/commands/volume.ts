@@ -2,17 +2,17 @@
 
 import { failure } from "../../lib/errors.ts";
 import type { ManagedVolumeJson, StartedTransferJson } from "../../specs/volume-types.ts";
-import { type Cli, printLine, warn } from "../cli.ts";
+import { printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import type { FlagSpec } from "../flag.ts";
 import { escapeLine } from "../output/escape.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { humanDuration, humanSize, naturalOrder, timeAgo } from "../output/units.ts";
-import { getVolume, volumePath, waitForTransfer, watchVolume } from "../volume-transfer.ts";
+import { getVolume, postVolume, printLocation, waitForTransfer } from "../volume-transfer.ts";
 import { inspectFormatFlag, listFormatFlag, quietFlag } from "./common-flags.ts";
-import { forEach } from "./each.ts";
 import { backup, describeLastBackup, restore, snapshots } from "./volume-backup.ts";
+import { adopt, forget, rm } from "./volume-recovery.ts";
 
 const detachFlag: FlagSpec = {
   name: "detach",
@@ -58,7 +58,7 @@ const move: CommandSpec = {
   arguments: [1, 2],
   flags: [detachFlag],
   run: async ({ cli, args: [name = "", node], flags }) => {
-    const started = await post<StartedTransferJson>(cli, name, "move", node);
+    const started = await postVolume<StartedTransferJson>(cli, name, "move", { node });
     if (flags.isEnabled("detach")) printLine(cli, name);
     else printLocation(cli, await waitForTransfer(cli, name, started));
     return 0;
@@ -72,15 +72,19 @@ const promote: CommandSpec = {
   arguments: [1, 1],
   flags: [detachFlag, { name: "dry-run", kind: "bool", help: "Only show the age of the copy" }],
   run: async ({ cli, args: [name = ""], flags }) => {
-    const { Standby: standby } = await getVolume(cli, name);
+    const { Standby, Fallback } = await getVolume(cli, name);
+    const isFallback =
+      Date.parse(Fallback?.TakenAt ?? "") > (Date.parse(Standby?.TakenAt ?? "") || 0);
+    const standby = isFallback ? Fallback : Standby;
     const isDryRun = flags.isEnabled("dry-run");
     if (standby === null && isDryRun) {
       throw failure("failed-precondition", `volume ${name} has no complete standby copy`);
     }
-    const started = isDryRun ? null : await post<StartedTransferJson>(cli, name, "promote");
+    const started = isDryRun ? null : await postVolume<StartedTransferJson>(cli, name, "promote");
     if (standby !== null) {
       const age = humanDuration(cli.now() - Date.parse(standby.TakenAt)).toLowerCase();
-      const copy = `The standby copy on ${escapeLine(standby.Node)} is ${age} old`;
+      const kind = isFallback ? "copy from before the last move" : "standby copy";
+      const copy = `The ${kind} on ${escapeLine(standby.Node)} is ${age} old`;
       printLine(cli, `${copy} (${standby.TakenAt}). It does not contain later writes.`);
     }
     if (started === null || flags.isEnabled("detach")) return 0;
@@ -95,38 +99,10 @@ const cancel: CommandSpec = {
   summary: "Cancel the move or restore of a volume",
   arguments: [1, 1],
   run: async ({ cli, args: [name = ""] }) => {
-    await post(cli, name, "cancel");
+    await postVolume(cli, name, "cancel");
     printLine(cli, name);
     return 0;
   },
-};
-
-const adopt: CommandSpec = {
-  name: "adopt",
-  usage: "VOLUME NODE",
-  summary: "Choose the data on a node as the valid copy of a volume",
-  arguments: [2, 2],
-  run: async ({ cli, args: [name = "", node] }) => {
-    await post(cli, name, "adopt", node);
-    const volume = await watchVolume(cli, name, ({ State }) => State !== "adopting");
-    if (volume.State !== "ready" && volume.Transfer === null) {
-      throw failure("failed-precondition", escapeLine(volume.Notice));
-    }
-    printLocation(cli, volume);
-    return 0;
-  },
-};
-
-const forget: CommandSpec = {
-  name: "forget",
-  usage: "VOLUME [VOLUME...]",
-  summary: "Stop managing volumes, or start again without lost data; no data is deleted",
-  arguments: [1, null],
-  run: ({ cli, args }) =>
-    forEach(cli, args, async (name) => {
-      await post(cli, name, "forget");
-      printLine(cli, name);
-    }),
 };
 
 export const volumeCommands: readonly CommandSpec[] = [
@@ -139,16 +115,9 @@ export const volumeCommands: readonly CommandSpec[] = [
   move,
   promote,
   restore,
+  rm,
   snapshots,
 ];
-
-function post<T>(cli: Cli, name: string, operation: string, node?: string): Promise<T> {
-  return cli.engine().unversionedJson<T>("POST", volumePath(name, operation), { query: { node } });
-}
-
-function printLocation(cli: Cli, { Name, Node }: ManagedVolumeJson): void {
-  printLine(cli, escapeLine(`volume ${Name} is on ${Node}`));
-}
 
 function layout(nowMs: number): ListLayout<ManagedVolumeJson> {
   return {
@@ -157,6 +126,7 @@ function layout(nowMs: number): ListLayout<ManagedVolumeJson> {
       Mode: { header: "MODE", value: ({ Mode }) => Mode },
       Node: { header: "NODE", value: ({ Node }) => Node },
       State: { header: "STATE", value: ({ State }) => State },
+      Stack: { header: "STACK", value: ({ Stack }) => Stack ?? "" },
       Size: { header: "SIZE", value: ({ Size }) => (Size === null ? "" : humanSize(Size)) },
       Services: { header: "SERVICES", value: ({ Services }) => Services.join(",") },
       Standby: {

@@ -30,7 +30,8 @@ import {
 import { isVisible, restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { explainReach } from "../../manager/network-policy/reach.ts";
-import { taskVolumes } from "../../manager/volumes/lookup.ts";
+import { findVolume, taskVolumes } from "../../manager/volumes/lookup.ts";
+import { findListedCopies } from "../../manager/volumes/node-lists.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
   hasNodeError,
@@ -222,10 +223,8 @@ function restrictFiles(
   };
 }
 
-function restrictManagedVolumes(
-  volumes: ManagedVolumeBackend,
-  { user, view }: Scope,
-): ManagedVolumeBackend {
+function restrictManagedVolumes(volumes: ManagedVolumeBackend, scope: Scope): ManagedVolumeBackend {
+  const { user, view } = scope;
   const present = (described: ManagedVolumeView): ManagedVolumeView => ({
     ...described,
     ...redactVolume(described.volume, user, view()),
@@ -233,6 +232,13 @@ function restrictManagedVolumes(
   return {
     ...volumes,
     list: async () => (await volumes.list()).map(present),
+    remove: (request) =>
+      redactErrors(scope, volumes.remove(request)).catch((error: unknown) => {
+        if (!isNotFound(error)) throw error;
+        const { name } = request;
+        const isKnown = !!findVolume(view(), name) || findListedCopies(view(), name).length > 0;
+        throw notFoundError(user, error.message, isKnown);
+      }),
     async get(name) {
       const [row] = view().table("volumes").by("name", name);
       if (row === undefined || !isVisible(user, view(), "volumes", row)) {

@@ -3,14 +3,22 @@ import type { Backend } from "../../backend/backend.ts";
 import type { SystemBackend } from "../../backend/system.ts";
 import type { VolumeBackend } from "../../backend/volumes.ts";
 import { ShoalError } from "../../lib/errors.ts";
-import { checkNewVolume, requireOwnObject } from "../../manager/access/check.ts";
+import { checkNewVolume, checkVolumeRemoval } from "../../manager/access/check.ts";
 import { ownsLabels, restrictView } from "../../manager/access/visibility.ts";
 import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import { isLimitedEvent, toLimitedContainer } from "../../model/limited-views.ts";
 import type { Labels } from "../../model/stored.ts";
-import { deny, hasRole, isShared, notFoundError, type UserSpec } from "../../model/user.ts";
+import {
+  deny,
+  hasRole,
+  isShared,
+  notFoundError,
+  ownsStack,
+  type UserSpec,
+} from "../../model/user.ts";
 import type { Volume } from "../../model/volume.ts";
+import { getVolumeOwner } from "../../model/volume-owner.ts";
 import type { View } from "../../store/types.ts";
 
 export function restrictNodeObjects(
@@ -53,13 +61,11 @@ function isOwnContainer(user: UserSpec, view: View, labels: Labels): boolean {
 }
 
 function restrictVolumes(volumes: VolumeBackend, user: UserSpec, view: () => View): VolumeBackend {
-  const isVisible = ({ name, labels }: Volume) =>
-    ownsLabels(user, labels) || isShared(user, "volume", name);
+  const isOwn = (volume: Volume) => ownsStack(user, getVolumeOwner(volume));
+  const isVisible = (volume: Volume) => isOwn(volume) || isShared(user, "volume", volume.name);
   // The options of a network file system can contain a password.
   const present = (volume: Volume) =>
-    hasRole(user, "operator") && ownsLabels(user, volume.labels)
-      ? volume
-      : { ...volume, options: {} };
+    hasRole(user, "operator") && isOwn(volume) ? volume : { ...volume, options: {} };
   const find = (name: string) =>
     volumes.get(name).catch((error: unknown) => {
       if (error instanceof ShoalError && error.code === "not-found") return null;
@@ -84,7 +90,7 @@ function restrictVolumes(volumes: VolumeBackend, user: UserSpec, view: () => Vie
     },
     async remove(name, force) {
       if (force && (await find(name)) === null) return;
-      requireOwnObject(user, "remove", "volume", await get(name));
+      checkVolumeRemoval(user, getVolumeOwner(await get(name)));
       await volumes.remove(name, force);
     },
   };

@@ -35,6 +35,7 @@ import { createServiceBackend } from "./services.ts";
 import { createStackBackend } from "./stacks.ts";
 import { createStoreAccess, type RequestHooks } from "./store-access.ts";
 import { createVolumeBackupBackend } from "./volume-backups.ts";
+import { createVolumeDataBackend } from "./volume-data.ts";
 
 /**
  * How long `node rm` waits for a demotion in progress before it reports that the node is still a
@@ -192,7 +193,10 @@ export function createClusterBackend(
     services,
     placement,
     stacks: createStackBackend({ store, clock, random, localNetworks, networks }, swarm),
-    managedVolumes: createManagedVolumeBackend({ clock, random, change, read }),
+    managedVolumes: {
+      ...createManagedVolumeBackend({ clock, random, change, read }),
+      ...createVolumeDataBackend({ swarm, store, random }),
+    },
     volumeBackups: createVolumeBackupBackend({ swarm, clock, random, change, view }),
     tasks,
     networks,

@@ -6,8 +6,8 @@ import type {
 } from "../../backend/managed-volumes.ts";
 import { present } from "../../lib/assert.ts";
 import { mapInSteps, type Steps } from "../../lib/steps.ts";
+import { getVolumeStack } from "../../manager/access/visibility.ts";
 import {
-  adoptVolume,
   cancelTransfer,
   forgetVolume,
   moveVolume,
@@ -15,7 +15,7 @@ import {
   type VolumeChange,
 } from "../../manager/control/volumes.ts";
 import { nodeName, requireVolume, serviceVolumes } from "../../manager/volumes/lookup.ts";
-import { displayState, volumeNotice } from "../../manager/volumes/status.ts";
+import { displayState, listKeptCopies, volumeNotice } from "../../manager/volumes/status.ts";
 import { involvedNodeIds, type ManagedVolume } from "../../model/managed-volume.ts";
 import type { View } from "../../store/types.ts";
 import type { PlacementBackendOptions } from "./placement.ts";
@@ -25,7 +25,7 @@ export function createManagedVolumeBackend({
   random,
   change,
   read,
-}: PlacementBackendOptions): ManagedVolumeBackend {
+}: PlacementBackendOptions): Omit<ManagedVolumeBackend, "adopt" | "adoptCopy" | "remove"> {
   return {
     list: () => read((view) => describeVolumes([...view.table("volumes").all()], view)),
     async get(name) {
@@ -42,11 +42,8 @@ export function createManagedVolumeBackend({
     async cancel(name) {
       await change(name, (view) => cancelTransfer(view, name, clock.now()));
     },
-    async adopt(name, node) {
-      await change(name, (view) => adoptVolume(view, name, node, random));
-    },
-    async forget(name) {
-      await change(name, (view) => forgetVolume(view, name, random));
+    async forget(name, isForced) {
+      await change(name, (view) => forgetVolume(view, name, random, isForced));
     },
   };
 }
@@ -80,6 +77,8 @@ function* describeVolumes(
       state: displayState(volume, view),
       notice: volumeNotice(volume, view),
       services: (servicesByVolume.get(volume.name) ?? []).sort(),
+      stack: getVolumeStack(view, volume) ?? "",
+      keptCopies: listKeptCopies(volume, view),
       nodeNames: new Map(nodeIds.map((id) => [id, nodeName(view, id)])),
     };
   });

@@ -18,6 +18,7 @@ import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { assessServices } from "../../manager/health/service-health.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
+import { writerWarnings } from "../../manager/volumes/writer-warnings.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import type { ServiceSpec } from "../../model/service.ts";
@@ -126,5 +127,9 @@ function buildExplanation(view: View, task: Task, now: InstantMs): TaskExplanati
 
 function collectWarnings(view: View, spec: ServiceSpec): string[] {
   const constraints = parseConstraints(spec.task.placement?.constraints ?? []);
-  return [...serviceLabelWarnings(view, spec), ...constraintWarnings(constraints)];
+  return [
+    ...serviceLabelWarnings(view, spec),
+    ...constraintWarnings(constraints),
+    ...writerWarnings(spec, view),
+  ];
 }

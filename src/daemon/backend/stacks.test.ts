@@ -160,7 +160,10 @@ describe("a plan", () => {
     ],
     [
       onNode("n1", "other"),
-      ["the data of volume st_data is left behind on node n1, where no task will use it"],
+      [
+        "at /d, the new tasks get the new, empty volume st_other instead of the data of volume st_data",
+        "the data of volume st_data is left behind on node n1, where no task will use it",
+      ],
     ],
     [web("user: b, volumes: ['data:/d']", "volumes: {data: {}}"), []],
   ])("reports data that is left behind: %j", async (file, expected) => {

@@ -84,6 +84,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "tasks":
       return dataLeftEvent(change.before, change.after);
     case "volumes":
+    case "nodeVolumes":
     case "users":
     case "quotas":
     case "serviceRevisions":

@@ -208,9 +208,10 @@ function withEffectivePropagation(mount: MountPoint): Mount {
  */
 async function prepareMounts(
   { host, volumes }: Pick<CreateContext, "host" | "volumes">,
-  container: Pick<Container, "id" | "host" | "mounts">,
+  container: Pick<Container, "id" | "host" | "mounts" | "volumeUse">,
   layers: readonly string[],
 ): Promise<readonly MountPoint[]> {
+  volumes.admission.admit(container);
   const preparedMounts: MountPoint[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {

@@ -7,7 +7,7 @@ import type { ImageStore } from "../../image/format/image-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { signalName } from "../../lib/signals.ts";
-import type { Container } from "../../model/container.ts";
+import type { Container, TaskVolumeUse } from "../../model/container.ts";
 import type { Image } from "../../model/image.ts";
 import { parseLogOptions } from "../../model/log-options.ts";
 import type { PublishedPort } from "../../model/port.ts";
@@ -52,6 +52,7 @@ export interface ContainerRequest {
   readonly ports: readonly PublishedPort[];
   /** The node's devices that are assigned to the container, if any. */
   readonly devices?: TaskDevices;
+  readonly volumeUse?: TaskVolumeUse;
 }
 
 /** The engine's dependencies and settings that are needed to process a request. */
@@ -207,6 +208,7 @@ export function buildContainerRecord(
     hostNetwork: request.hostNetwork,
     ports: request.ports,
     ...(request.devices !== undefined && { devices: request.devices }),
+    ...(request.volumeUse !== undefined && { volumeUse: request.volumeUse }),
   };
 }
 

@@ -143,6 +143,7 @@ export class EngineFixture {
       read: async (name) => volumes.get(name) ?? null,
       getMountpoint: (name) => `/volumes/${name}`,
       save: async (volume) => void volumes.set(volume.name, volume),
+      updateRecord: async (volume) => void volumes.set(volume.name, volume),
       remove: async ({ name }) => void volumes.delete(name),
       mount: async () => {},
       unmount: async () => {},

@@ -31,6 +31,8 @@ export interface VolumeStore {
   getMountpoint(name: string): string;
   /** Creates the directory if it is missing, and writes the record durably. */
   save(volume: Volume): Promise<void>;
+  /** Writes the record of an existing volume. It never creates the directory for the content. */
+  updateRecord(volume: Volume): Promise<void>;
   /**
    * Removes the volume and its content. Throws "conflict" and removes nothing if the operator has
    * mounted a file system inside it.

@@ -7,6 +7,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
+import { getStack } from "../../model/user.ts";
 import {
   anonymousLabel,
   requireLocalDriver,
@@ -19,6 +20,7 @@ import {
 import { validateManagedVolume } from "../../model/volume-declarations.ts";
 import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
+import { VolumeAdmission } from "./admission.ts";
 import { PluginVolumes, type PluginVolumesOptions } from "./plugin-volumes.ts";
 import type { PopulateRequest, VolumeStore } from "./volume-store.ts";
 
@@ -28,7 +30,8 @@ import type { PopulateRequest, VolumeStore } from "./volume-store.ts";
  */
 type Holder = string | symbol;
 
-type VolumeListener = (action: "create" | "remove", volume: Volume) => void;
+/** `change` means that an operation of `withLock` has added a volume or renamed it away. */
+type VolumeListener = (action: "create" | "remove" | "change", volume: Volume) => void;
 
 export interface VolumesOptions {
   readonly store: VolumeStore;
@@ -46,6 +49,7 @@ export class Volumes {
   foreignPaths: readonly string[] = [];
   /** The volumes of plugins. `list`, `get`, `prune` and `diskUsage` cover only local volumes. */
   readonly plugins: PluginVolumes | undefined;
+  readonly admission: VolumeAdmission;
   readonly #options: VolumesOptions;
   readonly #volumes = new Map<string, Volume>();
   /**
@@ -59,6 +63,11 @@ export class Volumes {
 
   constructor(options: VolumesOptions) {
     this.#options = options;
+    this.admission = new VolumeAdmission({
+      containers: options.containers,
+      findVolume: (name) =>
+        this.#volumes.get(name) ?? this.plugins?.catalog.getRecord(name)?.volume,
+    });
     this.plugins =
       options.plugins &&
       new PluginVolumes({
@@ -79,6 +88,7 @@ export class Volumes {
       this.#volumes.set(volume.name, { ...volume, containerId });
     }
     this.foreignPaths = foreign;
+    this.admission.open();
     await this.plugins?.open();
   }
 
@@ -137,6 +147,7 @@ export class Volumes {
         throw failure("conflict", `remove ${name}: volume is in use - [${ids}]`);
       }
       refuseIfSealed(volume);
+      if (!force) refuseIfKept(volume);
       await this.#delete(volume);
     });
   }
@@ -157,8 +168,12 @@ export class Volumes {
   ): Promise<T> {
     const reload = async () => {
       const volume = await this.#options.store.read(name);
+      const known = this.#volumes.get(name);
       if (volume === null) this.#volumes.delete(name);
       else this.#volumes.set(name, volume);
+      const changed = volume === null ? known : known === undefined ? volume : undefined;
+      if (changed !== undefined)
+        for (const listener of this.#listeners) listener("change", changed);
     };
     return this.#volumeLocks.run(name, async () => {
       this.plugins?.requireUnusedName(name);
@@ -193,7 +208,7 @@ export class Volumes {
         const volume = this.#volumes.get(name);
         if (volume === undefined || this.#containersUsing(name).length > 0) return;
         // A managed volume may be unused only because its service is stopped or is about to start.
-        if (typeof volume.copyId === "string") return;
+        if (typeof volume.copyId === "string" || volume.keptFrom !== undefined) return;
         const size = await this.#options.store.diskUsage(volume);
         try {
           await this.#delete(volume);
@@ -243,7 +258,7 @@ export class Volumes {
    * created and populated here.
    */
   async attach(
-    container: Pick<Container, "id" | "host">,
+    container: Pick<Container, "id" | "host" | "volumeUse">,
     mount: MountPoint,
     layers: readonly string[],
   ): Promise<string> {
@@ -252,7 +267,11 @@ export class Volumes {
     }
     const name = mount.source ?? "";
     const path = await this.#volumeLocks.run(name, async () => {
-      const volume = await this.#getOrCreateForMount(container.id, mount);
+      const volume = await this.#getOrCreateForMount(
+        container.id,
+        mount,
+        container.volumeUse?.stack,
+      );
       this.#getHolders(name).add(container.id);
       const copyMode = container.host === undefined ? "empty" : "interrupted";
       return await this.#mountAndPopulate(volume, mount, layers, copyMode);
@@ -299,6 +318,7 @@ export class Volumes {
    * unless it is still in use.
    */
   async releaseAfterExit(container: Container): Promise<void> {
+    this.admission.release(container.id);
     await this.plugins?.releaseAfterExit(container);
     await this.#forEachVolume(container, async (volume) => {
       this.#publish("unmount", volume.name, { container: container.id });
@@ -311,6 +331,7 @@ export class Volumes {
    * removed unless `keepsAnonymous` is set.
    */
   async detach(container: Container, keepsAnonymous: boolean): Promise<void> {
+    this.admission.release(container.id);
     await this.plugins?.detach(container, keepsAnonymous);
     await this.#forEachVolume(container, async (volume) => {
       const { name } = volume;
@@ -329,7 +350,11 @@ export class Volumes {
     });
   }
 
-  async #getOrCreateForMount(containerId: string, mount: MountPoint): Promise<Volume> {
+  async #getOrCreateForMount(
+    containerId: string,
+    mount: MountPoint,
+    taskStack: string | null = null,
+  ): Promise<Volume> {
     const { driver, spec } = volumeSpecForMount(mount.source ?? "", mount.volume);
     requireLocalDriver(driver, spec.name);
     refuseIfSealed(this.#volumes.get(spec.name));
@@ -338,7 +363,13 @@ export class Volumes {
       validateManagedVolume(spec.labels, driver, spec.options);
     }
     const labels = mount.isAnonymous ? { ...spec.labels, [anonymousLabel]: "" } : spec.labels;
-    return await this.#getOrCreate({ ...spec, labels }, mount.isAnonymous ? containerId : null);
+    // A task that only borrows a name, such as a backup agent, does not become the owner.
+    const isOwner = taskStack !== null && spec.name.startsWith(`${taskStack}_`);
+    const owner = isOwner && getStack(labels) === undefined && { stack: taskStack };
+    return await this.#getOrCreate(
+      { ...spec, labels, ...owner },
+      mount.isAnonymous ? containerId : null,
+    );
   }
 
   /** Mounts and populates a volume, and returns the path inside it that the mount refers to. */
@@ -409,7 +440,10 @@ export class Volumes {
     }
   }
 
-  async #getOrCreate(spec: VolumeSpec, containerId: string | null): Promise<Volume> {
+  async #getOrCreate(
+    spec: VolumeSpec & Pick<Volume, "stack">,
+    containerId: string | null,
+  ): Promise<Volume> {
     const existing = this.#volumes.get(spec.name);
     if (existing !== undefined) return existing;
     this.plugins?.requireUnusedName(spec.name);
@@ -459,5 +493,13 @@ function refuseIfSealed(volume: Volume | undefined): void {
   throw failure(
     "conflict",
     `volume ${volume.name} cannot be used here, because it is being moved or has been replaced; "shoal volume ls" shows its node`,
+  );
+}
+
+function refuseIfKept({ name, keptFrom }: Volume): void {
+  if (keptFrom === undefined) return;
+  throw failure(
+    "conflict",
+    `remove ${name}: it is the former data of volume ${keptFrom.name}, and may have writes that no other copy has; to delete them, run "docker volume rm --force ${name}"`,
   );
 }

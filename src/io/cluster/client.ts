@@ -33,6 +33,7 @@ import {
   type ToAgent,
   type ToManager,
 } from "../../wire/session.ts";
+import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
 import { raftSocketOptions } from "../raft-transport/raft-transport.ts";
 import { identityFromSubject, rootDigest } from "./certificates.ts";
 import { engineProtocol, type TlsIdentity } from "./listener.ts";
@@ -42,6 +43,8 @@ import { createWebSocketChannel } from "./ws-channel.ts";
 const keepAliveMs = 5_000;
 /** It is longer than the time that a node gives restic for listing snapshots. */
 const snapshotsTimeoutMs = 60_000;
+/** Deleting millions of files takes minutes. */
+const volumeRemovalTimeoutMs = 10 * 60_000;
 
 /**
  * Keeps blob connections open. A node that is waiting for a blob polls several peers each second,
@@ -208,15 +211,32 @@ export async function requestSnapshots(
   request: SnapshotsRequest,
   operation: string,
 ): Promise<readonly BackupSnapshot[]> {
-  const options = {
-    ...clientOptions(identity, null),
-    ...splitAddress(address),
-    checkServerIdentity: requireNodeCertificate(nodeId),
-    path: clusterPaths.snapshots,
-    method: "POST",
-    timeout: snapshotsTimeoutMs,
-  };
+  const options = postToNode(address, identity, nodeId, clusterPaths.snapshots, snapshotsTimeoutMs);
   return (await requestJson(options, request, operation)) as readonly BackupSnapshot[];
+}
+
+/** Asks node `nodeId` to probe or remove one of its volumes. */
+export async function requestVolume(
+  address: string,
+  identity: TlsIdentity,
+  nodeId: string,
+  request: VolumeRequest,
+  operation: string,
+): Promise<VolumeProbe> {
+  const timeoutMs = request.operation === "remove" ? volumeRemovalTimeoutMs : requestTimeoutMs;
+  const options = postToNode(address, identity, nodeId, clusterPaths.volumes, timeoutMs);
+  return (await requestJson(options, request, operation)) as VolumeProbe;
+}
+
+function postToNode(
+  address: string,
+  identity: TlsIdentity,
+  nodeId: string,
+  path: string,
+  timeout: number,
+) {
+  const peer = { ...splitAddress(address), checkServerIdentity: requireNodeCertificate(nodeId) };
+  return { ...clientOptions(identity, null), ...peer, path, method: "POST", timeout };
 }
 
 /** Opens a session with the manager at `address`. `timeoutFactor` scales the handshake timeout. */

@@ -95,6 +95,7 @@ beforeAll(async () => {
       networkCheck: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
       snapshots: async () => [],
+      volumes: async () => ({}),
       engine: () => {},
       relay: (socket) => socket.close(),
       nodeRights: async () => ({}),

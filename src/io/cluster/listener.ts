@@ -51,6 +51,8 @@ export interface ClusterHandlers {
   networkCheck(body: unknown): Promise<unknown>;
   /** Lists the snapshots in a backup repository on behalf of a manager. */
   snapshots(body: unknown): Promise<unknown>;
+  /** Probes or removes one of this node's volumes on behalf of a manager. */
+  volumes(body: unknown): Promise<unknown>;
   /** Accepts the session of a node's agent. */
   session(socket: WebSocket, peer: Identity, address: string): void;
   /** Accepts the connection over which a follower relays its nodes' sessions. */
@@ -97,6 +99,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.registryLogins]: "node",
   [clusterPaths.networkCheck]: "manager",
   [clusterPaths.snapshots]: "manager",
+  [clusterPaths.volumes]: "manager",
   [clusterPaths.session]: "node",
   [clusterPaths.raft]: "raft",
   [clusterPaths.relay]: "manager",
@@ -329,6 +332,9 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.snapshots) {
       return reply(response, 200, await handlers.snapshots(await readBody(request)));
+    }
+    if (path === clusterPaths.volumes) {
+      return reply(response, 200, await handlers.volumes(await readBody(request)));
     }
     if (path === clusterPaths.logs) return await this.#writeLogs(response, query);
     throw failure(

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import type { VolumeStore } from "../../engine/volumes/volume-store.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { completeKeptCopy } from "../../model/kept-copy.ts";
 import { isVolumeName, type Volume } from "../../model/volume.ts";
 import { readJson } from "../files/atomic-files.ts";
 import { directorySize } from "../files/bytes-below.ts";
@@ -53,7 +54,9 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
         "containerId"
       >;
       const seal = entries.includes(sealName) && { isSealed: true };
-      return { containerId: null, ...record, ...location, ...seal };
+      const volume = { containerId: null, ...record, ...location, ...seal };
+      if (record.copyId !== null) return volume;
+      return completeKeptCopy(volume, Math.floor((await stat(directory)).mtimeMs) as InstantMs);
     }
     if (!entries.includes("_data") || entries.includes(removalName)) return null;
     return await readVolumeWithoutRecord(directory, location);
@@ -108,6 +111,8 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
         throw error;
       }
     },
+    updateRecord: (volume) =>
+      writeChecked(join(root, volume.name, recordName), { ...volume, isSealed: undefined }),
     async remove(volume) {
       const directory = join(root, volume.name);
       await mounts.unmount(volume);

@@ -189,6 +189,7 @@ async function open(
       networkCheck: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
       snapshots: async () => [],
+      volumes: async () => ({}),
       engine: () => {},
       relay: () => {},
       nodeRights: async () => ({}),

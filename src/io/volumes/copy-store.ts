@@ -8,9 +8,10 @@ import { join } from "node:path";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Volume } from "../../model/volume.ts";
-import { copiesDirectoryName } from "../containers/volume-store.ts";
+import type { VolumeProbe } from "../../wire/volumes.ts";
+import { copiesDirectoryName, sealName } from "../containers/volume-store.ts";
 import { setMarker, syncDirectory } from "../files/atomic-files.ts";
-import { writeChecked } from "../files/checked-json.ts";
+import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { listDirectory, pathExists } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";
 
@@ -74,6 +75,22 @@ export class CopyStore {
     return pathExists(join(this.directory(copyId), copyFiles.complete));
   }
 
+  /** Returns the newest complete copy of the volume `name`. */
+  async findNewest(name: string): Promise<VolumeProbe["spare"]> {
+    let newest: VolumeProbe["spare"];
+    for (const copyId of await this.list()) {
+      if (!(await this.isComplete(copyId))) continue;
+      const path = (file: string) => join(this.directory(copyId), file);
+      const record = (await readChecked(path("volume.json")).catch(() => null)) as Volume | null;
+      if (record?.name !== name) continue;
+      // The source of a move was written until it was sealed.
+      const seal = await stat(path(sealName)).catch(() => null);
+      const takenAt = Math.floor(seal?.mtimeMs ?? record.createdAt) as InstantMs;
+      if (takenAt > (newest?.takenAt ?? 0)) newest = { copyId, takenAt };
+    }
+    return newest;
+  }
+
   /** Makes a complete copy the volume `name`, whose directory must not exist. */
   async activate(copyId: string, name: string): Promise<void> {
     await rename(this.directory(copyId), join(this.#volumesDirectory, name));
@@ -106,10 +123,15 @@ export class CopyStore {
       const { mtimeMs: unassignedAt } = await stat(marker);
       if (unassignedAt === 0) await utimes(marker, new Date(now), new Date(now));
       if (now - (unassignedAt || now) < copyRetentionMs) return false;
-      await setMarker(marker, false);
     }
-    await removeTree(directory);
+    await this.remove(copyId);
     return true;
+  }
+
+  async remove(copyId: string): Promise<void> {
+    const directory = this.directory(copyId);
+    if (await this.isComplete(copyId)) await setMarker(join(directory, copyFiles.complete), false);
+    await removeTree(directory);
   }
 }
 

@@ -1,19 +1,32 @@
-/** Marks, seals and replaces the engine's volumes on behalf of the managers. It never deletes data. */
-import { lstat, opendir, rename, rmdir, stat } from "node:fs/promises";
-import { dirname, join } from "node:path";
+/** Marks, seals and replaces the engine's volumes on behalf of the managers. It never deletes their data. */
+import { rename, rmdir } from "node:fs/promises";
+import { dirname } from "node:path";
 import type { VolumeStore } from "../../engine/volumes/volume-store.ts";
 import type { Volumes } from "../../engine/volumes/volumes.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { failure, type ShoalError } from "../../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container } from "../../model/container.ts";
+import { asKeptCopy, keptCopyName } from "../../model/kept-copy.ts";
 import { isVolumeName, type Volume } from "../../model/volume.ts";
-import type { HolderAssignment, OldAssignment, ProbeResult } from "../../wire/volumes.ts";
-import { sealName } from "../containers/volume-store.ts";
-import { setMarker, syncDirectory } from "../files/atomic-files.ts";
-import { mountsBelow } from "../files/mount.ts";
-import { pathExists } from "../files/own-files.ts";
+import { isManagedLabel } from "../../model/volume-declarations.ts";
+import { findOwnerConflict, getVolumeOwner } from "../../model/volume-owner.ts";
+import type { HolderAssignment, OldAssignment, VolumeProbe } from "../../wire/volumes.ts";
+import { syncDirectory } from "../files/atomic-files.ts";
 import type { CopyStore } from "./copy-store.ts";
+import {
+  hasVanished,
+  isEmpty,
+  isMarked,
+  isPlainDirectory,
+  otherVolumeText,
+  problem,
+  refuseIfLinked,
+  refuseIfMountedInside,
+  refuseIfUsed,
+  requireData,
+  setSealed,
+} from "./volume-directory.ts";
 
 export interface LocalVolumesOptions {
   readonly volumes: Volumes;
@@ -30,49 +43,39 @@ export class LocalVolumes {
     this.#options = options;
   }
 
-  probe(name: string): Promise<ProbeResult> {
+  probe(name: string): Promise<VolumeProbe> {
     return this.#withVolume(name, async (volume, users) => {
-      if (volume === undefined) return "none";
-      if (users.length > 0) return "in-use";
-      return (await isEmpty(volume)) ? "empty" : "data";
+      const spare = await this.#options.copies.findNewest(name);
+      if (volume === undefined || (await hasVanished(volume))) return { result: "none", spare };
+      return {
+        result: users.length > 0 ? "in-use" : (await isEmpty(volume)) ? "empty" : "data",
+        copyId: volume.copyId ?? undefined,
+        history: volume.history,
+        stack: getVolumeOwner(volume),
+        standaloneUser: users.find(({ host }) => host !== undefined)?.name,
+        spare,
+      };
     });
   }
 
-  hold(assignment: HolderAssignment): Promise<void> {
-    const { name, copyId, state, isSealed } = assignment;
-    const { store, copies, clock } = this.#options;
-    const create = () => {
-      const mountpoint = store.getMountpoint(name);
-      const created = { createdAt: clock.now(), mountpoint, containerId: null, copyId };
-      return store.save({ name, labels: assignment.labels, options: {}, ...created });
-    };
-    return this.#withVolume(name, async (volume, users) => {
-      if (volume?.copyId === copyId) {
-        await requireData(volume);
-        await setSealed(volume, isSealed);
-        return await copies.finishActivation(name);
-      }
-      if (state === "activating") {
-        if (!(await copies.isComplete(copyId))) throw problem("the new copy has vanished");
-        if (volume !== undefined) await this.#clearName(volume, users);
-        await copies.activate(copyId, name);
-        return await copies.finishActivation(name);
-      }
-      if (volume === undefined) {
-        if (state !== "creating") throw problem(`${store.getMountpoint(name)} does not exist`);
-        return await create();
-      }
-      if (state !== "creating" && state !== "adopting") throw problem(otherVolumeText(name));
-      if (!isPlainDirectory(volume)) throw problem("it has mount options or a volume driver");
+  /** Returns the lineage that is stored with the data. */
+  hold(assignment: HolderAssignment): Promise<string | undefined> {
+    const { name, copyId, isSealed } = assignment;
+    const { store, copies } = this.#options;
+    return this.#withVolume(name, async (found, users) => {
+      const volume =
+        found?.copyId === copyId ? found : await this.#obtain(assignment, found, users);
       await requireData(volume);
-      // The managers have given up this copy, so it must not come back as the new, empty volume.
-      const isLeftOver = assignment.startsEmpty === true && !(await isEmpty(volume));
-      if (state === "creating" && (isMarked(volume) || isLeftOver)) {
-        await this.#clearName(volume, users);
-        return await create();
-      }
-      await store.save({ ...volume, containerId: null, copyId });
       await setSealed(volume, isSealed);
+      await copies.finishActivation(name);
+      const record = withAssignment(volume, assignment);
+      if (JSON.stringify(record) !== JSON.stringify(volume)) {
+        // Tasks must start on a full disk too, so only the copy ID cannot wait for the next check.
+        await store.updateRecord(record).catch((error: unknown) => {
+          if (volume.copyId !== copyId) throw error;
+        });
+      }
+      return record.history?.lineage;
     });
   }
 
@@ -126,7 +129,11 @@ export class LocalVolumes {
   setAside({ name, copyId, action }: OldAssignment): Promise<void> {
     const { copies, log } = this.#options;
     return this.#withVolume(name, async (volume, users) => {
-      if (volume?.copyId !== copyId) return;
+      if (action === "remove") return await copies.remove(copyId);
+      if (volume?.copyId !== copyId) {
+        if (action !== "rename" || !(await copies.isComplete(copyId))) return;
+        return await this.#keep(name, copyId, (keptName) => copies.activate(copyId, keptName));
+      }
       await setSealed(volume, true);
       if (action === "seal") return;
       if (action === "rename") return await this.#clearName(volume, users);
@@ -140,37 +147,103 @@ export class LocalVolumes {
 
   /** Makes a volume an ordinary one, unless its copy is assigned. */
   release(name: string, isAssigned: (copyId: string) => boolean): Promise<void> {
-    return this.#withVolume(name, async (volume) => {
+    const { store } = this.#options;
+    return this.#withVolume(name, async (volume, users) => {
       if (volume === undefined || !isMarked(volume) || isAssigned(volume.copyId ?? "")) return;
-      // Saving the record would create an empty directory.
-      if (!(await pathExists(volume.mountpoint))) return;
+      if (users.length === 0 && (await hasVanished(volume))) return await store.remove(volume);
       await setSealed(volume, false);
-      await this.#options.store.save({ ...volume, copyId: null });
+      await store.updateRecord({ ...volume, copyId: null });
     });
   }
 
-  /** Frees the name of a volume. Its data, if it has any, stays in a volume with another name. */
+  /** Creates, adopts or activates the assigned copy. `volume` is what now has its name. */
+  async #obtain(
+    { name, copyId, state, labels, startsEmpty }: HolderAssignment,
+    volume: Volume | undefined,
+    users: readonly Container[],
+  ): Promise<Volume> {
+    const { store, clock } = this.#options;
+    const mountpoint = store.getMountpoint(name);
+    if (state === "activating") {
+      const takeName = await this.#findIncoming(copyId);
+      if (volume !== undefined) await this.#clearName(volume, users);
+      await takeName(name);
+      return await this.#read(name);
+    }
+    if (volume === undefined && state !== "creating") throw problem(`${mountpoint} does not exist`);
+    if (volume !== undefined) {
+      if (state !== "creating" && state !== "adopting") throw problem(otherVolumeText(name));
+      if (!isPlainDirectory(volume)) throw problem("it has mount options or a volume driver");
+      const conflict = findOwnerConflict(labels, volume);
+      if (conflict !== null && !(await isEmpty(volume))) throw problem(conflict);
+      if (state === "adopting") return volume;
+      // The managers have given up this copy, so it must not come back as the new, empty volume.
+      const isLeftOver = isMarked(volume) || (startsEmpty === true && !(await isEmpty(volume)));
+      if (!isLeftOver && !(await hasVanished(volume))) return volume;
+      await this.#clearName(volume, users);
+    }
+    const createdAt = clock.now();
+    const created = { name, labels, options: {}, createdAt, mountpoint, containerId: null, copyId };
+    await store.save(created);
+    return created;
+  }
+
+  /** Returns a function that renames a received copy, or a kept copy that becomes valid again. */
+  async #findIncoming(copyId: string): Promise<(name: string) => Promise<void>> {
+    const { volumes, copies } = this.#options;
+    if (await copies.isComplete(copyId)) return (name) => copies.activate(copyId, name);
+    const kept = volumes.list().find((volume) => volume.copyId === copyId);
+    if (kept === undefined) throw problem("the new copy has vanished");
+    return (name) =>
+      this.#withVolume(kept.name, async (_volume, users) => {
+        refuseIfUsed(users);
+        await this.#rename(kept.name, name);
+      });
+  }
+
+  /** Frees the name of a volume. Its data, if it has any, becomes a kept copy. */
   async #clearName(volume: Volume, users: readonly Container[]): Promise<void> {
-    const { store, log } = this.#options;
+    const { store, clock } = this.#options;
     refuseIfUsed(users);
     if (!isPlainDirectory(volume)) throw problem(otherVolumeText(volume.name));
-    await refuseIfLinked(volume);
+    await refuseIfMountedInside(volume);
     const hasData = await rmdir(volume.mountpoint).then(
       () => false,
       (error: NodeJS.ErrnoException) => error.code !== "ENOENT",
     );
     if (!hasData) return await store.remove(volume);
-    const suffix = (volume.copyId ?? this.#options.clock.now().toString(36)).slice(0, 8);
-    const name = `${volume.name.slice(0, 230)}-replaced-${suffix}`;
-    const directory = dirname(volume.mountpoint);
-    await this.#withVolume(name, async () => {
-      await rename(directory, join(dirname(directory), name));
-      await syncDirectory(dirname(directory));
-      const location = { name, mountpoint: store.getMountpoint(name) };
-      await setSealed({ ...volume, ...location }, false);
-      await store.save({ ...volume, ...location, labels: {}, copyId: null });
+    const copyId = volume.copyId ?? clock.now().toString(36);
+    await this.#keep(volume.name, copyId, (keptName) => this.#rename(volume.name, keptName));
+  }
+
+  /** Makes a kept copy of the volume `name`. `takeName` moves its directory into place. */
+  async #keep(
+    name: string,
+    copyId: string,
+    takeName: (keptName: string) => Promise<void>,
+  ): Promise<void> {
+    const { store, copies, clock, log } = this.#options;
+    const keptName = keptCopyName(name, copyId);
+    await this.#withVolume(keptName, async () => {
+      await takeName(keptName);
+      const volume = await this.#read(keptName);
+      await copies.finishActivation(keptName);
+      await setSealed(volume, false);
+      await store.updateRecord(asKeptCopy(volume, name, clock.now()));
     });
-    log.warn({ volume: volume.name, keptAs: name }, "a replaced copy of a volume was renamed");
+    log.warn({ volume: name, keptAs: keptName }, "a replaced copy of a volume was renamed");
+  }
+
+  async #rename(from: string, to: string): Promise<void> {
+    const directory = (name: string) => dirname(this.#options.store.getMountpoint(name));
+    await rename(directory(from), directory(to));
+    await syncDirectory(dirname(directory(to)));
+  }
+
+  async #read(name: string): Promise<Volume> {
+    const volume = await this.#options.store.read(name);
+    if (volume === null) throw problem(`the directory of volume ${name} has no record`);
+    return volume;
   }
 
   async #requireCopy(volume: Volume | undefined, name: string, copyId: string): Promise<Volume> {
@@ -190,56 +263,22 @@ export class LocalVolumes {
   }
 }
 
-/** Returns true if the volume is, or was, the valid copy of a managed volume. */
-export function isMarked({ copyId }: Volume): boolean {
-  return typeof copyId === "string";
-}
-
-export function isPlainDirectory(volume: Volume): boolean {
-  return Object.keys(volume.options).length === 0;
-}
-
-async function setSealed(volume: Volume, isSealed: boolean): Promise<void> {
-  if ((volume.isSealed === true) === isSealed) return;
-  await setMarker(join(dirname(volume.mountpoint), sealName), isSealed);
-}
-
-async function requireData({ mountpoint }: Volume): Promise<void> {
-  const stats = await stat(mountpoint).catch(() => null);
-  if (stats?.isDirectory() !== true) throw problem(`${mountpoint} does not exist`);
-}
-
-async function isEmpty(volume: Volume): Promise<boolean> {
-  if (!isPlainDirectory(volume)) return false;
-  if (!(await pathExists(volume.mountpoint))) return true;
-  const directory = await opendir(volume.mountpoint);
-  try {
-    return (await directory.read()) === null;
-  } finally {
-    await directory.close();
-  }
-}
-
-function refuseIfUsed(users: readonly Container[]): void {
-  const [container] = users;
-  if (container === undefined) return;
-  throw problem(`container ${container.name} uses the volume; stop that container`);
-}
-
-/** Rejects a volume whose data an operator has put elsewhere, because it cannot be renamed or copied as a whole. */
-async function refuseIfLinked({ mountpoint }: Volume): Promise<void> {
-  const [mount] = await mountsBelow(dirname(mountpoint), { followsLink: false });
-  if (mount !== undefined) throw problem(`a file system is mounted at ${mount.point}`);
-  for (const path of [dirname(mountpoint), mountpoint]) {
-    const stats = await lstat(path).catch(() => null);
-    if (stats?.isSymbolicLink() === true) throw problem(`${path} is a symbolic link`);
-  }
-}
-
-function otherVolumeText(name: string): string {
-  return `the volume ${name} on this node is not the copy that the managers recorded`;
-}
-
-function problem(text: string): ShoalError {
-  return failure("failed-precondition", text);
+/** Returns the record with what the managers know about the volume. */
+function withAssignment(volume: Volume, assignment: HolderAssignment): Volume {
+  const { name, copyId, state, history } = assignment;
+  const labels = Object.fromEntries([
+    ...Object.entries(volume.labels).filter(([key]) => !isManagedLabel(key)),
+    ...Object.entries(assignment.labels).filter(([key]) => isManagedLabel(key)),
+  ]);
+  const stored = state === "adopting" ? volume.history?.lineage : undefined;
+  return {
+    ...volume,
+    labels,
+    containerId: null,
+    copyId,
+    stack: assignment.stack ?? volume.stack,
+    history:
+      history === undefined ? volume.history : { ...history, lineage: stored ?? history.lineage },
+    keptFrom: volume.keptFrom?.name === name ? undefined : volume.keptFrom,
+  };
 }

@@ -9,14 +9,13 @@ import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { TransferProgress } from "../../model/managed-volume.ts";
-import { hasManagedLabel } from "../../model/volume-declarations.ts";
 import type {
   CopySource,
   HolderAssignment,
   OldAssignment,
-  ProbeResult,
   StandbyAssignment,
   TargetAssignment,
+  VolumeProbe,
 } from "../../wire/volumes.ts";
 import type { BackupHost } from "../../worker/backup/backup-jobs.ts";
 import type { VolumeHost, VolumeInventory } from "../../worker/volumes/volume-host.ts";
@@ -27,7 +26,9 @@ import { diskUsage } from "./child-process.ts";
 import { type CopySession, checkSpace, copyPass, frozenPass } from "./copy-client.ts";
 import { type CopyServerOptions, serveCopy } from "./copy-server.ts";
 import { CopyStore } from "./copy-store.ts";
-import { isMarked, isPlainDirectory, LocalVolumes } from "./local-volumes.ts";
+import { describeVolumes, isListed } from "./inventory.ts";
+import { LocalVolumes } from "./local-volumes.ts";
+import { isMarked } from "./volume-directory.ts";
 
 /** The maximum number of passes while the tasks are running. */
 const livePassesMax = 3;
@@ -81,26 +82,21 @@ export class DiskVolumeHost implements VolumeHost {
 
   async inventory(): Promise<VolumeInventory> {
     const volumes = this.#options.engine.volumes.list();
-    return {
-      hasCopies: volumes.some(isMarked) || (await this.#copies.list()).length > 0,
-      unregistered: volumes
-        .filter((volume) => volume.copyId === undefined && isPlainDirectory(volume))
-        .filter(({ labels }) => hasManagedLabel(labels))
-        .map(({ name, labels }) => ({ name, labels })),
-    };
+    const hasCopies = volumes.some(isMarked) || (await this.#copies.list()).length > 0;
+    return { hasCopies, ...describeVolumes(volumes) };
   }
 
-  onChange(listener: (action: "create" | "remove", name: string) => void): () => void {
+  onChange(listener: (action: "create" | "remove" | "change", name: string) => void): () => void {
     return this.#options.engine.volumes.onChange((action, volume) => {
-      if (isMarked(volume) || hasManagedLabel(volume.labels)) listener(action, volume.name);
+      if (isListed(volume)) listener(action, volume.name);
     });
   }
 
-  probe(name: string): Promise<ProbeResult> {
+  probe(name: string): Promise<VolumeProbe> {
     return this.#local.probe(name);
   }
 
-  hold(assignment: HolderAssignment): Promise<void> {
+  hold(assignment: HolderAssignment): Promise<string | undefined> {
     return this.#local.hold(assignment);
   }
 

@@ -32,10 +32,10 @@ import {
   excludesManagers,
   withWorkerConstraint,
 } from "./managers.ts";
-import { requireOwnName } from "./names.ts";
+import { requireOwnName, restrictMounts } from "./names.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
-import { getTaskLabels, ownsLabels, restrictView } from "./visibility.ts";
+import { getTaskLabels, getVolumeStack, ownsLabels, restrictView } from "./visibility.ts";
 import { checkBackupSecret } from "./volume-labels.ts";
 
 interface NamedSpec {
@@ -64,6 +64,11 @@ function checkAction(user: UserSpec, view: View, action: Action): void {
     const login = action.kind === "put" ? action.row : view.table("registryLogins").get(action.id);
     if (login !== undefined)
       checkRegistryLogin(user, login.stack, action.kind === "put" ? login.source : null);
+    return;
+  }
+  if (action.table === "volumes" && action.kind === "remove") {
+    const volume = view.table("volumes").get(action.id);
+    if (volume !== undefined) checkVolumeRemoval(user, getVolumeStack(view, volume));
     return;
   }
   const { table } = action;
@@ -168,6 +173,13 @@ export function checkNewVolume(user: UserSpec, view: View, driver: string, spec:
   checkFields(volumeRules, { ...spec, driver }, checkOwnership(user, view, "volume", null, spec));
 }
 
+/** `stack` is the owner of the data. A shared volume is read-only. */
+export function checkVolumeRemoval(user: UserSpec, stack: string | undefined): void {
+  requireRole(user, "deployer", "remove a volume");
+  if (!ownsStack(user, stack))
+    throw deny(user, "stack", "remove a volume that is not in the user's stacks");
+}
+
 /** Checks a change to the registry login of `stack`. `source` is null if the login is removed. */
 export function checkRegistryLogin(
   user: UserSpec,
@@ -229,7 +241,13 @@ export function prepareServiceSpec(
   const container = { ...task.container, registryAuth };
   const spec = { ...requested, task: { ...task, networks, container } };
   const isUnchanged = before !== null && isOperationalChange(before.spec, spec);
-  return isUnchanged || !hasRole(user, "deployer") ? spec : withWorkerConstraint(spec, user, view);
+  if (isUnchanged || !hasRole(user, "deployer")) return spec;
+  const restricted = { ...container, mounts: restrictMounts(container.mounts, context) };
+  return withWorkerConstraint(
+    { ...spec, task: { ...spec.task, container: restricted } },
+    user,
+    view,
+  );
 }
 
 /** Throws unless the object is in one of the user's stacks. A shared object is read-only. */

@@ -53,7 +53,10 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   secretEnv: "free",
   sticky: "free",
   volume: "free",
+  // The label only restricts a mount, and the managers replace the value that a user sends.
+  volumeStacks: "free",
   volumeStandby: "free",
+  volumeWriters: "free",
 };
 
 const rulesByKey: ReadonlyMap<string, Rule<string>> = new Map(

@@ -1,5 +1,6 @@
 /** Checks that the names which a user chooses belong to the user's stacks. */
 import type { Labels } from "../../model/stored.ts";
+import type { Mount } from "../../model/task.ts";
 import {
   deny,
   formatStacks,
@@ -9,9 +10,11 @@ import {
   stackLabel,
   type UserSpec,
 } from "../../model/user.ts";
+import { withAllowedStacks } from "../../model/volume-owner.ts";
 import type { View } from "../../store/types.ts";
+import { findListedCopies } from "../volumes/node-lists.ts";
 import type { RuleContext } from "./rule.ts";
-import { ownsLabels } from "./visibility.ts";
+import { getVolumeStack, ownsLabels } from "./visibility.ts";
 
 /** Returns the stack of a new object. Throws unless both its label and its name are the user's. */
 export function requireOwnName(
@@ -54,7 +57,36 @@ export function checkVolumeName(source: string, context: RuleContext): void {
 export function isOwnVolumeName(source: string, context: RuleContext): boolean {
   const { prefix, isTemplate } = parseVolumeName(source, context);
   if (!prefix.includes("_") || !ownsStack(context.user, prefix.split("_")[0])) return false;
-  return !isReservedName(context.view, prefix, isTemplate);
+  return (
+    !isReservedName(context.view, prefix, isTemplate) &&
+    !hasForeignData(prefix, isTemplate, context)
+  );
+}
+
+/**
+ * Returns true if another stack owns the data under a name. The nodes check this again when a task
+ * starts, because the managers know only the names that the nodes have reported so far.
+ */
+function hasForeignData(name: string, isPrefix: boolean, { user, view }: RuleContext): boolean {
+  const isForeign = (stack: string | undefined) => Boolean(stack) && !ownsStack(user, stack);
+  const managed = isPrefix
+    ? [...view.table("volumes").all()].filter((volume) => volume.name.startsWith(name))
+    : [...view.table("volumes").by("name", name)];
+  if (managed.length > 0) return managed.some((volume) => isForeign(getVolumeStack(view, volume)));
+  const owners = isPrefix ? [] : findListedCopies(view, name).map(({ stack }) => stack);
+  return owners.some(isForeign) && !owners.some((stack) => ownsStack(user, stack));
+}
+
+/** Limits each named volume of a user's spec to the data of the user's stacks, unless it is shared. */
+export function restrictMounts(mounts: readonly Mount[], context: RuleContext): readonly Mount[] {
+  return mounts.map((mount) => {
+    const { kind, source } = mount;
+    if (kind !== "volume" || source === null || source === "") return mount;
+    if (isShared(context.user, "volume", source)) return withAllowedStacks(mount, null);
+    const [named = ""] = parseVolumeName(source, context).prefix.split("_");
+    const stacks = [context.stack, named].filter((stack) => ownsStack(context.user, stack));
+    return withAllowedStacks(mount, stacks);
+  });
 }
 
 /** Returns the part of a volume's name that is the same for all tasks of the service. */

@@ -3,7 +3,7 @@ import { labelText, shoalLabels } from "../../model/labels.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Labels } from "../../model/stored.ts";
 import { deny } from "../../model/user.ts";
-import { hasManagedLabel } from "../../model/volume-declarations.ts";
+import { setsVolumeLabels } from "../../model/volume-declarations.ts";
 import { checkLabels } from "./label-rules.ts";
 import { isOwnVolumeName, parseVolumeName } from "./names.ts";
 import { type RuleContext, requireAdmin } from "./rule.ts";
@@ -20,7 +20,7 @@ export function checkVolumeLabels(source: string, labels: Labels, context: RuleC
   // move its data, and the tasks of every service that mounts it.
   const isForeign =
     relabeled.length === 0
-      ? source !== "" && hasManagedLabel(labels) && !isOwnVolumeName(source, context)
+      ? source !== "" && setsVolumeLabels(labels) && !isOwnVolumeName(source, context)
       : relabeled.some((volume) => !isVisible({ ...user, shares: [] }, view, "volumes", volume));
   if (isForeign) {
     throw deny(
@@ -66,7 +66,7 @@ function findRelabeledVolumes(
     : [...view.table("volumes").by("name", prefix)];
   return candidates.filter(
     ({ labelSource }) =>
-      hasManagedLabel(labels) || (service !== undefined && labelSource?.serviceId === service.id),
+      setsVolumeLabels(labels) || (service !== undefined && labelSource?.serviceId === service.id),
   );
 }
 

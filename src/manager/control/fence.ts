@@ -4,7 +4,8 @@ import { failure } from "../../lib/errors.ts";
 import type { Task } from "../../model/task.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { isExclusiveTask, markStopped, mayBeRunning } from "../orchestrator/exclusive.ts";
+import { markStopped, mayBeRunning } from "../orchestrator/exclusive.ts";
+import { needsFencing } from "../volumes/writers.ts";
 import { lookUp } from "./lookup.ts";
 
 /**
@@ -25,7 +26,7 @@ export function fenceNode(
     );
   }
   const tasks = [...view.table("tasks").by("node", node.id)].filter(
-    (task) => mayBeRunning(task) && isExclusiveTask(task, view),
+    (task) => mayBeRunning(task) && needsFencing(task, view),
   );
   const stops = tasks.map((task) => markStopped(task, `node ${name} was fenced`, now));
   return { tasks, group: [checkRow("nodes", node), ...stops] };

@@ -3,7 +3,8 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { shoalLabels } from "../../model/labels.ts";
+import { findSpareCopy, lineageOf, type ManagedVolume } from "../../model/managed-volume.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import {
@@ -11,6 +12,7 @@ import {
   hasManagedLabel,
   mountedVolumes,
 } from "../../model/volume-declarations.ts";
+import { declaresOneWriter } from "../../model/volume-writers.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../feature-levels.ts";
@@ -22,7 +24,7 @@ import {
   servicesUsing,
   serviceVolumes,
 } from "../volumes/lookup.ts";
-import { isDataAvailable, unavailableReason } from "../volumes/status.ts";
+import { isDataAvailable, listKeptCopies, unavailableReason } from "../volumes/status.ts";
 import { withNewCopy } from "../volumes/switch.ts";
 import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volumes/targets.ts";
 import { failTransfer, isTransferred, newTransfer } from "../volumes/transfers.ts";
@@ -74,7 +76,7 @@ export function cancelTransfer(view: View, name: string, now: InstantMs): Volume
 export function promoteStandby(view: View, name: string, random: Random): VolumeChange {
   const volume = requireVolume(view, name);
   requireNoTransfer(volume, "promote", view);
-  const copy = volume.standby?.complete ?? null;
+  const copy = findSpareCopy(volume);
   if (copy === null) {
     const advice = "set the label shoal.volume.standby, or restore a backup";
     throw refusal("promote", name, `it has no complete standby copy; ${advice}`);
@@ -108,31 +110,67 @@ export function adoptVolume(
   const copyId = random.id();
   const next = { nodeId: node.id, copyId, state: "adopting", lineage: copyId } as const;
   const changes = withNewCopy(volume, next, false, view);
-  const oldCopies = changes.oldCopies?.filter(({ nodeId }) => nodeId !== node.id) ?? [];
-  // The standby copy is of other data, so it is updated as soon as the adopted copy is ready.
-  const standby = volume.standby && { ...volume.standby, runId: null, startedAt: null };
-  return { group: [updateRow("volumes", volume, { ...changes, oldCopies, standby })] };
+  // The adopted volume may be the previous copy, or one that is sealed until the new one is ready.
+  const spareId = findSpareCopy(volume)?.copyId;
+  const oldCopies = changes.oldCopies.filter(
+    (old) => old.nodeId !== node.id || old.copyId === spareId,
+  );
+  return { group: [updateRow("volumes", volume, { ...changes, oldCopies })] };
+}
+
+/** Makes a kept copy the valid one again. The current data becomes a kept copy in turn. */
+export function adoptKeptCopy(view: View, name: string, keptName: string): VolumeChange {
+  const [volume, kept] = [requireVolume(view, name), requireVolume(view, keptName)];
+  const refuse = (reason: string) => refusal("adopt", name, reason);
+  if (kept.keptFrom?.name !== name) throw refuse(`${keptName} is not a kept copy of it`);
+  for (const row of [volume, kept]) requireNoTransfer(row, "adopt", view);
+  if (kept.state !== "ready" || view.table("nodes").get(kept.nodeId ?? "")?.state !== "ready") {
+    throw refuse(`${keptName} is on ${kept.nodeName}, and is not ready`);
+  }
+  const [service] = servicesUsing(keptName, view);
+  if (service !== undefined) {
+    throw refuse(`service ${service.spec.name} mounts ${keptName}; remove that mount first`);
+  }
+  const { nodeId, copyId, sizeBytes } = kept;
+  const next = { nodeId, copyId, state: "activating", lineage: lineageOf(kept) } as const;
+  const changes = { ...withNewCopy(volume, next, false, view), sizeBytes };
+  return { group: [updateRow("volumes", volume, changes), removeRow("volumes", kept)] };
 }
 
 /**
  * Stops managing a volume, and deletes no data. If a service still declares the volume and its data
  * is unusable, the row is reset instead, so that the next task starts with an empty volume.
  */
-export function forgetVolume(view: View, name: string, random: Random): VolumeChange {
+export function forgetVolume(
+  view: View,
+  name: string,
+  random: Random,
+  isForced = false,
+): VolumeChange {
   const volume = requireVolume(view, name);
   requireNoTransfer(volume, "forget", view);
+  if (volume.keptFrom !== undefined && isDataAvailable(volume, view)) {
+    throw refusal(
+      "forget",
+      name,
+      `it is a kept copy; to delete it, run "shoal volume rm --force ${name}"`,
+    );
+  }
   const users = servicesUsing(name, view);
   const declaring = users.find((service) =>
     serviceVolumes(service, view).some((use) => use.name === name && hasManagedLabel(use.labels)),
   );
-  if (declaring === undefined) return { group: [removeRow("volumes", volume)] };
+  if (declaring === undefined) {
+    if (!isForced) refuseToDropSpareCopy(volume, "forget", view);
+    return { group: [removeRow("volumes", volume)] };
+  }
   if (isDataAvailable(volume, view) || volume.state === "ambiguous") {
     const reason = `service ${declaring.spec.name} declares it; remove the labels from the volume there first`;
     throw refusal("forget", name, reason);
   }
   const copyId = random.id();
   const next = { nodeId: null, copyId, state: "unplaced", lineage: copyId } as const;
-  const changes = { ...withNewCopy(volume, next, false, view), sizeBytes: null, standby: null };
+  const changes = { ...withNewCopy(volume, next, false, view), sizeBytes: null };
   return { group: [updateRow("volumes", volume, changes)] };
 }
 
@@ -145,6 +183,8 @@ export function checkVolumeDeclarations(
   spec: ServiceSpec,
   service: Service | null,
 ): void {
+  const { key, level } = shoalLabels.volumeWriters;
+  if (declaresOneWriter(spec.task.container)) requireLevel(view, level, `the label ${key}`);
   if (!declaresVolumes(spec.task.container)) return;
   requireLevel(view, featureLevels.storage, "managed volumes");
   const nodesByName = new Map<string, Set<string>>();
@@ -186,13 +226,26 @@ export function requireNoTransfer(volume: ManagedVolume, verb: string, view: Vie
   throw refusal(verb, volume.name, `a transfer to ${target} is in progress; ${advice}`);
 }
 
+/** Without a row, a spare copy expires. That loses data if the valid copy is unavailable. */
+export function refuseToDropSpareCopy(volume: ManagedVolume, verb: string, view: View): void {
+  const spare = isDataAvailable(volume, view) ? null : findSpareCopy(volume);
+  if (spare === null) return;
+  const copy = `the copy on ${nodeName(view, spare.nodeId)} from ${new Date(spare.takenAt).toISOString()}`;
+  const advice = `keep it with "shoal volume promote ${volume.name}", or use --force`;
+  throw refusal(verb, volume.name, `${copy} may be its only one, and would be deleted; ${advice}`);
+}
+
 /** Refuses to replace a copy that is in use, because its latest writes would be left behind. */
 function requireUnusable(volume: ManagedVolume, verb: string, view: View): void {
   if (volume.nodeId === null || !isDataAvailable(volume, view)) return;
-  const advice = `to change its node without losing writes, run "shoal volume move"`;
+  const [kept] = listKeptCopies(volume, view);
+  const advice =
+    kept === undefined
+      ? `to change its node without losing writes, run "shoal volume move ${volume.name} NODE"`
+      : `to switch to its former data, run "shoal volume adopt --copy ${kept.name} ${volume.name}"`;
   throw refusal(verb, volume.name, `its data is available on ${volume.nodeName}; ${advice}`);
 }
 
-function refusal(verb: string, name: string, reason: string): ShoalError {
+export function refusal(verb: string, name: string, reason: string): ShoalError {
   return failure("failed-precondition", `cannot ${verb} volume ${name}: ${reason}`);
 }

@@ -1,25 +1,21 @@
 /** Sends the nodes their volume assignments, and stores their reports. */
 import type { Clock } from "../../lib/clock.ts";
-import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { featureLevels, hasLevel } from "../../model/feature-level.ts";
-import { involvedNodeIds, newManagedVolume } from "../../model/managed-volume.ts";
-import type { Labels } from "../../model/stored.ts";
+import { featureLevels } from "../../model/feature-level.ts";
+import { involvedNodeIds, isInDoubt } from "../../model/managed-volume.ts";
+import type { VolumeList } from "../../model/node-volumes.ts";
 import { isVolumeName } from "../../model/volume.ts";
-import { hasManagedLabel, validateManagedVolume } from "../../model/volume-declarations.ts";
-import { insertRow } from "../../store/actions.ts";
 import type { Action, Change, Store, View } from "../../store/types.ts";
-import type { ProbeResult, VolumeReport } from "../../wire/volumes.ts";
+import type { VolumeProbe, VolumeReport } from "../../wire/volumes.ts";
 import { managersHaveLevel } from "../feature-levels.ts";
 import { volumeAssignments } from "../volumes/assignments.ts";
-import { managedVolumesMax } from "../volumes/limits.ts";
-import { findVolume, nodeName } from "../volumes/lookup.ts";
-import { storeLocation, storeReport } from "../volumes/reports.ts";
+import { storeLocation } from "../volumes/locate.ts";
+import { storeVolumeList } from "../volumes/node-lists.ts";
+import { registerVolume } from "../volumes/register.ts";
+import { storeReport } from "../volumes/reports.ts";
 import type { RowWriter } from "./row-writer.ts";
 import type { Session } from "./session.ts";
 
-/** The maximum size of the labels of a volume that a node announces, as JSON. */
-const labelBytesMax = 16 * 1024;
 const reportKinds: readonly unknown[] = [
   "holder",
   "removed",
@@ -45,7 +41,9 @@ export class VolumeSessions {
   readonly #sent = new WeakMap<Session, string>();
   readonly #staleNodeIds = new Set<string>();
   /** The results for each volume that is being located, by volume ID and node ID. */
-  readonly #probes = new Map<string, Map<string, ProbeResult>>();
+  readonly #probes = new Map<string, Map<string, VolumeProbe>>();
+  /** The lists that could not be stored yet, because a manager runs an earlier release. */
+  readonly #heldLists = new Map<string, VolumeList>();
   #cancelFlush: (() => void) | null = null;
 
   constructor(options: VolumeSessionsOptions) {
@@ -60,10 +58,14 @@ export class VolumeSessions {
     if (change.table === "nodes" && this.#probes.size > 0) {
       for (const volumeId of this.#probes.keys()) this.#finishProbe(volumeId);
     }
+    if (change.table === "nodes" && change.before?.manager != null) {
+      for (const [nodeId, list] of [...this.#heldLists]) this.#storeList(nodeId, list);
+    }
     if (change.table !== "volumes") return;
     const { before, after } = change;
-    if ((before?.state === "locating") !== (after?.state === "locating")) {
-      this.#probes.delete(before?.id ?? "");
+    if (after?.state !== "locating") this.#probes.delete(before?.id ?? "");
+    else if (this.#probes.has(after.id)) this.#finishProbe(after.id);
+    if ((before !== null && isInDoubt(before)) !== (after !== null && isInDoubt(after))) {
       for (const nodeId of this.#options.sessions.keys()) this.#markStale(nodeId);
     }
     for (const volume of [before, after]) {
@@ -73,18 +75,20 @@ export class VolumeSessions {
 
   receive(session: Session, report: VolumeReport): void {
     if (typeof report !== "object" || report === null) return;
-    const { store, writer, clock } = this.#options;
+    const { store, writer, clock, random } = this.#options;
     const { nodeId } = session;
     if (report.kind === "sync") {
       if (!this.#sent.has(session)) this.#send(session, true);
+    } else if (report.kind === "list") {
+      this.#storeList(nodeId, report);
     } else if (report.kind === "created") {
       if (typeof report.name !== "string" || !isVolumeName(report.name)) return;
-      const register = (view: View) => this.#register(report.name, report.labels, nodeId, view);
+      const register = (view: View) => registerVolume(report, nodeId, view, random);
       writer.write(`volume/${report.name}/created`, register, () => {});
     } else if (store.view().table("volumes").get(String(report.volumeId)) === undefined) {
       return;
     } else if (report.kind === "probe") {
-      this.#noteProbe(report.volumeId, nodeId, report.result);
+      this.#noteProbe(report.volumeId, nodeId, report);
     } else if (reportKinds.includes(report.kind)) {
       // A node can have several old copies, but any other report replaces the one before it.
       const copy = report.kind === "set-aside" ? String(report.copyId).slice(0, 25) : "";
@@ -98,37 +102,34 @@ export class VolumeSessions {
     this.#cancelFlush?.();
   }
 
-  #noteProbe(volumeId: string, nodeId: string, result: ProbeResult): void {
+  #storeList(nodeId: string, list: VolumeList): void {
+    const { store, writer } = this.#options;
+    if (!managersHaveLevel(store.view(), featureLevels.dataSafety)) {
+      this.#heldLists.set(nodeId, list);
+      return;
+    }
+    this.#heldLists.delete(nodeId);
+    writer.write(
+      `volumes/${nodeId}`,
+      (view) => storeVolumeList(list, nodeId, view),
+      () => {},
+    );
+  }
+
+  #noteProbe(volumeId: string, nodeId: string, probe: VolumeProbe): void {
     if (this.#options.store.view().table("volumes").get(volumeId)?.state !== "locating") return;
-    const results = this.#probes.get(volumeId) ?? new Map<string, ProbeResult>();
-    this.#probes.set(volumeId, results.set(nodeId, result));
+    const probes = this.#probes.get(volumeId) ?? new Map<string, VolumeProbe>();
+    this.#probes.set(volumeId, probes.set(nodeId, probe));
     this.#finishProbe(volumeId);
   }
 
-  /** Stores the location once every node that is not down has responded. */
   #finishProbe(volumeId: string): void {
     const write = (view: View): Action | null => {
       const volume = view.table("volumes").get(volumeId);
-      const results = this.#probes.get(volumeId);
-      if (volume?.state !== "locating" || results === undefined) return null;
-      for (const node of view.table("nodes").all()) {
-        const mustRespond = node.state !== "down" && hasLevel(node, featureLevels.storage);
-        if (mustRespond && !results.has(node.id)) return null;
-      }
-      return storeLocation(volume, results, view);
+      const probes = this.#probes.get(volumeId);
+      return volume && probes ? storeLocation(volume, probes, view) : null;
     };
     this.#options.writer.write(`volume/${volumeId}/probe`, write, () => {});
-  }
-
-  /** Creates the row for a volume that a user has created on a node. */
-  #register(name: string, labels: unknown, nodeId: string, view: View): Action | null {
-    if (!areManagedLabels(labels) || findVolume(view, name) !== undefined) return null;
-    if (view.table("volumes").size >= managedVolumesMax) return null;
-    if (!managersHaveLevel(view, featureLevels.storage)) return null;
-    const { random } = this.#options;
-    const location = { state: "adopting", nodeId, nodeName: nodeName(view, nodeId) } as const;
-    const fields = { id: random.id(), name, labels, copyId: random.id() };
-    return insertRow("volumes", newManagedVolume({ ...fields, ...location }));
   }
 
   #markStale(nodeId: string): void {
@@ -151,17 +152,4 @@ export class VolumeSessions {
     this.#sent.set(session, text);
     session.channel.send({ kind: "volumes", volumes });
   }
-}
-
-function areManagedLabels(labels: unknown): labels is Labels {
-  if (typeof labels !== "object" || labels === null) return false;
-  if (!Object.values(labels).every((value) => typeof value === "string")) return false;
-  if (JSON.stringify(labels).length > labelBytesMax) return false;
-  try {
-    validateManagedVolume(labels as Labels, "local", {});
-  } catch (error) {
-    if (error instanceof ShoalError) return false;
-    throw error;
-  }
-  return hasManagedLabel(labels as Labels);
 }

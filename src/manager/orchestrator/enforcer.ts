@@ -13,8 +13,8 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { awaitsVolumeMove, taskVolumes } from "../volumes/lookup.ts";
+import { needsFencing } from "../volumes/writers.ts";
 import { meetsConstraints } from "./constraints.ts";
-import { isExclusiveTask } from "./exclusive.ts";
 import { affectsEligibility } from "./service-keys.ts";
 import { byAge, isLive } from "./slots.ts";
 
@@ -59,7 +59,7 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
       continue;
     }
     // A rejected task counts as stopped immediately, although its container may still be writing.
-    if (isExclusiveTask(task, view) || taskVolumes(task, view).length > 0) {
+    if (needsFencing(task, view) || taskVolumes(task, view).length > 0) {
       groups.push([updateRow("tasks", task, { isEvicted: true })]);
       continue;
     }

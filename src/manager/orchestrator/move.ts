@@ -10,6 +10,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import { isHeldByVolume } from "../volumes/lookup.ts";
+import { slotHasOneWriter } from "../volumes/writers.ts";
 import type { ReconcileContext } from "./context.ts";
 import { progressDeadlineMs } from "./limits.ts";
 import { createSuccessor, restartTime, startWaitingTasks } from "./restart.ts";
@@ -52,8 +53,12 @@ export function stepMove(context: ReconcileContext, slot: Slot): boolean {
   const isUnschedulable =
     replacement.status.state === "pending" && replacement.status.error !== null;
   const isHostStopping = isOnStoppingHost(original, view);
-  // A host that is shutting down does not wait for a replacement that cannot be placed.
-  if (replacement.status.state === "running" || (isUnschedulable && isHostStopping)) {
+  // A host that is shutting down does not wait for a replacement that cannot be placed, and the
+  // replacement of a volume's one writer waits for the original.
+  const mustStopFirst =
+    isHostStopping ||
+    (isOnDrainedNode(original, view) && slotHasOneWriter(service, slot.number, view));
+  if (replacement.status.state === "running" || (isUnschedulable && mustStopFirst)) {
     builder.add([setDesiredState(original, "shutdown", now)]);
     return true;
   }

@@ -9,8 +9,9 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { type Controller, type Decision, noChange } from "../controller.ts";
 import { mayAbandonTasks, orphanAfterMs } from "../silence-policy.ts";
+import { needsFencing } from "../volumes/writers.ts";
 import { isOnNode } from "./enforcer.ts";
-import { hasLease, isExclusiveTask } from "./exclusive.ts";
+import { hasLease } from "./exclusive.ts";
 
 /** The controller's keys are node IDs, including those of removed nodes. */
 export const orphanController: Controller = {
@@ -35,7 +36,7 @@ export const orphanController: Controller = {
     const tasks = [...view.table("tasks").by("node", key)].filter(isOnNode);
     // A task with a lease ends when the lease expires. Other exclusive tasks wait for an operator.
     const isOrphan = (task: Task): boolean =>
-      node === undefined ? !hasLease(task) : !canResume(task) && !isExclusiveTask(task, view);
+      node === undefined ? !hasLease(task) : !canResume(task) && !needsFencing(task, view);
     return markOrphaned(tasks.filter(isOrphan), now);
   },
 };

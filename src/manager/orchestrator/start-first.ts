@@ -10,6 +10,7 @@ import { buildNodeView } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { findVolumeNodeId } from "../volumes/lookup.ts";
+import { slotHasOneWriter } from "../volumes/writers.ts";
 import { meetsConstraints } from "./constraints.ts";
 import { dataLocation } from "./data-location.ts";
 import { homeNodeId } from "./homes.ts";
@@ -17,10 +18,11 @@ import type { Slot } from "./slots.ts";
 
 /**
  * Returns false if the service's own tasks block the slot's next task on every node, through a
- * host-mode port or the per-node replica limit. A start-first update would then deadlock, with each
+ * host-mode port, the per-node replica limit or a volume with one writer. A start-first update would then deadlock, with each
  * task waiting for the other.
  */
 export function canStartFirst(service: Service, slot: Slot, view: View, now: InstantMs): boolean {
+  if (slotHasOneWriter(service, slot.number, view)) return false;
   const volumeNodeId = findVolumeNodeId(service, slot.number, view);
   const dataNodeId = volumeNodeId ?? dataLocation(service, slot.number, view)?.nodeId;
   const dataNode = view.table("nodes").get(dataNodeId ?? "");

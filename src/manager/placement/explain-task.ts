@@ -14,6 +14,7 @@ import { isFinished } from "../orchestrator/restart.ts";
 import { buildSlot } from "../orchestrator/slots.ts";
 import { taskVolumes } from "../volumes/lookup.ts";
 import { volumeNotice } from "../volumes/status.ts";
+import { sharedWriterNotices } from "../volumes/writer-warnings.ts";
 import { nodeViewsWithout } from "./node-views.ts";
 
 export interface TaskReasons {
@@ -40,6 +41,7 @@ export function explainTask(view: View, task: Task, now: InstantMs): TaskReasons
     describeChoice(task, volumes, nodes),
     taskNotice(task) ?? [],
     volumeNotices.flatMap((notice) => notice.split("; ")).filter((part) => !state.includes(part)),
+    sharedWriterNotices(task, view),
     explainNotReplaced(view, task),
   ]
     .flat()

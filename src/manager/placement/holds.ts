@@ -12,6 +12,7 @@ import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
+import { writerWaitReason } from "../volumes/writers.ts";
 import { exclusiveWaitReason } from "./exclusive-hold.ts";
 
 export type Hold =
@@ -22,7 +23,7 @@ export type Hold =
 
 /** Returns the hold on a task, or null if the scheduler may place it freely. */
 export function findHold(task: Task, view: View): Hold | null {
-  const exclusiveReason = exclusiveWaitReason(task, view);
+  const exclusiveReason = exclusiveWaitReason(task, view) ?? writerWaitReason(task, view);
   if (exclusiveReason !== null) return waitHold(exclusiveReason);
   const spec = task.slot > 0 ? view.table("services").get(task.serviceId)?.spec : undefined;
   if (spec === undefined) return null;

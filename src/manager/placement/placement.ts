@@ -79,7 +79,9 @@ function awaitsPlacement(task: Task): boolean {
 
 /** Returns whether a task was already pending, and at most its reason has changed. */
 function onlyReasonChanged(before: Task | null, after: Task): boolean {
-  return before !== null && awaitsPlacement(before) && before.nodeId === after.nodeId;
+  if (before === null || !awaitsPlacement(before) || before.nodeId !== after.nodeId) return false;
+  // A task with volumes may have been waiting for its dependencies (volumes/writers.ts).
+  return before.desired === after.desired || after.spec.container.mounts.length === 0;
 }
 
 function freesCapacity(before: Task, after: Task | null): boolean {

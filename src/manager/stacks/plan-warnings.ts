@@ -7,8 +7,10 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { getStack } from "../../model/user.ts";
 import { mountedVolumes } from "../../model/volume-declarations.ts";
+import { writtenMounts } from "../../model/volume-writers.ts";
 import type { View } from "../../store/types.ts";
 import { findVolume, nodeName } from "../volumes/lookup.ts";
+import { findListedCopies } from "../volumes/node-lists.ts";
 import { listServiceRevisions } from "./service-revisions.ts";
 import { listStackRevisions } from "./stack-revisions.ts";
 
@@ -40,6 +42,33 @@ export function findUndoneScaling(
   if (mode.replicas === next.replicas || mode.replicas === deployed.mode.replicas) return [];
   const Message = `the service was scaled by hand from ${deployed.mode.replicas} to ${mode.replicas} replicas; this deployment undoes that and sets ${next.replicas}`;
   return [{ Kind: "replicas", Message }];
+}
+
+/** Reports a path at which the new tasks find other data, or none, instead of a named volume. */
+export function findReplacedVolumes(
+  view: View,
+  before: Service,
+  after: Service,
+): readonly PlanWarningJson[] {
+  const { mounts } = after.spec.task.container;
+  return writtenMounts(before.spec.task.container).flatMap(({ source, target }) => {
+    if (mounts.some((mount) => mount.source === source && mount.target === target)) return [];
+    const next = mounts.find((mount) => mount.target === target);
+    const name = next?.kind === "volume" ? next.source : null;
+    const isNew =
+      name !== null &&
+      !name.includes("{{") &&
+      !findVolume(view, name) &&
+      findListedCopies(view, name).length === 0;
+    const found =
+      next === undefined
+        ? "no volume"
+        : name === null
+          ? "another mount"
+          : `${isNew ? "the new, empty " : ""}volume ${name}`;
+    const Message = `at ${target}, the new tasks get ${found} instead of the data of volume ${source}`;
+    return [{ Kind: "data", Message } as const];
+  });
 }
 
 /**

@@ -22,11 +22,13 @@ import { serviceLabelWarnings } from "../label-warnings.ts";
 import { findHold } from "../placement/holds.ts";
 import { nodeName } from "../volumes/lookup.ts";
 import { planVolumePlacement } from "../volumes/placement.ts";
+import { writerWarnings } from "../volumes/writer-warnings.ts";
 import { type DeploymentStep, listFileChanges, type StepContext } from "./deployment-steps.ts";
 import {
   findAbandonedData,
   findIgnoredNetworkChanges,
   findMovedTag,
+  findReplacedVolumes,
   findUndoneScaling,
 } from "./plan-warnings.ts";
 import { type RehearsedStep, rehearseSteps, ScratchStore } from "./rehearsal.ts";
@@ -146,8 +148,16 @@ function* describeService(change: ServiceChange, rehearsal: Rehearsal): Steps<Se
   const comparable = (view: View, { spec }: Service) => normalizeSpec(archiveSpec(view, spec));
   const isSame = before !== null && after !== null && isEquivalentSpec(before.spec, after.spec);
   const warnings: PlanWarningJson[] = [];
+  for (const Message of after
+    ? writerWarnings(after.spec, rehearsal.before, rehearsal.after)
+    : []) {
+    warnings.push({ Kind: "data", Message });
+  }
   if (before !== null && after !== null) {
-    warnings.push(...findMovedTag(before, after));
+    warnings.push(
+      ...findMovedTag(before, after),
+      ...findReplacedVolumes(rehearsal.before, before, after),
+    );
     if (isStack) warnings.push(...findUndoneScaling(rehearsal.before, before, after));
     if (before.job?.iteration !== after.job?.iteration) {
       const Message = "the job runs again, and any run that is in progress is stopped";

@@ -1,13 +1,21 @@
 /** Computes the volume assignments of a node from the rows. */
 
-import type { ManagedVolume, Transfer } from "../../model/managed-volume.ts";
+import {
+  isInDoubt,
+  lineageOf,
+  type ManagedVolume,
+  type OldCopy,
+  type Transfer,
+} from "../../model/managed-volume.ts";
 import type { View } from "../../store/types.ts";
 import type { CopySource, OldAssignment, VolumeAssignment } from "../../wire/volumes.ts";
 import { assignBackup, assignRestore } from "../backups/jobs.ts";
+import { isFallbackReused } from "./fallback.ts";
 
 export function volumeAssignments(view: View, nodeId: string): readonly VolumeAssignment[] {
   const volumes = view.table("volumes");
-  const probes = [...volumes.by("state", "locating")].map(
+  // A probe also keeps a node from releasing a copy that an operator may yet choose.
+  const probes = [...volumes.by("state", "locating"), ...volumes.by("state", "ambiguous")].map(
     ({ id: volumeId, name }): VolumeAssignment => ({ role: "probe", volumeId, name }),
   );
   const own = [...volumes.by("node", nodeId)].flatMap((volume) => [
@@ -15,6 +23,7 @@ export function volumeAssignments(view: View, nodeId: string): readonly VolumeAs
     ...targetAssignments(volume, nodeId, view),
     ...standbyAssignments(volume, nodeId, view),
     ...oldAssignments(volume, nodeId),
+    ...fallbackAssignments(volume, nodeId),
   ]);
   return [...probes, ...own];
 }
@@ -26,6 +35,7 @@ function holderAssignments(
 ): readonly VolumeAssignment[] {
   if (volume.nodeId !== nodeId) return [];
   const { id: volumeId, name, copyId, state, labels, transfer, standby } = volume;
+  if (isInDoubt(volume)) return [{ role: "keep", volumeId, name, copyId }];
   const readers = [];
   if (transfer?.kind === "move") readers.push({ nodeId: transfer.nodeId, jobId: transfer.id });
   if (standby?.runId != null && standby.spare !== null) {
@@ -34,7 +44,9 @@ function holderAssignments(
   const isSealed = transfer?.phase === "last-pass" || volume.backup?.job?.phase === "stopped";
   const backup = assignBackup(volume, view);
   const startsEmpty = state === "creating" && volume.generation > 1;
-  const job = { state, labels, isSealed, startsEmpty, readers, backup };
+  const history = { volumeId, generation: volume.generation, lineage: lineageOf(volume) };
+  const { stack } = volume;
+  const job = { state, labels, isSealed, startsEmpty, history, stack, readers, backup };
   return [{ role: "holder", volumeId, name, copyId, ...job }];
 }
 
@@ -77,12 +89,28 @@ function oldAssignments(volume: ManagedVolume, nodeId: string): readonly OldAssi
   const { id: volumeId, name, state, oldCopies } = volume;
   return oldCopies
     .filter((copy) => copy.nodeId === nodeId)
-    .map(({ copyId, isMoved }) => {
-      // An old copy stays in place until the new one is ready, so that it can still be adopted.
-      const finalAction = isMoved ? "expire" : "rename";
-      const action = state === "ready" ? finalAction : "seal";
-      return { role: "old", volumeId, name, copyId, action };
+    .map((copy) => {
+      const action = chooseOldAction(copy, state);
+      return { role: "old", volumeId, name, copyId: copy.copyId, action };
     });
+}
+
+function chooseOldAction(
+  { isMoved, isExpired }: OldCopy,
+  state: ManagedVolume["state"],
+): OldAssignment["action"] {
+  // An old copy stays in place until the new one is ready, so that it can still be adopted.
+  if (state !== "ready" && state !== "unplaced") return "seal";
+  if (!isMoved) return "rename";
+  return isExpired === true ? "remove" : "expire";
+}
+
+/** A move to the node may reuse the copy, and a promotion has its own assignment for it. */
+function fallbackAssignments(volume: ManagedVolume, nodeId: string): readonly VolumeAssignment[] {
+  const { id: volumeId, name, fallback, transfer } = volume;
+  if (fallback?.nodeId !== nodeId || isFallbackReused(volume)) return [];
+  const { copyId } = fallback;
+  return transfer?.copyId === copyId ? [] : [{ role: "keep", volumeId, name, copyId }];
 }
 
 function findSource({ nodeId }: ManagedVolume, view: View): CopySource | null {

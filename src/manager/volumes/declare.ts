@@ -3,20 +3,25 @@ import type { Random } from "../../lib/random.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
 import type { Service } from "../../model/service.ts";
+import { getStack } from "../../model/user.ts";
 import {
   declaresVolumes,
   hasManagedLabel,
   isManagedLabel,
+  setsVolumeLabels,
   type VolumeDeclaration,
 } from "../../model/volume-declarations.ts";
+import { isRestrictedMount } from "../../model/volume-owner.ts";
 import { checkRow, insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, Change, View } from "../../store/types.ts";
+import { getVolumeStack } from "../access/visibility.ts";
 import { type Controller, noChange } from "../controller.ts";
 import { managersHaveLevel } from "../feature-levels.ts";
 import { isDeepEqual } from "../orchestrator/dirty.ts";
 import { createDataNodeLookup, toLocation } from "./existing-data.ts";
 import { managedVolumesMax } from "./limits.ts";
-import { findVolume, serviceVolumes } from "./lookup.ts";
+import { findVolume, servicesUsing, serviceVolumes } from "./lookup.ts";
+import { findListedCopies } from "./node-lists.ts";
 
 /** The controller's keys are service IDs. */
 export const volumeDeclarationController: Controller = {
@@ -30,7 +35,13 @@ export const volumeDeclarationController: Controller = {
     const findDataNodes = createDataNodeLookup(view);
     const actions = serviceVolumes(service, view).flatMap((declaration) => {
       const volume = findVolume(view, declaration.name);
-      if (volume !== undefined) return updateLabels(volume, declaration, service, view) ?? [];
+      if (volume !== undefined) {
+        return (
+          updateLabels(volume, declaration, service, view) ??
+          recordOwner(volume, service, view) ??
+          []
+        );
+      }
       if (!hasManagedLabel(declaration.labels) || room-- <= 0) return [];
       return createRow(declaration, service, findDataNodes(declaration.name), view, random);
     });
@@ -63,14 +74,18 @@ function* servicesWithVolumes(view: View): Iterable<string> {
 }
 
 function createRow(
-  { name, labels }: VolumeDeclaration,
-  { id: serviceId, specVersion }: Service,
+  declaration: VolumeDeclaration,
+  service: Service,
   nodeIds: readonly string[],
   view: View,
   random: Random,
 ): Action {
-  const labelSource = { serviceId, specVersion };
-  const fields = { id: random.id(), name, labels, labelSource, copyId: random.id() };
+  const { name, labels } = declaration;
+  const labelSource = { serviceId: service.id, specVersion: service.specVersion };
+  const listed = findListedCopies(view, name).map((copy) => copy.stack);
+  const current = listed.find((owner) => owner === getStack(labels)) ?? listed.find(Boolean);
+  const stack = chooseOwner(current, declaration, service, view);
+  const fields = { id: random.id(), name, labels, labelSource, stack, copyId: random.id() };
   // If no task has used the volume, the nodes are asked.
   const location = toLocation(nodeIds, view) ?? { state: "locating" };
   return insertRow("volumes", newManagedVolume({ ...fields, ...location }));
@@ -82,13 +97,15 @@ function createRow(
  */
 function updateLabels(
   volume: ManagedVolume,
-  { labels: declared }: VolumeDeclaration,
-  { id: serviceId, specVersion }: Service,
+  declaration: VolumeDeclaration,
+  service: Service,
   view: View,
 ): Action | null {
+  const { labels: declared } = declaration;
+  const { id: serviceId, specVersion } = service;
   const source = volume.labelSource;
   const isSource = source?.serviceId === serviceId;
-  const isLabelled = hasManagedLabel(declared);
+  const isLabelled = setsVolumeLabels(declared);
   if (specVersion <= (source?.specVersion ?? 0) || (!isLabelled && !isSource)) return null;
   if (isSource && isDeepEqual(declared, volume.labels)) return null;
   const dropped = Object.entries(volume.labels).filter(
@@ -98,6 +115,7 @@ function updateLabels(
   const kept = dropped.filter(([key]) => others.some(({ labels }) => labels[key] !== undefined));
   return updateRow("volumes", volume, {
     labels: { ...Object.fromEntries(kept), ...declared },
+    stack: chooseOwner(getVolumeStack(view, volume), declaration, service, view),
     labelSource: {
       serviceId: isLabelled ? serviceId : (others[0]?.serviceId ?? serviceId),
       specVersion,
@@ -105,10 +123,30 @@ function updateLabels(
   });
 }
 
+/** Stores the owner of a row of an earlier release, while its service still shows it. */
+function recordOwner(volume: ManagedVolume, service: Service, view: View): Action | null {
+  if (volume.stack !== undefined || volume.labelSource?.serviceId !== service.id) return null;
+  return updateRow("volumes", volume, { stack: getVolumeStack(view, volume) ?? "" });
+}
+
+/** Data changes its owner only if an admin declares it in another stack, and its own no longer mounts it. */
+function chooseOwner(
+  current: string | undefined,
+  { name, labels }: VolumeDeclaration,
+  service: Service,
+  view: View,
+): string {
+  const declared = getStack(labels);
+  if (!current) return declared ?? getStack(service.spec.labels) ?? "";
+  if (declared === undefined || declared === current || isRestrictedMount(labels)) return current;
+  const isInUse = servicesUsing(name, view).some(({ spec }) => getStack(spec.labels) === current);
+  return isInUse ? current : declared;
+}
+
 function findDeclaringServices(volumeName: string, view: View) {
   return [...view.table("services").by("mounts-volumes", "yes")].flatMap((service) =>
     serviceVolumes(service, view)
-      .filter(({ name, labels }) => name === volumeName && hasManagedLabel(labels))
+      .filter(({ name, labels }) => name === volumeName && setsVolumeLabels(labels))
       .map(({ labels }) => ({ serviceId: service.id, labels })),
   );
 }

@@ -2,6 +2,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { TemplateTask } from "../../model/expand.ts";
 import { isClosed, type ManagedVolume, type VolumeBinding } from "../../model/managed-volume.ts";
+import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import type { Mount, Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -140,6 +141,10 @@ export function servicesUsing(name: string, view: View): readonly Service[] {
 
 export function nodeName(view: View, nodeId: string): string {
   return view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
+}
+
+export function hostnameOf({ id, description }: Node): string {
+  return description?.hostname ?? id;
 }
 
 /** Returns the values for the templates of a slot that may have no task yet. */

@@ -1,12 +1,11 @@
 /** Converts the volume reports of nodes into row updates. A report about an outdated assignment is ignored. */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { isInDoubt, type ManagedVolume } from "../../model/managed-volume.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import type { AssignmentReport, ProbeResult } from "../../wire/volumes.ts";
+import type { AssignmentReport } from "../../wire/volumes.ts";
 import { storeBackupReport } from "../backups/jobs.ts";
-import { toLocation } from "./existing-data.ts";
 import { reportedErrorLengthMax } from "./limits.ts";
 import { servicesUsing } from "./lookup.ts";
 
@@ -36,33 +35,30 @@ export function storeReport(
       return storeStandby(volume, report, nodeId, now);
     case "backup":
       return storeBackupReport(volume, report, nodeId, now);
-    case "set-aside": {
-      const oldCopies = volume.oldCopies.filter(
-        (copy) => copy.nodeId !== nodeId || copy.copyId !== report.copyId,
-      );
-      if (oldCopies.length === volume.oldCopies.length) return null;
-      return updateRow("volumes", volume, { oldCopies });
-    }
+    case "set-aside":
+      return storeSetAside(volume, nodeId, report.copyId, now);
     default:
       return null;
   }
 }
 
-/** Decides where a volume is, from the results of all nodes. Empty volumes do not count as data. */
-export function storeLocation(
+function storeSetAside(
   volume: ManagedVolume,
-  results: ReadonlyMap<string, ProbeResult>,
-  view: View,
-): Action {
-  const nodesWith = (wanted: ProbeResult) =>
-    [...results].flatMap(([nodeId, result]) => (result === wanted ? nodeId : []));
-  const inUse = nodesWith("in-use");
-  const candidates = inUse.length > 0 ? inUse : nodesWith("data");
-  return updateRow("volumes", volume, toLocation(candidates, view) ?? { state: "unplaced" });
+  nodeId: string,
+  copyId: string,
+  now: InstantMs,
+): Action | null {
+  const copy = volume.oldCopies.find((old) => old.nodeId === nodeId && old.copyId === copyId);
+  if (copy === undefined) return null;
+  const oldCopies = volume.oldCopies.filter((old) => old !== copy);
+  // Of several moves in a row, only the last one leaves a copy that is worth a promotion.
+  const isFallback = copy.isMoved && copy.isExpired !== true && copy === volume.oldCopies.at(-1);
+  const fallback = isFallback ? { nodeId, copyId, takenAt: copy.movedAt ?? now } : volume.fallback;
+  return updateRow("volumes", volume, { oldCopies, fallback });
 }
 
 function isHolder(volume: ManagedVolume, nodeId: string, copyId: string): boolean {
-  return volume.nodeId === nodeId && volume.copyId === copyId;
+  return volume.nodeId === nodeId && volume.copyId === copyId && !isInDoubt(volume);
 }
 
 function storeHolder(volume: ManagedVolume, report: Report<"holder">): Action | null {
@@ -77,7 +73,9 @@ function storeHolder(volume: ManagedVolume, report: Report<"holder">): Action | 
       Math.abs(reportedSize - volume.sizeBytes) > volume.sizeBytes * sizeChangeMin);
   if (state === volume.state && problem === volume.problem && !isSizeNew) return null;
   const sizeBytes = isSizeNew ? reportedSize : volume.sizeBytes;
-  return updateRow("volumes", volume, { state, problem, sizeBytes });
+  const isAdopted = volume.state === "adopting" && isId(report.lineage);
+  const lineage = isAdopted ? report.lineage : volume.lineage;
+  return updateRow("volumes", volume, { state, problem, sizeBytes, lineage });
 }
 
 /**
@@ -140,4 +138,8 @@ function toError(value: unknown): string | null {
 
 function toCount(value: unknown): number | null {
   return typeof value === "number" && Number.isSafeInteger(value) && value >= 0 ? value : null;
+}
+
+export function isId(value: unknown): value is string {
+  return typeof value === "string" && /^[0-9a-z]{25}$/.test(value);
 }

@@ -1,12 +1,18 @@
 /** Describes the state of a managed volume for `service explain`, `volume ls` and `node drain`. */
 
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
-import { isClosedForTransfer, type ManagedVolume } from "../../model/managed-volume.ts";
+import {
+  findSpareCopy,
+  isClosedForTransfer,
+  isInDoubt,
+  type ManagedVolume,
+} from "../../model/managed-volume.ts";
 import { isStoppedForBackup } from "../../model/volume-backup.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
 import { backupNotices } from "../backups/status.ts";
 import { awaitsVolumeMove, nodeName, tasksOnVolume } from "./lookup.ts";
+import { findSilentNodes } from "./node-lists.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
 export function displayState(volume: ManagedVolume, view: View): string {
@@ -14,15 +20,17 @@ export function displayState(volume: ManagedVolume, view: View): string {
   if (volume.nodeId === null) return volume.state;
   const node = view.table("nodes").get(volume.nodeId);
   if (node === undefined) return "lost";
-  return node.state === "down" ? "unreachable" : volume.state;
+  if (node.state === "down") return "unreachable";
+  return volume.state === "ready" && volume.keptFrom !== undefined ? "kept" : volume.state;
 }
 
 /** Returns the reason why no task can be placed on the volume now, or null. */
 export function unavailableReason(volume: ManagedVolume, view: View): string | null {
   const { name, state, nodeId, nodeName: holder, problem } = volume;
-  const isTransferNeeded = isClosedForTransfer(volume) || state === "missing" || nodeId === null;
+  const hasNoData = state === "missing" || nodeId === null || isInDoubt(volume);
+  const isTransferNeeded = isClosedForTransfer(volume) || hasNoData;
   if (volume.transfer !== null && isTransferNeeded) return describeTransfer(volume, view);
-  if (state === "locating") return `looking for existing data of volume ${name} on all nodes`;
+  if (state === "locating") return describeSearch(volume, view);
   if (state === "ambiguous") {
     return `volume ${name} ${problem}; choose one with "shoal volume adopt ${name} NODE"`;
   }
@@ -44,13 +52,15 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
   }
   if (isStoppedForBackup(volume)) return `the tasks of volume ${name} are stopped for a backup`;
   if (state === "missing") {
-    return `volume ${name} is missing on ${holder}: ${problem}; ${recoveryAdvice(volume)}`;
+    return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run "shoal volume adopt ${name} NODE"; otherwise, ${recoveryAdvice(volume)}`;
   }
   return null;
 }
 
 /** Returns true if the valid copy is usable, or will be when a backup starts its tasks again. */
 export function isDataAvailable(volume: ManagedVolume, view: View): boolean {
+  // A node that fails to create or activate a copy keeps trying, but it may never succeed.
+  if (volume.problem !== null) return false;
   return unavailableReason({ ...volume, backup: undefined }, view) === null;
 }
 
@@ -73,11 +83,28 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   if (standby?.error != null) {
     notices.push(`the standby copy of volume ${name} was not updated: ${standby.error}`);
   }
-  notices.push(...backupNotices(volume, view));
+  notices.push(...backupNotices(volume, view), keptCopyNotice(volume, view));
   return notices.filter((text) => text !== null).join("; ") || null;
 }
 
+/** Returns the kept copies of a volume, newest first. */
+export function listKeptCopies({ name }: ManagedVolume, view: View): readonly ManagedVolume[] {
+  const keptAt = ({ keptFrom }: ManagedVolume) => keptFrom?.at ?? 0;
+  return [...view.table("volumes").by("kept-from", name)].sort((a, b) => keptAt(b) - keptAt(a));
+}
+
+function keptCopyNotice(volume: ManagedVolume, view: View): string | null {
+  const [newest, ...older] = listKeptCopies(volume, view);
+  if (newest === undefined) return null;
+  const others = older.length === 0 ? "" : ` (and ${older.length} more)`;
+  return (
+    `the former data of volume ${volume.name}, which may have writes that it lacks, is kept on ${newest.nodeName} as ${newest.name}${others}; ` +
+    `run "shoal volume adopt --copy ${newest.name} ${volume.name}" to switch back, or "shoal volume rm --force ${newest.name}" to delete it`
+  );
+}
+
 function drainNotice(volume: ManagedVolume, view: View): string | null {
+  if (volume.keptFrom !== undefined) return null;
   const node = view.table("nodes").get(volume.nodeId ?? "");
   if (node?.spec.availability !== "drain" || node.state === "down") return null;
   const { name, nodeName: holder } = volume;
@@ -114,14 +141,41 @@ function describeTransfer({ name, transfer, sizeBytes }: ManagedVolume, view: Vi
   return `${subject}: copying, pass ${pass}, ${formatMebibytes(bytes)}${total}`;
 }
 
+function describeSearch(volume: ManagedVolume, view: View): string {
+  const { name, nodeId } = volume;
+  const [silent, ...others] = findSilentNodes(volume, view);
+  const search =
+    nodeId === null
+      ? `looking for existing data of volume ${name} on all nodes`
+      : `the swarm was recovered, and is asking all nodes for the newest copy of volume ${name}`;
+  if (silent === undefined) return search;
+  const silentName = nodeName(view, silent.id);
+  const more =
+    others.length === 0
+      ? ""
+      : ` (as ${others.length === 1 ? "is 1 other" : `are ${others.length} others`})`;
+  const empty =
+    nodeId === null ? `, or "shoal volume forget ${name}" to start without the data` : "";
+  return (
+    `${search}: ${silentName} may have it, and is down${more}; if the node does not return, ` +
+    `run "docker node rm ${silentName}", or "shoal volume adopt ${name} NODE" to use the data on another node${empty}`
+  );
+}
+
 /** A node that joins again has a new ID, so the managers do not recognize its copy. */
 function rejoinAdvice(volume: ManagedVolume): string {
   return `if it joins again, run "shoal volume adopt ${volume.name} NODE"; otherwise, ${recoveryAdvice(volume)}`;
 }
 
-function recoveryAdvice({ name, standby }: ManagedVolume): string {
-  const promote = standby?.complete == null ? "" : `"shoal volume promote ${name}" or `;
-  return `run ${promote}"shoal volume restore ${name}", or "shoal volume forget ${name}" to start without the data`;
+function recoveryAdvice(volume: ManagedVolume): string {
+  const { name, backup } = volume;
+  const commands = [
+    ...(findSpareCopy(volume) === null ? [] : [`"shoal volume promote ${name}"`]),
+    ...(backup?.last == null ? [] : [`"shoal volume restore ${name}"`]),
+  ];
+  const recovery = commands.length === 0 ? "" : `${commands.join(" or ")}, or `;
+  const unknownBackup = backup?.last == null ? " (or restore a backup, if it has one)" : "";
+  return `run ${recovery}"shoal volume forget ${name}" to start without the data${unknownBackup}`;
 }
 
 function formatMebibytes(bytes: number): string {

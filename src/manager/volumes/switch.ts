@@ -1,8 +1,13 @@
 /** Makes another copy of a volume the valid one, and records what becomes of the previous copies. */
-import type { ManagedVolume, TransferredVolume } from "../../model/managed-volume.ts";
+import {
+  findSpareCopy,
+  type ManagedVolume,
+  type TransferredVolume,
+} from "../../model/managed-volume.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { nodeName } from "./lookup.ts";
+import { isDataAvailable } from "./status.ts";
 
 /** Returns the action group that commits a transfer. */
 export function switchCopies(volumes: readonly TransferredVolume[], view: View): ActionGroup {
@@ -12,25 +17,34 @@ export function switchCopies(volumes: readonly TransferredVolume[], view: View):
     const { nodeId, copyId, kind, restore } = volume.transfer;
     const lineage = restore?.lineage ?? volume.lineage;
     const next = { nodeId, copyId, state: "activating", lineage } as const;
-    const changes = withNewCopy(volume, next, kind === "move", view);
-    // After a restore, a promotion of the previous standby copy would undo the restore.
-    const standby = kind === "move" ? volume.standby : null;
-    actions.push(updateRow("volumes", volume, { ...changes, standby }));
+    actions.push(updateRow("volumes", volume, withNewCopy(volume, next, kind === "move", view)));
   }
   return actions;
 }
 
-/** Returns the fields that make a new copy the valid one. The previous copy is listed as old. */
+/**
+ * Returns the fields that make a new copy the valid one. The previous copy is listed as old.
+ * `isMoved` states that the new copy has all of its data.
+ */
 export function withNewCopy(
   volume: ManagedVolume,
   next: Pick<ManagedVolume, "nodeId" | "copyId" | "state" | "lineage">,
   isMoved: boolean,
   view: View,
-): Partial<ManagedVolume> {
-  const { nodeId, copyId, generation } = volume;
-  const previous = nodeId === null ? [] : [{ nodeId, copyId, isMoved }];
+): Partial<ManagedVolume> & Pick<ManagedVolume, "oldCopies"> {
+  const { nodeId, copyId, generation, fallback } = volume;
+  const movedAt = volume.meta.updatedAt;
+  const previous = nodeId === null ? [] : [{ nodeId, copyId, isMoved, movedAt }];
   // Unless the data is carried over, the source of an earlier move may have the newest writes.
-  const earlier = volume.oldCopies.map((copy) => ({ ...copy, isMoved: copy.isMoved && isMoved }));
+  const earlier = volume.oldCopies.map((copy) => ({
+    ...copy,
+    isMoved: copy.isMoved && (isMoved || copy.isExpired === true),
+  }));
+  // If the valid copy is lost, its newest spare copy may be all that is left of its data.
+  const isAvailable = isDataAvailable({ ...volume, transfer: null }, view);
+  const spare = isMoved || isAvailable ? null : findSpareCopy(volume);
+  const isSpareKept = spare !== null && spare.copyId !== next.copyId;
+  const kept = isSpareKept ? [{ nodeId: spare.nodeId, copyId: spare.copyId, isMoved: false }] : [];
   return {
     ...next,
     nodeName: next.nodeId === null ? "" : nodeName(view, next.nodeId),
@@ -38,6 +52,9 @@ export function withNewCopy(
     problem: null,
     transfer: null,
     failures: [],
-    oldCopies: [...earlier, ...previous],
+    oldCopies: [...earlier, ...previous, ...kept],
+    // A promotion of a spare copy of the previous data would undo the switch.
+    standby: isMoved ? volume.standby : null,
+    fallback: isMoved ? fallback : undefined,
   };
 }

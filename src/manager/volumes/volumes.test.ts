@@ -1,13 +1,9 @@
 import { describe, expect, test } from "vitest";
 import { defaultUpdate } from "../../model/defaults.ts";
-import { featureLevels } from "../../model/feature-level.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
-import type { ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Mount } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
-import { removeRow, updateRow } from "../../store/actions.ts";
-import type { AssignmentReport } from "../../wire/volumes.ts";
+import { removeRow } from "../../store/actions.ts";
 import { withSchedule } from "../backups/controller.ts";
 import {
   adoptVolume,
@@ -16,86 +12,13 @@ import {
   moveVolume,
   promoteStandby,
 } from "../control/volumes.ts";
-import { orchestratorControllers } from "../orchestrator/controllers.ts";
-import { placementController } from "../placement/placement.ts";
-import { createClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
-import { createTestRandom } from "../testing/random.ts";
-import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { healthyPlan } from "../testing/cluster-fixture.ts";
+import { constrained, createCluster, follow, nodeIds, spec } from "../testing/volume-cluster.ts";
 import { testVolumeMount } from "../testing/volume-fixture.ts";
 import { volumeAssignments } from "./assignments.ts";
-import { volumeController } from "./controller.ts";
-import { volumeDeclarationController } from "./declare.ts";
-import { requireVolume } from "./lookup.ts";
-import { storeLocation, storeReport } from "./reports.ts";
+import { storeReport } from "./reports.ts";
 import { volumeNotice } from "./status.ts";
 import { newTransfer } from "./transfers.ts";
-
-const follow = { "shoal.volume": "follow" };
-const nodeIds = ["n1", "n2", "n3"];
-
-function spec(mounts: readonly Mount[], changes: Partial<ServiceSpec> = {}): ServiceSpec {
-  const task = testTaskSpec();
-  return testServiceSpec({
-    name: "db",
-    mode: { kind: "replicated", replicas: 1 },
-    task: { ...task, container: { ...task.container, mounts } },
-    ...changes,
-  });
-}
-
-function constrained(base: ServiceSpec, constraint: string, maxReplicas = 0): ServiceSpec {
-  const placement = { constraints: [constraint], spreadOver: [], maxReplicas, platforms: [] };
-  return { ...base, task: { ...base.task, placement } };
-}
-
-/** Returns a cluster whose nodes complete every volume assignment. */
-function createCluster() {
-  const controllers = [...orchestratorControllers, volumeDeclarationController, volumeController];
-  const fixture = createClusterFixture(controllers, 1, 5, [placementController]);
-  const { store, proposer, clock } = fixture;
-  fixture.addNodes(...nodeIds);
-  for (const id of nodeIds) {
-    const { description } = fixture.node(id);
-    const featureLevel = featureLevels.storage;
-    fixture.setNode(id, { description: description && { ...description, featureLevel } });
-  }
-  const report = (nodeId: string, result: AssignmentReport) => {
-    const action = storeReport(result, nodeId, store.view(), clock.now());
-    if (action !== null) proposer.commit([action]);
-  };
-  const respond = (nodeId: string) => {
-    for (const job of volumeAssignments(store.view(), nodeId)) {
-      const { volumeId } = job;
-      if (job.role === "probe") {
-        const view = store.view();
-        proposer.commit([storeLocation(requireVolume(view, job.name), new Map(), view)]);
-      } else if (job.role === "holder") {
-        report(nodeId, { ...job, kind: "holder", problem: null, sizeBytes: 1 });
-      } else if (job.role === "target") report(nodeId, { ...job, kind: "target", error: null });
-      else if (job.role === "old")
-        report(nodeId, { kind: "set-aside", volumeId, copyId: job.copyId });
-    }
-  };
-  return {
-    fixture,
-    random: createTestRandom(7),
-    volume: (name: string): ManagedVolume => requireVolume(store.view(), name),
-    setVolume(name: string, changes: Partial<ManagedVolume>) {
-      proposer.commit([updateRow("volumes", requireVolume(store.view(), name), changes)]);
-    },
-    drain(id: string) {
-      fixture.setNode(id, { spec: { ...fixture.node(id).spec, availability: "drain" } });
-    },
-    /** Advances the time, and calls `observe` after every step. */
-    async run(durationMs: number, observe: () => void = () => {}) {
-      for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs += 100) {
-        await clock.advance(100);
-        for (const id of nodeIds) if (store.view().table("nodes").get(id)) respond(id);
-        observe();
-      }
-    },
-  };
-}
 
 describe("a spec is refused", () => {
   const withOptions = (name: string, options: Labels): Mount => {
@@ -343,7 +266,7 @@ describe("recovery commands", () => {
     expect([...actions("n1"), ...actions("n3")]).toEqual(["seal", "seal"]);
     setVolume("db", { state: "ready" });
     expect([...actions("n1"), ...actions("n3")]).toEqual(["rename", "rename"]);
-    expect(volume("db").standby?.startedAt).toBeNull();
+    expect(volume("db").standby).toBeNull();
   });
 
   test("cannot promote the data that a restore has replaced", async () => {

@@ -17,6 +17,7 @@ import { issueNodeCertificate } from "../../manager/admission.ts";
 import { makeSoleManager } from "../../manager/control/one-manager.ts";
 import { requireCluster, updateCluster } from "../../manager/control/swarm.ts";
 import { loadSnapshot } from "../../manager/raft-node.ts";
+import { doubtLocations } from "../../manager/volumes/locate.ts";
 import type { ClusterSpec } from "../../model/cluster.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Store } from "../../store/types.ts";
@@ -78,7 +79,7 @@ export async function initializeAsOnlyManager(
     const [result] = store.apply(store.view().index + 1, body).results;
     assert(result?.ok === true, "rows that were just read have not changed");
   };
-  write(makeSoleManager(store.view(), state));
+  write([...makeSoleManager(store.view(), state), ...doubtLocations(store.view())]);
   const { meta, spec: currentSpec } = requireCluster(store.view());
   const noRotation = { workerToken: false, managerToken: false, unlockKey: false };
   write(

@@ -100,6 +100,7 @@ export class LoopbackNodes {
       networkCheck: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
       snapshots: async () => [],
+      volumes: async () => ({}),
       engine: () => {},
       onFatal: (error) => {
         throw error;

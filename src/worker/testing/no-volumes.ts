@@ -6,7 +6,7 @@ const refuse = () => Promise.reject(new Error("this node has no managed volumes"
 export const noVolumes: VolumeHost = {
   inventory: async () => ({ hasCopies: false, unregistered: [] }),
   onChange: () => () => {},
-  probe: async () => "none",
+  probe: async () => ({ result: "none" }),
   hold: refuse,
   verify: refuse,
   measure: refuse,

@@ -23,6 +23,9 @@ const retryMs = 5_000;
 const recheckMs = 5 * 60_000;
 /** The minimum time between two progress reports, each of which is a Raft entry. */
 const progressIntervalMs = 2_000;
+/** The minimum time between two lists of the node's volumes, each of which may be a Raft entry. */
+const announceDelayMs = 250;
+const probeKeyPrefix = "probe/";
 
 export interface VolumeReconcilerOptions {
   readonly host: VolumeHost;
@@ -53,6 +56,8 @@ export class VolumeReconciler {
   readonly #measurements = new Semaphore(1);
   readonly #cleanUps = new Semaphore(1);
   #cancelCleanUp: () => void = () => {};
+  #cancelAnnounceDelay: (() => void) | null = null;
+  #isAnnouncementDue = false;
   readonly #unsubscribe: () => void;
   readonly #backups: BackupJobs | undefined;
   #isStopped = false;
@@ -69,8 +74,8 @@ export class VolumeReconciler {
         log,
       });
     this.#unsubscribe = options.host.onChange((action, name) => {
-      if (action === "create") this.#announce();
-      else this.#reportRemoval(name);
+      if (action === "remove") this.#reportRemoval(name);
+      this.#announce();
     });
   }
 
@@ -151,6 +156,7 @@ export class VolumeReconciler {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#unsubscribe();
+    this.#cancelAnnounceDelay?.();
     this.#cancelCleanUp();
     for (const [key, job] of this.#jobs) this.#endJob(key, job);
     await Promise.all([...this.#ending.values(), this.#backups?.stop()]);
@@ -201,8 +207,8 @@ export class VolumeReconciler {
     switch (assignment.role) {
       case "probe": {
         // A volume that cannot be read may have data.
-        const result = await host.probe(assignment.name).catch(() => "data" as const);
-        return report({ kind: "probe", volumeId, result });
+        const probe = await host.probe(assignment.name).catch(() => ({ result: "data" }) as const);
+        return report({ kind: "probe", volumeId, ...probe });
       }
       case "holder":
         return await this.#hold(assignment, report, signal);
@@ -234,8 +240,11 @@ export class VolumeReconciler {
     const { volumeId, copyId, name, state, readers } = assignment;
     const result = { kind: "holder", volumeId, copyId, problem: null, sizeBytes: null } as const;
     while (!signal.aborted) {
-      const problem = await host.hold(assignment).then(() => null, errorMessage);
-      report({ ...result, problem });
+      const { problem, lineage } = await host.hold(assignment).then(
+        (stored) => ({ problem: null, lineage: stored }),
+        (error: unknown) => ({ problem: errorMessage(error), lineage: undefined }),
+      );
+      report({ ...result, problem, lineage });
       if (problem === null) onReady();
       if (problem === null && state === "ready" && readers.length === 0) {
         const sizeBytes = await this.#measurements
@@ -287,12 +296,23 @@ export class VolumeReconciler {
     }
   }
 
+  /** Reports the node's volumes. Changes within `announceDelayMs` are reported together. */
   #announce(): void {
-    const { host, send, log } = this.#options;
+    if (this.#cancelAnnounceDelay !== null) {
+      this.#isAnnouncementDue = true;
+      return;
+    }
+    const { host, send, clock, log } = this.#options;
+    this.#isAnnouncementDue = false;
+    this.#cancelAnnounceDelay = clock.wakeAt(after(clock.now(), announceDelayMs), () => {
+      this.#cancelAnnounceDelay = null;
+      if (this.#isAnnouncementDue) this.#announce();
+    });
     host.inventory().then(
-      ({ hasCopies, unregistered }) => {
+      ({ hasCopies, unregistered, list }) => {
         if (hasCopies) send({ kind: "sync" });
-        for (const { name, labels } of unregistered) send({ kind: "created", name, labels });
+        if (list !== undefined) send({ kind: "list", ...list });
+        for (const volume of unregistered) send({ kind: "created", ...volume });
       },
       (error: unknown) => log.warn({ error: errorMessage(error) }, "listing the volumes failed"),
     );
@@ -311,13 +331,25 @@ export class VolumeReconciler {
     this.#cancelCleanUp();
     this.#cancelCleanUp = clock.wakeAt(after(clock.now(), recheckMs), () => this.#cleanUp());
     const isAssigned = (copyId: string) =>
-      this.#isStopped || this.#jobs.has(copyId) || this.#ending.has(copyId);
+      this.#isStopped ||
+      this.#jobs.has(copyId) ||
+      this.#ending.has(copyId) ||
+      this.#isProbed(copyId);
     this.#cleanUps
       .run(async () => {
         await Promise.all(this.#ending.values());
         await host.cleanUp(isAssigned);
+        if (!this.#isStopped) this.#announce();
       })
       .catch((error: unknown) => this.#logCleanUpError(error));
+  }
+
+  /** Returns true if the leader may yet choose this copy, because it is looking for a volume. */
+  #isProbed(copyId: string): boolean {
+    return [...this.#jobs].some(([key, { report }]) => {
+      if (!key.startsWith(probeKeyPrefix)) return false;
+      return report?.kind !== "probe" || [report.copyId, report.spare?.copyId].includes(copyId);
+    });
   }
 
   #logCleanUpError(error: unknown): void {
@@ -340,5 +372,5 @@ export class VolumeReconciler {
 }
 
 function jobKey(assignment: VolumeAssignment): string {
-  return assignment.role === "probe" ? `probe/${assignment.volumeId}` : assignment.copyId;
+  return assignment.role === "probe" ? probeKeyPrefix + assignment.volumeId : assignment.copyId;
 }

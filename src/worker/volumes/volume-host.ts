@@ -4,13 +4,14 @@
  */
 
 import type { TransferProgress } from "../../model/managed-volume.ts";
-import type { VolumeDeclaration } from "../../model/volume-declarations.ts";
+import type { VolumeList } from "../../model/node-volumes.ts";
 import type {
   HolderAssignment,
   OldAssignment,
-  ProbeResult,
   StandbyAssignment,
   TargetAssignment,
+  UnregisteredVolume,
+  VolumeProbe,
 } from "../../wire/volumes.ts";
 import type { BackupHost } from "../backup/backup-jobs.ts";
 
@@ -18,21 +19,24 @@ export interface VolumeInventory {
   /** True if the disk has a copy of any managed volume. */
   readonly hasCopies: boolean;
   /** The volumes that have the label of a managed volume, but were never registered. */
-  readonly unregistered: readonly VolumeDeclaration[];
+  readonly unregistered: readonly UnregisteredVolume[];
+  /** Absent in a simulated node. */
+  readonly list?: VolumeList;
 }
 
 export interface VolumeHost {
   /** Absent in a simulated node. */
   readonly backups?: BackupHost;
   inventory(): Promise<VolumeInventory>;
-  /** Calls `listener` when a user creates or removes a volume. Returns a function that unsubscribes. */
-  onChange(listener: (action: "create" | "remove", name: string) => void): () => void;
-  probe(name: string): Promise<ProbeResult>;
+  /** Calls `listener` when a user creates or removes a volume, or one is renamed. Returns a function that unsubscribes. */
+  onChange(listener: (action: "create" | "remove" | "change", name: string) => void): () => void;
+  probe(name: string): Promise<VolumeProbe>;
   /**
    * Creates, adopts, activates or verifies the valid copy, according to its state, and seals or
-   * unseals it. Rejects with the reason if the node does not have the copy.
+   * unseals it. Returns the lineage that is stored with the data. Rejects with the reason if the node
+   * does not have the copy.
    */
-  hold(assignment: HolderAssignment): Promise<void>;
+  hold(assignment: HolderAssignment): Promise<string | undefined>;
   /** Rejects with the reason unless the volume is this copy and is not sealed. */
   verify(name: string, copyId: string): Promise<void>;
   /** Returns the disk usage in bytes. */

@@ -105,6 +105,7 @@ async function listen(store: PeerStore): Promise<string> {
     networkCheck: async () => ({}),
     registryLogins: async () => ({ logins: [] }),
     snapshots: async () => [],
+    volumes: async () => ({}),
     engine: () => {},
     relay: () => {},
     nodeRights: async () => ({}),

@@ -1,0 +1,94 @@
+/** The operations on managed volumes that first ask a node what it has. */
+import type { ManagedVolumeBackend } from "../../backend/managed-volumes.ts";
+import { requestVolume } from "../../io/cluster/client.ts";
+import type { Random } from "../../lib/random.ts";
+import { checkVolumeRemoval } from "../../manager/access/check.ts";
+import { getVolumeStack } from "../../manager/access/visibility.ts";
+import { lookUp } from "../../manager/control/lookup.ts";
+import { adoptKeptCopy, adoptVolume, refusal } from "../../manager/control/volumes.ts";
+import { findVolume, hostnameOf, requireVolume } from "../../manager/volumes/lookup.ts";
+import { checkLoss, notFound, planRemoval } from "../../manager/volumes/removal.ts";
+import { dialAddress } from "../../membership/advertised-addresses.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
+import { featureLevels, hasLevel } from "../../model/feature-level.ts";
+import type { Node } from "../../model/node.ts";
+import { ownsStack } from "../../model/user.ts";
+import { removeRow } from "../../store/actions.ts";
+import type { VolumeRequest } from "../../wire/volumes.ts";
+import type { StoreAccess } from "./store-access.ts";
+
+export interface VolumeDataOptions {
+  readonly swarm: Pick<SwarmNode, "identity" | "state">;
+  readonly store: Pick<StoreAccess, "change" | "linearizedState" | "restrictedUser">;
+  readonly random: Random;
+}
+
+export function createVolumeDataBackend({
+  swarm,
+  store,
+  random,
+}: VolumeDataOptions): Pick<ManagedVolumeBackend, "adopt" | "adoptCopy" | "remove"> {
+  const { change, restrictedUser: user } = store;
+  const isVisible = (stack: string | undefined) => user === null || ownsStack(user, stack);
+
+  function ask(node: Node, request: VolumeRequest) {
+    const address = dialAddress(swarm.state(), node.clusterAddress);
+    const verb = request.operation === "remove" ? "removing" : "looking for";
+    const operation = `${verb} volume ${request.name} on ${hostnameOf(node)}`;
+    return requestVolume(address, swarm.identity(), node.id, request, operation);
+  }
+
+  /** Returns null for a node of an earlier release, which checks the data after the change instead. */
+  async function probe(node: Node, name: string) {
+    const canAsk = hasLevel(node, featureLevels.dataSafety);
+    return canAsk ? await ask(node, { operation: "probe", name }) : null;
+  }
+
+  return {
+    async adopt(name, reference) {
+      const { view } = await store.linearizedState();
+      // The other reasons for a refusal come first.
+      adoptVolume(view, name, reference, random);
+      const node = lookUp(view, "nodes", reference);
+      const found = await probe(node, name);
+      if (found?.result === "none" || (found?.result === "empty" && found.copyId === undefined)) {
+        throw refusal("adopt", name, `node ${hostnameOf(node)} has no data under this name`);
+      }
+      await change(name, (current) => adoptVolume(current, name, node.id, random));
+    },
+    async adoptCopy(name, keptName) {
+      const { view } = await store.linearizedState();
+      adoptKeptCopy(view, name, keptName);
+      const node = lookUp(view, "nodes", requireVolume(view, keptName).nodeId ?? "");
+      for (const blocked of [keptName, name]) {
+        const container = (await probe(node, blocked))?.standaloneUser;
+        if (container === undefined) continue;
+        const reason = `container ${container} on ${hostnameOf(node)} uses ${blocked}`;
+        throw refusal("adopt", name, `${reason}; stop that container`);
+      }
+      await change(name, (current) => adoptKeptCopy(current, name, keptName));
+    },
+    async remove(request) {
+      const { name } = request;
+      const { view } = await store.linearizedState();
+      const managed = findVolume(view, name);
+      const managedStack = managed && getVolumeStack(view, managed);
+      if (managed !== undefined && !isVisible(managedStack)) throw notFound(request);
+      const { volume, node } = planRemoval(view, request, isVisible);
+      if (node !== undefined) {
+        const found = await ask(node, { operation: "probe", name });
+        const stack = volume === undefined ? found.stack : managedStack;
+        if (!isVisible(stack)) throw notFound(request);
+        if (user !== null) checkVolumeRemoval(user, stack);
+        checkLoss(request, volume, node, found);
+        await ask(node, { operation: "remove", name, copyId: found.copyId ?? null });
+      }
+      if (volume === undefined) return;
+      await change(name, (current) => {
+        // The node's own report may have removed the row already.
+        const row = current.table("volumes").get(volume.id);
+        return { group: row?.copyId === volume.copyId ? [removeRow("volumes", row)] : [] };
+      });
+    },
+  };
+}

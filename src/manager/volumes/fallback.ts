@@ -1,0 +1,43 @@
+/**
+ * Decides how long the source of a move keeps its copy. If the target is lost, that copy may be the
+ * only one, so it does not expire while the volume's data is unavailable.
+ */
+import { after } from "../../lib/clock.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { updateRow } from "../../store/actions.ts";
+import { type Controller, noChange } from "../controller.ts";
+import { isDataAvailable } from "./status.ts";
+
+export const fallbackRetentionMs: number = 24 * 3_600_000;
+/** How often an overdue copy is looked at again. */
+const recheckMs = 10 * 60_000;
+
+/** The controller's keys are volume IDs. */
+export const fallbackController: Controller = {
+  name: "volume-fallbacks",
+  keysForChange: ({ table, after: row }) =>
+    table === "volumes" && row?.fallback !== undefined ? [row.id] : [],
+  keysAtStart: (view) =>
+    [...view.table("volumes").all()].flatMap(({ id, fallback }) => (fallback ? id : [])),
+  reconcile(key, view, now) {
+    const volume = view.table("volumes").get(key);
+    if (volume?.fallback === undefined) return noChange;
+    const { nodeId, copyId, takenAt } = volume.fallback;
+    const drop = (oldCopies: ManagedVolume["oldCopies"]) => ({
+      groups: [[updateRow("volumes", volume, { fallback: undefined, oldCopies })]],
+      requeueAt: null,
+    });
+    if (isFallbackReused(volume)) return drop(volume.oldCopies);
+    const expiresAt = after(takenAt, fallbackRetentionMs);
+    if (expiresAt > now) return { groups: [], requeueAt: expiresAt };
+    if (volume.state !== "ready" || volume.transfer !== null || !isDataAvailable(volume, view)) {
+      return { groups: [], requeueAt: after(now, recheckMs) };
+    }
+    return drop([...volume.oldCopies, { nodeId, copyId, isMoved: true, isExpired: true }]);
+  },
+};
+
+/** Returns true if the volume moves back to the node that has the copy. */
+export function isFallbackReused({ fallback, transfer }: ManagedVolume): boolean {
+  return transfer?.kind === "move" && transfer.nodeId === fallback?.nodeId;
+}

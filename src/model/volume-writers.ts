@@ -1,0 +1,42 @@
+/** The label `shoal.volume.writers`, which allows only one container at a time to write to a volume. */
+import type { TemplateTask } from "./expand.ts";
+import type { ServiceSpec } from "./service.ts";
+import type { Labels } from "./stored.ts";
+import type { ContainerSpec, Mount, Task } from "./task.ts";
+import { declaredWriters, stableName } from "./volume-declarations.ts";
+
+export const readOnlyAdvice = "mount the volume read-only";
+
+export type WrittenMount = Mount & { readonly source: string };
+
+/**
+ * Decides from the label sets that apply to a volume. An explicit `one` always holds. Otherwise, an
+ * exclusive writer implies it, unless the volume allows `many`.
+ */
+export function hasOneWriter(labelSets: readonly Labels[], hasExclusiveWriter: boolean): boolean {
+  const declared = labelSets.map(declaredWriters);
+  return declared.includes("one") || (hasExclusiveWriter && !declared.includes("many"));
+}
+
+export function declaresOneWriter({ mounts }: Pick<ContainerSpec, "mounts">): boolean {
+  return mounts.some(({ volume }) => volume !== null && declaredWriters(volume.labels) === "one");
+}
+
+/** Returns the writable mounts of named volumes. */
+export function writtenMounts({ mounts }: Pick<ContainerSpec, "mounts">): readonly WrittenMount[] {
+  return mounts.filter(
+    (mount): mount is WrittenMount => mount.kind === "volume" && !mount.readOnly && !!mount.source,
+  );
+}
+
+/** Returns the names of the volumes that a service writes to. Templates are not expanded. */
+export function writtenSources({ task }: ServiceSpec): readonly string[] {
+  return [...new Set(writtenMounts(task.container).map(({ source }) => source))];
+}
+
+/** Returns the names of the volumes that a task writes to, unless they depend on its node or ID. */
+export function writtenVolumeNames(task: TemplateTask & Pick<Task, "spec">): readonly string[] {
+  if (task.spec.container.mounts.length === 0) return [];
+  const names = writtenMounts(task.spec.container).map(({ source }) => stableName(source, task));
+  return [...new Set(names.flatMap((name) => name ?? []))];
+}
