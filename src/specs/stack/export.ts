@@ -1,5 +1,6 @@
 /** Converts the services of a stack back to a stack file. It is the inverse of services.ts. */
 import { formatGoDuration } from "../../lib/format-duration.ts";
+import { shoalLabels } from "../../model/labels.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
@@ -229,8 +230,8 @@ function describeUpdateConfig(config: UpdateConfig): Dict {
 }
 
 function withoutStackLabels(labels: Labels): Labels {
-  const { [stackLabel]: _stack, [imageLabel]: _image, ...rest } = labels;
-  return rest;
+  const added = [stackLabel, imageLabel, shoalLabels.volumeStacks.key];
+  return Object.fromEntries(Object.entries(labels).filter(([key]) => !added.includes(key)));
 }
 
 function formatDuration(ns: number | null): string | null {
