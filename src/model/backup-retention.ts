@@ -1,4 +1,5 @@
 /** The retention policy of a volume's backups, as the label `shoal.backup.keep` states it. */
+import type { BackupSnapshot } from "./backup-snapshot.ts";
 import type { LabelParser } from "./label-parsers.ts";
 
 const periodBySuffix = {
@@ -10,7 +11,7 @@ const periodBySuffix = {
   y: "yearly",
 } as const;
 
-/** The number of snapshots to keep for each of restic's `--keep-*` options. */
+/** The number of periods of each kind whose newest snapshot is kept. */
 export type BackupRetention = {
   readonly [Period in (typeof periodBySuffix)[keyof typeof periodBySuffix]]?: number;
 };
@@ -30,3 +31,36 @@ export const backupRetention: LabelParser<BackupRetention> = {
     return retention;
   },
 };
+
+const hourMs = 3_600_000;
+const dayMs = 24 * hourMs;
+/** The number of days from a Monday to the Unix epoch. */
+const epochWeekday = 3;
+
+/** Each function returns the same value for the snapshots of one period in UTC. */
+const periods: Readonly<Record<keyof BackupRetention, (snapshot: BackupSnapshot) => unknown>> = {
+  last: ({ id }) => id,
+  hourly: ({ time }) => Math.floor(time / hourMs),
+  daily: ({ time }) => Math.floor(time / dayMs),
+  weekly: ({ time }) => Math.floor((time / dayMs + epochWeekday) / 7),
+  monthly: ({ time }) => new Date(time).getUTCFullYear() * 12 + new Date(time).getUTCMonth(),
+  yearly: ({ time }) => new Date(time).getUTCFullYear(),
+};
+
+/**
+ * Returns the snapshots that a policy does not keep, from a list that is sorted by time. As in restic
+ * 0.17, a count that is not used up keeps the oldest snapshot. The last one with data is always kept.
+ */
+export function findExpiredSnapshots(
+  snapshots: readonly BackupSnapshot[],
+  retention: BackupRetention,
+): readonly BackupSnapshot[] {
+  const kept = new Set([snapshots.findLast(({ sizeBytes }) => sizeBytes !== 0)]);
+  for (const [name, toPeriod] of Object.entries(periods)) {
+    const count = retention[name as keyof BackupRetention] ?? 0;
+    const newest = new Map(snapshots.map((snapshot) => [toPeriod(snapshot), snapshot]));
+    for (const snapshot of [...newest.values()].reverse().slice(0, count)) kept.add(snapshot);
+    if (newest.size < count) kept.add(snapshots[0]);
+  }
+  return snapshots.filter((snapshot) => !kept.has(snapshot));
+}

@@ -9,6 +9,24 @@ export interface BackupSnapshot {
   readonly sizeBytes: number | null;
   /** The mode in which the snapshot was taken. */
   readonly mode: string;
+  /** Absent in a row, and in the list from a node of an earlier release. */
+  readonly origin?: SnapshotOrigin;
+}
+
+/** A swarm that is restored from a swarm backup keeps its cluster ID, but the original may live on. */
+export interface SwarmIdentity {
+  readonly clusterId: string;
+  readonly recoveryId: string | null;
+}
+
+export interface SnapshotOrigin extends SwarmIdentity {
+  /** The lineage and the stack are null if an earlier release took the snapshot. */
+  readonly lineage: string | null;
+  readonly stack: string | null;
+  /** When the swarm took its first snapshot of the lineage. */
+  readonly since: InstantMs;
+  /** The time from which the cluster's snapshots without a lineage continue into this one. */
+  readonly untaggedSince: InstantMs | null;
 }
 
 /** The progress of a running backup or restore. */

@@ -1,4 +1,5 @@
 /** The parts of the volume messages that concern backups, and the request for a list of snapshots. */
+import type { BackupOwner } from "../model/backup-owner.ts";
 import type { BackupRetention } from "../model/backup-retention.ts";
 import type { BackupProgress, BackupSnapshot } from "../model/backup-snapshot.ts";
 import type { BackupJob } from "../model/volume-backup.ts";
@@ -13,7 +14,10 @@ export interface RepositorySecret {
 /** The job in the assignment of the node that has the volume. */
 export interface AssignedBackup extends Pick<BackupJob, "id" | "kind" | "mode" | "phase"> {
   readonly secret: RepositorySecret;
+  /** The value of the tag `shoal-swarm`, for a node that receives or knows no `owner`. */
   readonly swarmId: string;
+  /** Absent if the leader runs an earlier release. */
+  readonly owner?: BackupOwner;
   readonly retention: BackupRetention | null;
   readonly createsRepository: boolean;
   /** True if the node has reported progress. A daemon that does not know the job has restarted. */

@@ -10,6 +10,8 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test, vi } from "vitest";
 import type { VolumeFreeze } from "../../engine/volumes/freeze.ts";
 import { parseBackupRepository } from "../../model/backup-repository.ts";
+import { instant } from "../../model/testing/rows.ts";
+import { anOwner } from "../../model/testing/snapshots.ts";
 import type { BackupRequest } from "../../worker/backup/backup-store.ts";
 import { runConfined } from "./confined-process.ts";
 import { createResticStore } from "./restic-store.ts";
@@ -42,7 +44,7 @@ function aRequest(volumeName: string, overrides: Partial<BackupRequest> = {}): B
     repository: aRepository(),
     volumeName,
     directory,
-    swarmId: "swarm1",
+    owner: anOwner(),
     mode: "pause",
     retention: null,
     createsRepository: true,
@@ -84,6 +86,28 @@ test("a restore returns the state during the pause, and retention keeps other sn
   const describeTree = "find . -printf '%p %y %m %U:%G %n %l\\n' | sort";
   expect(shell(describeTree, directory)).toBe(shell(describeTree, request.directory));
   expect(readFileSync(join(directory, "hard"), "utf8")).toBe("paused\n");
+});
+
+test("retention removes neither earlier data nor what an earlier release may have taken of it", async () => {
+  const request = aRequest("reused", { quiesce: null, mode: "live", retention: { last: 1 } });
+  shell("mkdir -p old/data; echo rows >old/data/file; echo rows >reused/file");
+  // These are the tags of the release that did not record a lineage.
+  const tags = "shoal,shoal-swarm=cluster,shoal-mode=pause,shoal-size=5";
+  for (const day of ["01", "03"]) {
+    const options = `--quiet --host reused --tag ${tags} --time "2020-01-${day} 12:00:00"`;
+    shell(`cd old; ${program} backup --no-cache ${options} data`);
+  }
+  const upgraded = anOwner({ untaggedSince: instant(Date.parse("2020-01-02T12:00Z")) });
+  await store.backup({ ...request, owner: upgraded }, signal);
+  shell("rm reused/file");
+  await store.backup({ ...request, owner: anOwner({ lineage: "empty" }) }, signal);
+  const snapshots = await store.snapshots(request.repository, "reused", signal);
+  expect(snapshots.map(({ origin, sizeBytes }) => [origin?.lineage, sizeBytes])).toEqual([
+    [null, 5],
+    ["first", 5],
+    ["empty", 0],
+  ]);
+  expect(snapshots[0]?.time).toBeLessThan(upgraded.untaggedSince ?? 0);
 });
 
 test("a pause that does not hold leaves no snapshot", async () => {

@@ -7,8 +7,11 @@ import { realpath } from "node:fs/promises";
 import { join } from "node:path";
 import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { isOwnSnapshot, isRemovableSnapshot } from "../../model/backup-owner.ts";
 import type { BackupRepository } from "../../model/backup-repository.ts";
+import { findExpiredSnapshots } from "../../model/backup-retention.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
+import { readSnapshot, writeOriginTags } from "../../model/backup-tags.ts";
 import type { BackupRequest, BackupResult, BackupStore } from "../../worker/backup/backup-store.ts";
 import { mountsBelow } from "../files/mount.ts";
 import { removeTree } from "../files/remove-tree.ts";
@@ -29,7 +32,7 @@ export function createResticStore(workDirectory: string, program = "restic"): Ba
   const clonesRemoved = removeTree(clones).catch(() => {});
   return {
     async snapshots(repository, volumeName, signal) {
-      return (await open(repository).snapshots(volumeName, completeTag, signal)).map(toSnapshot);
+      return withTag(await open(repository).snapshots(volumeName, signal), completeTag);
     },
     async backup(request, signal) {
       await clonesRemoved;
@@ -52,13 +55,12 @@ async function backUp(
   cloneDirectory: string,
   signal: AbortSignal,
 ): Promise<BackupResult> {
-  const { volumeName, mode, retention } = request;
+  const { volumeName, mode, owner } = request;
   await refuseNestedMounts(request.directory);
-  const previous = (await listOrCreate(restic, request, signal)).map(toSnapshot).at(-1);
-  const swarmTag = `shoal-swarm=${request.swarmId}`;
-  const listOwn = (listSignal: AbortSignal) => restic.snapshots(volumeName, swarmTag, listSignal);
-  const findIncomplete = (snapshots: readonly ResticSnapshot[]) =>
-    snapshots.filter(({ tags }) => tags?.includes(incompleteTag)).map(({ id }) => id);
+  const before = withTag(await listOrCreate(restic, request, signal), completeTag);
+  const isKnown = typeof owner !== "string";
+  const previous = before.findLast((snapshot) => isKnown && isOwnSnapshot(snapshot, owner));
+  const originTags = isKnown ? writeOriginTags(owner, before) : [`shoal-swarm=${owner}`];
   let capturedId: string;
   try {
     const { id, sizeBytes } = await captureVolume(
@@ -66,40 +68,55 @@ async function backUp(
         restic,
         request,
         cloneDirectory,
-        tags: [incompleteTag, swarmTag],
+        tags: [incompleteTag, ...originTags],
         // The file times in a live snapshot do not prove that its content is current.
         parentId: previous?.mode === "live" && mode !== "live" ? null : (previous?.id ?? null),
       },
       signal,
     );
-    const tags = [completeTag, swarmTag, `shoal-mode=${mode}`, `shoal-size=${sizeBytes}`];
+    const tags = [completeTag, ...originTags, `shoal-mode=${mode}`, `shoal-size=${sizeBytes}`];
     await restic.setTags(id, tags, signal);
     capturedId = id;
   } catch (error) {
     // If the cleanup fails too, the next backup removes these snapshots.
     const timeout = AbortSignal.timeout(cleanupTimeoutMs);
     if (!signal.aborted && !hasResticProblem(error, "locked")) {
-      await listOwn(timeout)
-        .then((snapshots) => restic.forget(findIncomplete(snapshots), timeout))
+      await restic
+        .snapshots(volumeName, timeout)
+        .then((all) => restic.forget(findObsolete(all, { owner, retention: null }), timeout))
         .catch(() => {});
     }
     throw error;
   }
-  const own = await listOwn(signal);
-  const created = own.find(({ original }) => original?.startsWith(capturedId));
-  if (created === undefined) {
+  const all = await restic.snapshots(volumeName, signal);
+  const created = all.filter(({ original }) => original?.startsWith(capturedId));
+  const [snapshot] = withTag(created, completeTag);
+  if (snapshot === undefined) {
     throw failure("internal", `snapshot ${capturedId} is missing from the repository`);
   }
-  try {
-    await restic.forget(findIncomplete(own), signal);
-    if (retention !== null) {
-      await restic.applyRetention(volumeName, [completeTag, swarmTag], retention, signal);
-    }
-    return { snapshot: toSnapshot(created), warning: null };
-  } catch (error) {
-    const warning = `removing old snapshots failed: ${errorMessage(error)}`;
-    return { snapshot: toSnapshot(created), warning };
+  if (!isKnown) {
+    return { snapshot, warning: "old snapshots are kept until the managers are upgraded" };
   }
+  try {
+    // The new snapshot is not the newest one if a clock has been set back.
+    const obsolete = findObsolete(all, request).filter((id) => id !== snapshot.id);
+    await restic.forget(obsolete, signal);
+    return { snapshot, warning: null };
+  } catch (error) {
+    return { snapshot, warning: `removing old snapshots failed: ${errorMessage(error)}` };
+  }
+}
+
+/** Returns the IDs of the owner's snapshots that are incomplete or have expired. */
+function findObsolete(
+  all: readonly ResticSnapshot[],
+  { owner, retention }: Pick<BackupRequest, "owner" | "retention">,
+): readonly string[] {
+  if (typeof owner === "string") return [];
+  const listOwn = (tag: string) =>
+    withTag(all, tag).filter((snapshot) => isRemovableSnapshot(snapshot, owner));
+  const expired = retention === null ? [] : findExpiredSnapshots(listOwn(completeTag), retention);
+  return [...listOwn(incompleteTag), ...expired].map(({ id }) => id);
 }
 
 async function listOrCreate(
@@ -108,7 +125,7 @@ async function listOrCreate(
   signal: AbortSignal,
 ): Promise<readonly ResticSnapshot[]> {
   try {
-    return await restic.snapshots(volumeName, completeTag, signal);
+    return await restic.snapshots(volumeName, signal);
   } catch (error) {
     if (!hasResticProblem(error, "missing")) throw error;
     if (!createsRepository) {
@@ -136,13 +153,8 @@ async function refuseNestedMounts(directory: string): Promise<void> {
   );
 }
 
-function toSnapshot({ id, time, tags = [] }: ResticSnapshot): BackupSnapshot {
-  const read = (key: string) => tags.find((tag) => tag.startsWith(`${key}=`))?.split("=")[1];
-  const size = Number(read("shoal-size"));
-  return {
-    id,
-    time: Date.parse(time) as InstantMs,
-    sizeBytes: Number.isFinite(size) ? size : null,
-    mode: read("shoal-mode") ?? "",
-  };
+function withTag(snapshots: readonly ResticSnapshot[], tag: string): BackupSnapshot[] {
+  return snapshots.flatMap(({ id, time, tags = [] }) =>
+    tags.includes(tag) ? readSnapshot(id, Date.parse(time) as InstantMs, tags) : [],
+  );
 }

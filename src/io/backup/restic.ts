@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { BackupRepository, SftpLocation } from "../../model/backup-repository.ts";
-import type { BackupRetention } from "../../model/backup-retention.ts";
 import type { BackupProgress } from "../../model/backup-snapshot.ts";
 import { listDirectory } from "../files/own-files.ts";
 import { type ConfinedCommand, confinedRoot, dataName, runConfined } from "./confined-process.ts";
@@ -16,6 +15,8 @@ const listTimeoutMs = 45_000;
 /** How often, and at which interval, a command is retried while the repository is locked. */
 const lockRetriesMax = 4;
 const lockRetryMs = 2_000;
+/** The number of snapshots that one command removes, which limits its command line. */
+const forgottenIdsMax = 1_000;
 const progressIntervalMs = 1_000;
 /** The variables of the daemon's environment that restic needs to reach a server. */
 const inheritedVariable = /^(?:(?:https?|no)_proxy|SSL_CERT_(?:FILE|DIR))$/i;
@@ -71,9 +72,9 @@ export class Restic {
     await this.#run(["init"], { signal });
   }
 
-  /** Lists the snapshots of a host that have `tag`, oldest first. It works in a locked repository. */
-  async snapshots(host: string, tag: string, signal: AbortSignal): Promise<ResticSnapshot[]> {
-    const args = ["snapshots", "--json", "--no-lock", `--host=${host}`, `--tag=${tag}`];
+  /** Lists the snapshots of a host, oldest first. It works in a locked repository. */
+  async snapshots(host: string, signal: AbortSignal): Promise<ResticSnapshot[]> {
+    const args = ["snapshots", "--json", "--no-lock", `--host=${host}`];
     const abort = new AbortController();
     // restic 0.18 retries for 15 minutes, even if the bucket does not exist or the keys are wrong.
     const onErrorOutput = (text: string) => {
@@ -126,19 +127,9 @@ export class Restic {
   }
 
   async forget(ids: readonly string[], signal: AbortSignal): Promise<void> {
-    if (ids.length > 0) await this.#runWithLock(["forget", ...ids], { signal });
-  }
-
-  /** Applies a retention policy to the snapshots of a host that have all of `tags`. */
-  async applyRetention(
-    host: string,
-    tags: readonly string[],
-    retention: BackupRetention,
-    signal: AbortSignal,
-  ): Promise<void> {
-    const policy = Object.entries(retention).map(([period, count]) => `--keep-${period}=${count}`);
-    const filter = [`--host=${host}`, `--tag=${tags.join(",")}`, "--group-by=host"];
-    await this.#runWithLock(["forget", ...filter, ...policy], { signal });
+    for (let start = 0; start < ids.length; start += forgottenIdsMax) {
+      await this.#runWithLock(["forget", ...ids.slice(start, start + forgottenIdsMax)], { signal });
+    }
   }
 
   /** Deletes the data that no snapshot refers to, and checks the repository's structure. */

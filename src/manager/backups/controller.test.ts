@@ -90,6 +90,12 @@ test("volumes that share a repository are backed up one after another, on schedu
   expect(job("a")).toMatchObject({ kind: "backup", createsRepository: false });
 });
 
+test("a node of an earlier release is told to limit its tags and its retention to the lineage", () => {
+  const { request, job } = setUp("a");
+  request("a");
+  expect(job("a")?.swarmId).toBe("cluster.0,shoal-lineage=a");
+});
+
 test("a scheduled backup is tried three times, and is overdue at the second scheduled time", () => {
   const { advance, job, finish, notice, isOverdue } = setUp("a");
   advance(150 * minuteMs);

@@ -2,6 +2,7 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { nextBackupTime, readBackupPolicy } from "../../model/backup-policy.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
+import { formatOwner } from "../../model/backup-tags.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Secret } from "../../model/secret.ts";
 import type { BackupJob, VolumeBackup } from "../../model/volume-backup.ts";
@@ -16,6 +17,7 @@ import type {
 } from "../../wire/backups.ts";
 import { reportedErrorLengthMax } from "../volumes/limits.ts";
 import { backupAttemptsMax, backupRetryMs } from "./limits.ts";
+import { getBackupOwner } from "./owner.ts";
 
 export function findSecret(view: View, name: string): Secret | undefined {
   for (const secret of view.table("secrets").by("name", name.toLowerCase())) return secret;
@@ -29,10 +31,8 @@ export function toRepositorySecret({ spec, contentOf }: Secret): RepositorySecre
 export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup | undefined {
   const job = volume.backup?.job ?? null;
   const secret = view.table("secrets").get(job?.secretId ?? "");
-  const [cluster] = view.table("clusters").all();
-  if (job?.copyId !== volume.copyId || secret === undefined || cluster === undefined) {
-    return undefined;
-  }
+  if (job?.copyId !== volume.copyId || secret === undefined) return undefined;
+  const owner = getBackupOwner(volume, view);
   const { id, kind, mode, phase } = job;
   return {
     id,
@@ -40,7 +40,8 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
     mode,
     phase,
     secret: toRepositorySecret(secret),
-    swarmId: cluster.id,
+    swarmId: formatOwner(owner),
+    owner,
     retention: readBackupPolicy(volume.labels)?.retention ?? null,
     // A repository that has vanished is usually on a disk that is not mounted.
     createsRepository: volume.backup?.last?.secretId !== secret.id,

@@ -136,8 +136,8 @@ class RunningJob {
       stop: () => this.#stopTasks(),
       live: null,
     }[job.mode];
-    const { swarmId, mode, retention, createsRepository } = job;
-    const request = { repository, volumeName: name, swarmId, mode, retention, createsRepository };
+    const { swarmId, owner = swarmId, mode, retention, createsRepository } = job;
+    const request = { repository, volumeName: name, owner, mode, retention, createsRepository };
     const directory = await findDirectory(this.#holder);
     const onProgress = (progress: BackupProgress) => this.#noteProgress(progress);
     const result = await store.backup({ ...request, directory, quiesce, onProgress }, signal);

@@ -1,5 +1,6 @@
 /** The interface through which a node uses backup repositories. io/backup/ implements it. */
 import type { VolumeFreeze } from "../../engine/volumes/freeze.ts";
+import type { BackupOwner } from "../../model/backup-owner.ts";
 import type { BackupRepository } from "../../model/backup-repository.ts";
 import type { BackupRetention } from "../../model/backup-retention.ts";
 import type { BackupProgress, BackupSnapshot } from "../../model/backup-snapshot.ts";
@@ -8,8 +9,11 @@ export interface BackupRequest {
   readonly repository: BackupRepository;
   readonly volumeName: string;
   readonly directory: string;
-  /** The swarm's ID. Retention removes only the snapshots that this swarm has created. */
-  readonly swarmId: string;
+  /**
+   * Retention removes only the owner's snapshots. A leader of an earlier release sends only the
+   * cluster's ID, and nothing is removed then.
+   */
+  readonly owner: BackupOwner | string;
   /** The mode that is recorded in the snapshot. */
   readonly mode: string;
   /** If null, all snapshots are kept. */
