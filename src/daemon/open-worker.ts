@@ -3,9 +3,11 @@
  * opened for each swarm that the node joins.
  */
 
+import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
+import { createResticStore } from "../io/backup/restic-store.ts";
 import { openEngineConnection } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { waitForNoClients } from "../io/containers/clients.ts";
@@ -69,6 +71,10 @@ export function createWorkerOpener(dependencies: {
     images: dependencies.images,
     dataRoot: dependencies.roots.dataRoot,
     execRoot: dependencies.roots.execRoot,
+    backupStore: createResticStore({
+      workDirectory: join(dependencies.roots.dataRoot, "restic"),
+      corePath: dependencies.corePath,
+    }),
     connect: ({ address, nodeId }) =>
       openEngineConnection(address, dependencies.identity(), nodeId, clusterPaths.volumeCopy),
     clock,

@@ -5,7 +5,7 @@
  */
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
-import { failure } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 
 /** The program's working directory. It is a private tmpfs, and the host sees an empty directory. */
 export const confinedRoot = "/run/shoal-backup";
@@ -43,8 +43,9 @@ export interface ConfinedCommand {
   /** SSH_PRIVATE_KEY and SSH_KNOWN_HOSTS become the files `identity` and `known_hosts`. */
   readonly env?: Readonly<Record<string, string>>;
   readonly mount?: { readonly directory: string; readonly access: "ro" | "rw" };
-  /** Interrupts the program. The result then has a nonzero exit code. */
+  /** Interrupts the program. The result then has the exit code 1, and the reason as its output. */
   readonly signal: AbortSignal;
+  readonly timeoutMs?: number;
   readonly onLine?: (line: string) => void;
   /** Receives the end of the error output each time it grows. */
   readonly onErrorOutput?: (text: string) => void;
@@ -58,8 +59,11 @@ export interface ConfinedResult {
 
 /** Resolves when the program has exited. It is also interrupted if the daemon exits. */
 export function runConfined(command: ConfinedCommand): Promise<ConfinedResult> {
-  const { argv, env, mount, signal, onLine, onSpawn } = command;
-  if (signal.aborted) return Promise.resolve({ exitCode: 1, errorOutput: "" });
+  const { argv, env, mount, timeoutMs, onLine, onSpawn } = command;
+  const limit = new AbortController();
+  const signal = AbortSignal.any([command.signal, limit.signal]);
+  const interrupted = () => ({ exitCode: 1, errorOutput: errorMessage(signal.reason) });
+  if (signal.aborted) return Promise.resolve(interrupted());
   const args = [
     ...["--pdeathsig", "INT", "unshare", "--mount", "--propagation", "slave"],
     ...["sh", "-c", setupScript, "sh", mount?.directory ?? "", mount?.access ?? "", ...argv],
@@ -87,14 +91,18 @@ export function runConfined(command: ConfinedCommand): Promise<ConfinedResult> {
     }, interruptGraceMs);
   };
   signal.addEventListener("abort", interrupt, { once: true });
+  const timer =
+    timeoutMs &&
+    setTimeout(() => limit.abort(`no result within ${timeoutMs / 1_000} seconds`), timeoutMs);
   return new Promise<ConfinedResult>((resolve, reject) => {
     child.once("error", (error) =>
       reject(failure("internal", `starting ${argv[0]}: ${error.message}`, error)),
     );
     child.once("close", (code) =>
-      resolve({ exitCode: signal.aborted ? 1 : (code ?? 1), errorOutput }),
+      resolve(signal.aborted ? interrupted() : { exitCode: code ?? 1, errorOutput }),
     );
   }).finally(() => {
+    clearTimeout(timer);
     clearTimeout(killTimer);
     signal.removeEventListener("abort", interrupt);
   });

@@ -8,6 +8,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test, vi } from "vitest";
+import { findProgramPaths } from "../../daemon/program-paths.ts";
 import type { VolumeFreeze } from "../../engine/volumes/freeze.ts";
 import { parseBackupRepository } from "../../model/backup-repository.ts";
 import { instant } from "../../model/testing/rows.ts";
@@ -23,7 +24,8 @@ const program = process.env["SHOAL_TEST_RESTIC"] ?? "restic";
 const root = mkdtempSync(join(tmpdir(), "shoal-restic-"));
 afterAll(() => rmSync(root, { recursive: true }));
 const { signal } = new AbortController();
-const store = createResticStore(join(root, "work"), program);
+const options = { workDirectory: join(root, "work"), corePath: findProgramPaths().core, program };
+const store = createResticStore(options);
 const password = "correct horse";
 
 function shell(script: string, directory = root): string {
@@ -94,8 +96,8 @@ test("retention removes neither earlier data nor what an earlier release may hav
   // These are the tags of the release that did not record a lineage.
   const tags = "shoal,shoal-swarm=cluster,shoal-mode=pause,shoal-size=5";
   for (const day of ["01", "03"]) {
-    const options = `--quiet --host reused --tag ${tags} --time "2020-01-${day} 12:00:00"`;
-    shell(`cd old; ${program} backup --no-cache ${options} data`);
+    const flags = `--quiet --host reused --tag ${tags} --time "2020-01-${day} 12:00:00"`;
+    shell(`cd old; ${program} backup --no-cache ${flags} data`);
   }
   const upgraded = anOwner({ untaggedSince: instant(Date.parse("2020-01-02T12:00Z")) });
   await store.backup({ ...request, owner: upgraded }, signal);
@@ -157,7 +159,7 @@ page[0:3] = b"new"`;
     writeFileSync(limited, `#!/bin/sh\nexec ${command}\n`, { mode: 0o755 });
     const request = aRequest("partial");
     writeFileSync(join(request.directory, "unreadable"), "text", { mode: 0 });
-    const backup = createResticStore(join(root, "work"), limited).backup(request, signal);
+    const backup = createResticStore({ ...options, program: limited }).backup(request, signal);
     await expect(backup).rejects.toThrow(/lacks files.*unreadable/);
     expect(listAll().filter((line) => line.startsWith("partial"))).toEqual([]);
   });

@@ -15,6 +15,7 @@ import { readSnapshot, writeOriginTags } from "../../model/backup-tags.ts";
 import type { BackupRequest, BackupResult, BackupStore } from "../../worker/backup/backup-store.ts";
 import { mountsBelow } from "../files/mount.ts";
 import { removeTree } from "../files/remove-tree.ts";
+import { BackupFiles } from "./backup-files.ts";
 import { captureVolume } from "./capture.ts";
 import { Restic, type ResticSnapshot } from "./restic.ts";
 import { hasResticProblem } from "./restic-errors.ts";
@@ -24,8 +25,16 @@ const incompleteTag = "shoal-incomplete";
 /** The time for removing the incomplete snapshots of a backup that has failed. */
 const cleanupTimeoutMs = 30_000;
 
-/** `workDirectory` holds restic's cache and the temporary clones of volumes. */
-export function createResticStore(workDirectory: string, program = "restic"): BackupStore {
+export interface ResticStoreOptions {
+  /** The directory for restic's cache and the temporary clones of volumes. */
+  readonly workDirectory: string;
+  readonly corePath: string;
+  readonly program?: string;
+}
+
+export function createResticStore(options: ResticStoreOptions): BackupStore {
+  const { workDirectory, corePath, program = "restic" } = options;
+  const files = new BackupFiles(corePath);
   const open = (repository: BackupRepository) => new Restic({ repository, workDirectory, program });
   const clones = join(workDirectory, "clones");
   // A clone that a crash has left behind would keep its blocks allocated.
@@ -37,13 +46,14 @@ export function createResticStore(workDirectory: string, program = "restic"): Ba
     async backup(request, signal) {
       await clonesRemoved;
       const cloneDirectory = join(clones, request.volumeName);
-      return await backUp(open(request.repository), request, cloneDirectory, signal);
+      return await backUp(open(request.repository), files, request, cloneDirectory, signal);
     },
     async restore({ repository, snapshot, directory, onProgress }, signal) {
       const bytesTotal = snapshot.sizeBytes ?? 0;
       const onBytesDone = (bytes: number) =>
         onProgress({ bytesDone: Math.min(bytes, bytesTotal || bytes), bytesTotal });
       await open(repository).restore(snapshot.id, directory, onBytesDone, signal);
+      await files.sync(directory, signal);
     },
     maintain: (repository, signal) => open(repository).pruneAndCheck(signal),
   };
@@ -51,6 +61,7 @@ export function createResticStore(workDirectory: string, program = "restic"): Ba
 
 async function backUp(
   restic: Restic,
+  files: BackupFiles,
   request: BackupRequest,
   cloneDirectory: string,
   signal: AbortSignal,
@@ -66,6 +77,7 @@ async function backUp(
     const { id, sizeBytes } = await captureVolume(
       {
         restic,
+        files,
         request,
         cloneDirectory,
         tags: [incompleteTag, ...originTags],

@@ -5,7 +5,6 @@ import { parseBackupRepository } from "../../model/backup-repository.ts";
 import type { BackupProgress } from "../../model/backup-snapshot.ts";
 import type { AssignedRestore } from "../../wire/backups.ts";
 import type { BackupStore } from "../../worker/backup/backup-store.ts";
-import { syncFileSystem } from "../files/mount.ts";
 import { removeTree } from "../files/remove-tree.ts";
 
 /** Replaces the content of `directory` with a snapshot. The result is durable when it resolves. */
@@ -23,5 +22,4 @@ export async function restoreInto(
   await mkdir(directory);
   const onProgress = ({ bytesDone }: BackupProgress) => onBytesDone(bytesDone);
   await store.restore({ repository, snapshot: source.snapshot, directory, onProgress }, signal);
-  await syncFileSystem(directory);
 }

@@ -19,7 +19,6 @@ import type {
 } from "../../wire/volumes.ts";
 import type { BackupHost } from "../../worker/backup/backup-jobs.ts";
 import type { VolumeHost, VolumeInventory } from "../../worker/volumes/volume-host.ts";
-import { createResticStore } from "../backup/restic-store.ts";
 import { restoreInto } from "../backup/restore.ts";
 import { createVolumeStore } from "../containers/volume-store.ts";
 import { diskUsage } from "./child-process.ts";
@@ -40,6 +39,7 @@ export interface DiskVolumeHostOptions {
   readonly images: TaskImages;
   readonly dataRoot: string;
   readonly execRoot: string;
+  readonly backupStore: BackupHost["store"];
   readonly connect: (source: CopySource) => Promise<Duplex>;
   readonly clock: Clock;
   readonly log: Log;
@@ -60,7 +60,7 @@ export class DiskVolumeHost implements VolumeHost {
     const disk = { store: createVolumeStore(dataRoot), copies: this.#copies };
     this.#local = new LocalVolumes({ volumes: engine.volumes, ...disk, clock, log });
     this.backups = {
-      store: createResticStore(join(dataRoot, "restic")),
+      store: options.backupStore,
       freezer: engine.freezer,
       findDirectory: async ({ name, copyId }) => {
         await this.verify(name, copyId);

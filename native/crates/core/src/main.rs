@@ -1,5 +1,6 @@
 //! shoal-core: the native container core of a Shoal node. See native/README.md.
 
+mod backup_files;
 mod cleanup;
 mod containers;
 mod event_bus;
@@ -27,6 +28,7 @@ use std::process::ExitCode;
 const USAGE: &str = "usage:
   shoal-core serve --root DIR --socket PATH [--cgroup-parent PATH] [--pool N]
   shoal-core init [--keep] [--restart] -- COMMAND [ARG...]
+  shoal-core backup-files mark-changed|clone|find-non-utf8-link|sync DIR [ARG]
   shoal-core hold-lookups [NETNS...]
   shoal-core check-storage DIR
   shoal-core probe tcp|http|https PORT PATH TIMEOUT_MS [PID INTERVAL_MS]
@@ -44,6 +46,7 @@ enum Mode {
     Serve(serve::Options),
     Init(init_command::Options),
     Zygote(Option<u64>),
+    BackupFiles(backup_files::Command),
     HoldLookups(Vec<PathBuf>),
     CheckStorage(PathBuf),
     Probe(probe::Options),
@@ -55,6 +58,7 @@ fn main() -> ExitCode {
             "serve",
             "init",
             "zygote",
+            "backup-files",
             "hold-lookups",
             "check-storage",
             "probe",
@@ -71,6 +75,7 @@ fn main() -> ExitCode {
         .collect();
     match parse(&args) {
         Ok(Mode::Zygote(open_files)) => zygote::run(open_files),
+        Ok(Mode::BackupFiles(command)) => backup_files::run(&command),
         Ok(Mode::Serve(options)) => exit_code(serve::run(&options)),
         Ok(Mode::HoldLookups(paths)) => {
             exit_code(paths.iter().try_for_each(|path| hold_lookups(path)))
@@ -120,6 +125,9 @@ fn parse(args: &[String]) -> Result<Mode, String> {
     match command.as_str() {
         "serve" => parse_serve(rest).map(Mode::Serve),
         "init" => parse_init(rest).map(Mode::Init),
+        "backup-files" => backup_files::parse(rest)
+            .map(Mode::BackupFiles)
+            .ok_or("invalid arguments for backup-files".into()),
         "hold-lookups" => Ok(Mode::HoldLookups(rest.iter().map(PathBuf::from).collect())),
         "zygote" => Ok(Mode::Zygote(
             rest.first().and_then(|text| text.parse().ok()),
