@@ -61,6 +61,7 @@ const constants: Readonly<Record<string, string>> = {
   "Variable from a secret, with its name": "worker/secret-env.ts#variableBytesMax",
   "All variables from the secrets of a task": "worker/secret-env.ts#secretEnvBytesMax",
   "Secret of a backup repository": "model/backup-repository.ts#secretBytesMax",
+  "List of a volume's snapshots, as restic prints it": "io/backup/limits.ts#outputLineBytesMax",
   "Writes in progress on a manager": "manager/limits.ts#proposalsMax",
 
   "Host name": "model/validate.ts#hostnameBytesMax",

@@ -74,6 +74,12 @@ groups:
         annotations:
           summary: "A backup of volume {{ $labels.volume_name }}, or the check of its repository, has failed"
           description: "For the reason, run shoal volume inspect {{ $labels.volume_name }}"
+      - alert: VolumeBackupCheckFailed
+        expr: shoal_volume_backup_check_failed == 1 and on (instance) swarm_manager_leader == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The backups of volume {{ $labels.volume_name }} may not restore"
+          description: "For the reason, run shoal volume inspect {{ $labels.volume_name }}"
       - alert: ContainersUnhealthy
         expr: shoal_containers_unhealthy > 0
         for: 5m

@@ -173,6 +173,7 @@ async function openNode(
     images: sources.forTasks,
     roots: config,
     corePath: config.coreBinary,
+    proxies: config.proxies,
     identity: () => swarm.identity(),
     networks,
     engine: metrics?.timedEngine() ?? engine,

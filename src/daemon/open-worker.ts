@@ -19,20 +19,17 @@ import { openWorkerDb } from "../io/worker-db/worker-db.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
-import { Semaphore } from "../lib/semaphore.ts";
 import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts";
 import { parseBackupRepository } from "../model/backup-repository.ts";
 import type { BackupSnapshot } from "../model/backup-snapshot.ts";
 import type { Network } from "../model/network.ts";
+import type { Proxies } from "../model/proxies.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import { clusterPaths } from "../wire/session.ts";
 import type { VolumeProbe, VolumeRequest } from "../wire/volumes.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor, type TaskSocketProvider } from "../worker/engine-executor.ts";
-
-/** The maximum number of restic processes that list snapshots concurrently. */
-const listingsMax = 4;
 
 export interface WorkerOpener {
   /**
@@ -59,6 +56,7 @@ export function createWorkerOpener(dependencies: {
   readonly sockets: TaskSocketProvider;
   readonly roots: { readonly dataRoot: string; readonly execRoot: string };
   readonly corePath: string;
+  readonly proxies: Proxies;
   readonly identity: () => TlsIdentity;
   readonly clock: Clock;
   readonly random: Random;
@@ -74,20 +72,18 @@ export function createWorkerOpener(dependencies: {
     backupStore: createResticStore({
       workDirectory: join(dependencies.roots.dataRoot, "restic"),
       corePath: dependencies.corePath,
+      proxies: dependencies.proxies,
     }),
     connect: ({ address, nodeId }) =>
       openEngineConnection(address, dependencies.identity(), nodeId, clusterPaths.volumeCopy),
     clock,
     log: log.child({ part: "volumes" }),
   });
-  const listings = new Semaphore(listingsMax);
   return {
-    listSnapshots: ({ secret, volumeName }) =>
-      listings.run(() => {
-        const repository = parseBackupRepository(secret.name, secret.data);
-        const { signal } = new AbortController();
-        return volumeHost.backups.store.snapshots(repository, volumeName, signal);
-      }),
+    async listSnapshots({ secret, volumeName }) {
+      const repository = parseBackupRepository(secret.name, secret.data);
+      return await volumeHost.backups.store.snapshots(repository, volumeName);
+    },
     handleVolumeRequest: (request) => handleVolumeRequest(request, volumeHost, engine),
     serveVolumeCopy: (connection, peerNodeId) =>
       volumeHost.serve(connection, peerNodeId, (name) => agent?.volumes.holder(name)),

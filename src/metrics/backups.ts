@@ -1,6 +1,6 @@
 /** A manager's metrics for the backups of volumes. */
 import type { InstantMs } from "../lib/clock.ts";
-import type { VolumeBackup } from "../model/volume-backup.ts";
+import { hasFailedCheck, type VolumeBackup } from "../model/volume-backup.ts";
 import type { View } from "../store/types.ts";
 import { type Family, family, writeLabels } from "./text.ts";
 
@@ -31,6 +31,16 @@ export function backupFamilies(view: View, now: InstantMs): readonly Family[] {
       "Whether the last backup, removal of old snapshots, or prune and check has failed.",
       ({ failure, last, maintenance }) =>
         Number(failure !== null || last?.warning != null || maintenance.error !== null),
+    ),
+    gauge(
+      "shoal_volume_backup_check_failed",
+      "Whether the last check of the repository or the last verification of a snapshot has failed.",
+      (backup) => Number(hasFailedCheck(backup)),
+    ),
+    gauge(
+      "shoal_volume_backup_last_verification_timestamp_seconds",
+      "Time of the volume's last verification if it succeeded, or else 0.",
+      ({ verification }) => (verification?.error === null ? verification.at / 1000 : 0),
     ),
   ];
 }

@@ -13,6 +13,8 @@ export interface BackupPolicy {
   readonly schedule: string;
   readonly retention: BackupRetention | null;
   readonly mode: BackupMode;
+  /** The share of the repository's data that each check reads, if a label sets it. */
+  readonly checkPercent: number | null;
 }
 
 /** Every valid schedule is due within this time, including one for February 29. */
@@ -27,15 +29,16 @@ export function readBackupPolicy(labels: Labels): BackupPolicy | null {
     schedule: readLabel(shoalLabels.backupSchedule, labels),
     retention: readLabel(shoalLabels.backupKeep, labels),
     mode: readLabel(shoalLabels.backupMode, labels),
+    checkPercent: readLabel(shoalLabels.backupCheck, labels),
   };
 }
 
 /** Throws ShoalError("invalid") if the schedule is invalid, or if a label would have no effect. */
 export function validateBackupLabels(labels: Labels): void {
-  const { backupSchedule, backupKeep, backupMode } = shoalLabels;
+  const { backupSchedule, backupKeep, backupMode, backupCheck } = shoalLabels;
   const policy = readBackupPolicy(labels);
   if (policy === null) {
-    for (const definition of [backupSchedule, backupKeep, backupMode]) {
+    for (const definition of [backupSchedule, backupKeep, backupMode, backupCheck]) {
       const text = labelText(definition, labels);
       if (text === undefined) continue;
       throw invalidLabel(definition.key, text, "it requires the label shoal.backup=SECRET");

@@ -4,6 +4,17 @@ import { backupRetention } from "./backup-retention.ts";
 
 const parse = (...lines: string[]) => parseBackupRepository("offsite", btoa(lines.join("\n")));
 const password = "RESTIC_PASSWORD=hunter2";
+const s3 = "RESTIC_REPOSITORY=s3:example.com/a\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b";
+
+test("the variables of Azure are passed to restic, and its key is not shown", () => {
+  const account = ["AZURE_ACCOUNT_NAME=shop", "AZURE_ACCOUNT_KEY=k3y=="];
+  const repository = parse("RESTIC_REPOSITORY=azure:backups:/", password, ...account);
+  expect(repository.variables).toMatchObject({
+    AZURE_ACCOUNT_NAME: "shop",
+    AZURE_ACCOUNT_KEY: "k3y==",
+  });
+  expect(redactCredentials(repository, "k3y== k3y%3D%3D")).toBe("*** ***");
+});
 
 test("a secret may have comments, exports, quotes and Windows line endings", () => {
   const repository = parse(
@@ -14,6 +25,7 @@ test("a secret may have comments, exports, quotes and Windows line endings", () 
   expect(repository).toEqual({
     location: { kind: "directory", path: "/srv/a" },
     variables: { RESTIC_REPOSITORY: "/srv/a", RESTIC_PASSWORD: "a #$b" },
+    caCertificate: null,
   });
   expect(redactCredentials(repository, "bad: a #$b")).toBe("bad: ***");
 });
@@ -42,7 +54,15 @@ test.for([
   ["needs AWS_ACCESS_KEY_ID", "RESTIC_REPOSITORY=s3:example.com/a"],
   ["must not contain credentials", "RESTIC_REPOSITORY=s3:https://me:hunter2@example.com/a"],
   ["needs SSH_KNOWN_HOSTS", "RESTIC_REPOSITORY=sftp:nas:a\nSSH_PRIVATE_KEY=hunter2"],
-  ["apply only to an sftp: repository", "RESTIC_REPOSITORY=/a\nSSH_PRIVATE_KEY=hunter2"],
+  ["must not contain credentials", "RESTIC_REPOSITORY=rest:https://me:hunter2@example.com/a"],
+  ["needs AZURE_ACCOUNT_NAME, and", "RESTIC_REPOSITORY=azure:a:/\nAZURE_ACCOUNT_NAME=hunter2"],
+  ["must be auto, dns or path", `${s3}\nS3_BUCKET_LOOKUP=hunter2`],
+  ["must be the certificate itself", `${s3}\nCA_CERTIFICATE=/etc/hunter2.pem`],
+  ["begins with s3: or rest: or azure:", "RESTIC_REPOSITORY=/a\nCA_CERTIFICATE=hunter2"],
+  [
+    "applies only to a repository that begins with sftp:",
+    "RESTIC_REPOSITORY=/a\nSSH_PRIVATE_KEY=hunter2",
+  ],
 ])("a secret is refused without showing its values: %s", ([reason = "", text = ""]) => {
   expect(() => parse(password, text)).toThrow(reason);
   expect(() => parse(password, text)).not.toThrow("hunter2");

@@ -7,10 +7,13 @@ import type { LabelParser } from "./label-parsers.ts";
 export interface BackupRepository {
   readonly location:
     | { readonly kind: "directory"; readonly path: string }
-    | { readonly kind: "s3" }
+    | { readonly kind: "s3"; readonly bucketLookup: string | null }
+    | { readonly kind: "rest" | "azure" }
     | SftpLocation;
   /** The environment variables for restic. */
   readonly variables: Readonly<Record<string, string>>;
+  /** The certificates that replace the node's trusted authorities, in PEM format. */
+  readonly caCertificate: string | null;
 }
 
 export interface SftpLocation {
@@ -26,6 +29,18 @@ export interface SftpLocation {
 /** The secret is sent to a node in one request, and is passed in the environment of a process. */
 const secretBytesMax: number = 16 * 1024;
 
+/** The variables that apply to only some kinds of repository. */
+const kindsByVariable: Readonly<Record<string, readonly string[]>> = {
+  S3_BUCKET_LOOKUP: ["s3"],
+  RESTIC_REST_USERNAME: ["rest"],
+  RESTIC_REST_PASSWORD: ["rest"],
+  AZURE_ACCOUNT_NAME: ["azure"],
+  AZURE_ACCOUNT_KEY: ["azure"],
+  AZURE_ACCOUNT_SAS: ["azure"],
+  CA_CERTIFICATE: ["s3", "rest", "azure"],
+  SSH_PRIVATE_KEY: ["sftp"],
+  SSH_KNOWN_HOSTS: ["sftp"],
+};
 /** Other variables are refused, because some of them make restic run commands or read files. */
 const allowedVariables: readonly string[] = [
   "RESTIC_REPOSITORY",
@@ -37,10 +52,16 @@ const allowedVariables: readonly string[] = [
   "AWS_SESSION_TOKEN",
   "AWS_DEFAULT_REGION",
   "AWS_REGION",
-  "SSH_PRIVATE_KEY",
-  "SSH_KNOWN_HOSTS",
+  ...Object.keys(kindsByVariable),
 ];
-const credentialVariables = ["RESTIC_PASSWORD", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
+const credentialVariables = [
+  "RESTIC_PASSWORD",
+  "RESTIC_REST_PASSWORD",
+  "AWS_SECRET_ACCESS_KEY",
+  "AWS_SESSION_TOKEN",
+  "AZURE_ACCOUNT_KEY",
+  "AZURE_ACCOUNT_SAS",
+];
 
 export const backupSecretName: LabelParser<string> = {
   expected: "the name of a secret that sets RESTIC_REPOSITORY and RESTIC_PASSWORD",
@@ -59,13 +80,18 @@ export function parseBackupRepository(secretName: string, data: string): BackupR
   for (const name of ["RESTIC_REPOSITORY", "RESTIC_PASSWORD"]) {
     if (!all[name]) throw reject(`it does not set ${name}`);
   }
-  const { SSH_PRIVATE_KEY, SSH_KNOWN_HOSTS, AWS_REGION, ...variables } = all;
+  const { SSH_PRIVATE_KEY, SSH_KNOWN_HOSTS, CA_CERTIFICATE, AWS_REGION, ...variables } = all;
   if (AWS_REGION !== undefined) variables["AWS_DEFAULT_REGION"] ??= AWS_REGION;
   const location = parseLocation(all, reject);
-  if (location.kind !== "sftp" && (SSH_PRIVATE_KEY ?? SSH_KNOWN_HOSTS) !== undefined) {
-    throw reject("SSH_PRIVATE_KEY and SSH_KNOWN_HOSTS apply only to an sftp: repository");
+  for (const [name, kinds] of Object.entries(kindsByVariable)) {
+    if (all[name] === undefined || kinds.includes(location.kind)) continue;
+    throw reject(`${name} applies only to a repository that begins with ${kinds.join(": or ")}:`);
   }
-  return { location, variables };
+  if (CA_CERTIFICATE?.includes("-----BEGIN CERTIFICATE-----") === false) {
+    throw reject("CA_CERTIFICATE must be the certificate itself, in PEM format and in quotes");
+  }
+  if (location.kind === "rest") variables["RESTIC_REPOSITORY"] = addRestLogin(all);
+  return { location, variables, caCertificate: CA_CERTIFICATE ?? null };
 }
 
 /** Returns true if a secret is meant to describe a repository, even if it is invalid. */
@@ -74,11 +100,21 @@ export function namesBackupRepository(data: string): boolean {
   return /^[ \t]*(?:export[ \t]+)?RESTIC_REPOSITORY=/m.test(text);
 }
 
+/** Returns true if a secret describes a directory of the node that uses it. */
+export function isDirectoryRepository(data: string): boolean {
+  try {
+    return parseBackupRepository("", data).location.kind === "directory";
+  } catch {
+    return false;
+  }
+}
+
 /** Removes the repository's credentials from the output of restic. */
 export function redactCredentials({ variables }: BackupRepository, output: string): string {
   return credentialVariables.reduce((text, name) => {
     const value = variables[name];
-    return value ? text.replaceAll(value, "***") : text;
+    if (!value) return text;
+    return text.replaceAll(value, "***").replaceAll(encodeURIComponent(value), "***");
   }, output);
 }
 
@@ -130,14 +166,32 @@ function parseLocation(
     if (!variables["AWS_ACCESS_KEY_ID"] || !variables["AWS_SECRET_ACCESS_KEY"]) {
       throw reject("an s3: repository needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
     }
-    return { kind: "s3" };
+    const bucketLookup = variables["S3_BUCKET_LOOKUP"] ?? null;
+    if (bucketLookup === null || ["auto", "dns", "path"].includes(bucketLookup)) {
+      return { kind: "s3", bucketLookup };
+    }
+    throw reject("S3_BUCKET_LOOKUP must be auto, dns or path");
+  }
+  if (/^rest:https?:\/\/./.test(text)) {
+    if (!text.includes("@")) return { kind: "rest" };
+    throw reject(
+      "RESTIC_REPOSITORY must not contain credentials; set RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD",
+    );
+  }
+  if (/^azure:[^:]+:/.test(text)) {
+    const hasKey = variables["AZURE_ACCOUNT_KEY"] || variables["AZURE_ACCOUNT_SAS"];
+    // Without a key, restic would use the identity of the node itself.
+    if (variables["AZURE_ACCOUNT_NAME"] && hasKey) return { kind: "azure" };
+    throw reject(
+      "an azure: repository needs AZURE_ACCOUNT_NAME, and AZURE_ACCOUNT_KEY or AZURE_ACCOUNT_SAS",
+    );
   }
   const match =
     /^sftp:\/\/((?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[\da-f:]+\]))(?::(\d+))?\/./i.exec(text) ??
     /^sftp:((?:\w[\w.-]*@)?\w[\w.-]*):./.exec(text);
   if (match === null) {
     throw reject(
-      "RESTIC_REPOSITORY must be an absolute path, s3:URL/BUCKET, sftp:USER@HOST:PATH or sftp://USER@HOST:PORT/PATH",
+      "RESTIC_REPOSITORY must be an absolute path, s3:URL/BUCKET, rest:URL, azure:CONTAINER:/PATH, sftp:USER@HOST:PATH or sftp://USER@HOST:PORT/PATH",
     );
   }
   const privateKey = variables["SSH_PRIVATE_KEY"] || null;
@@ -147,4 +201,11 @@ function parseLocation(
   }
   const destination = (match[1] ?? "").replace(/[[\]]/g, "");
   return { kind: "sftp", destination, port: match[2] ?? null, privateKey, knownHosts };
+}
+
+/** restic before 0.16.1 reads the login of a REST server only from its URL. */
+function addRestLogin(variables: Readonly<Record<string, string>>): string {
+  const { RESTIC_REPOSITORY: url = "", RESTIC_REST_USERNAME: user = "" } = variables;
+  const login = [user, variables["RESTIC_REST_PASSWORD"] ?? ""].map(encodeURIComponent).join(":");
+  return login === ":" ? url : url.replace("://", `://${login}@`);
 }

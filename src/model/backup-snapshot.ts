@@ -7,6 +7,8 @@ export interface BackupSnapshot {
   readonly time: InstantMs;
   /** The total size of the files. Null if the snapshot does not record it. */
   readonly sizeBytes: number | null;
+  /** The space that the files took, without holes and hard links. Absent if it is not recorded. */
+  readonly diskBytes?: number | undefined;
   /** The mode in which the snapshot was taken. */
   readonly mode: string;
   /** Absent in a row, and in the list from a node of an earlier release. */
@@ -36,15 +38,8 @@ export interface BackupProgress {
   readonly bytesTotal: number;
 }
 
-/**
- * Selects from snapshots that are sorted by time. `at` is a snapshot's ID or its prefix, or the time
- * at or before which the snapshot was taken. Null selects the newest snapshot.
- */
-export function selectSnapshot(
-  snapshots: readonly BackupSnapshot[],
-  at: string | InstantMs | null,
-): BackupSnapshot | undefined {
-  if (typeof at === "string") return snapshots.find(({ id }) => id.startsWith(at));
-  // Times are displayed in whole seconds, and a displayed time must select its snapshot.
-  return snapshots.findLast(({ time }) => at === null || Math.floor(time / 1_000) * 1_000 <= at);
+/** Returns the fields of a snapshot that a row keeps. */
+export function toStoredSnapshot(snapshot: BackupSnapshot): BackupSnapshot {
+  const { id, time, sizeBytes, diskBytes, mode } = snapshot;
+  return { id, time, sizeBytes, mode, ...(diskBytes !== undefined && { diskBytes }) };
 }

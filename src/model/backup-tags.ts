@@ -51,6 +51,7 @@ export function readSnapshot(id: string, time: InstantMs, tags: readonly string[
     id,
     time,
     sizeBytes: readNumber("shoal-size"),
+    diskBytes: readNumber("shoal-disk") ?? undefined,
     mode: readTag(tags, "shoal-mode") ?? "",
     origin: {
       clusterId,

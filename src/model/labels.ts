@@ -51,6 +51,7 @@ interface LabelValues {
   antiAffinity: readonly string[] | null;
   api: string | null;
   backup: string | null;
+  backupCheck: number | null;
   backupKeep: BackupRetention | null;
   backupMode: "pause" | "stop" | "live";
   backupSchedule: string;
@@ -122,6 +123,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: backupSecretName,
     fallback: null,
     level: featureLevels.storage,
+  }),
+  backupCheck: label({
+    key: "shoal.backup.check",
+    targets: ["volume"],
+    parser: parse.percentage,
+    fallback: null,
+    level: featureLevels.dataSafety,
   }),
   backupKeep: label({
     key: "shoal.backup.keep",

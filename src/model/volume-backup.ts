@@ -4,10 +4,10 @@ import type { BackupProgress, BackupSnapshot } from "./backup-snapshot.ts";
 
 export type BackupMode = "pause" | "stop" | "live";
 
-/** A backup, or the prune and check of a repository, that the volume's node runs. */
+/** A backup, the check and prune of a repository, or a trial restore, that the volume's node runs. */
 export interface BackupJob {
   readonly id: string;
-  readonly kind: "backup" | "maintenance";
+  readonly kind: "backup" | "maintenance" | "verification";
   readonly secretId: string;
   readonly copyId: string;
   readonly mode: BackupMode;
@@ -21,6 +21,20 @@ export interface BackupJob {
   readonly phaseStartedAt: InstantMs;
   /** Null until the node has begun the job. */
   readonly progress: BackupProgress | null;
+  /** When the node last reported that the job is alive. Absent before the first report. */
+  readonly reportedAt?: InstantMs;
+  /** True while the job waits for the lock of another restic process. */
+  readonly isLocked?: boolean;
+  /** The part of the data that a maintenance job reads. */
+  readonly part?: CheckedPart | null;
+  /** The snapshot that a verification restores. */
+  readonly snapshot?: BackupSnapshot;
+}
+
+/** One of `count` parts of a repository's data. The numbers start at 1. */
+export interface CheckedPart {
+  readonly number: number;
+  readonly count: number;
 }
 
 export interface VolumeBackup {
@@ -41,7 +55,22 @@ export interface VolumeBackup {
     readonly at: InstantMs;
     readonly hasRun: boolean;
     readonly error: string | null;
+    /** The last check that found no error. */
+    readonly checked?: { readonly at: InstantMs; readonly part: CheckedPart | null } | undefined;
   };
+  /** The verification that a user has requested, until it starts. */
+  readonly verificationRequest?: { readonly id: string; readonly snapshot: BackupSnapshot } | null;
+  /** The last verification that showed whether its snapshot restores. */
+  readonly verification?: Verification;
+  /** The last verification that ended without showing that, for example for lack of space. */
+  readonly abortedVerification?: { readonly jobId: string; readonly reason: string };
+}
+
+export interface Verification {
+  readonly jobId: string;
+  readonly snapshotId: string;
+  readonly at: InstantMs;
+  readonly error: string | null;
 }
 
 export interface CompletedBackup {
@@ -75,4 +104,10 @@ export function isStoppedForBackup({
   readonly backup?: VolumeBackup | undefined;
 }): boolean {
   return backup?.job?.phase === "stopping" || backup?.job?.phase === "stopped";
+}
+
+/** Returns true if the last check or verification has failed, as opposed to a prune. */
+export function hasFailedCheck({ maintenance, verification }: VolumeBackup): boolean {
+  const isCheckFailed = maintenance.error !== null && maintenance.checked?.at !== maintenance.at;
+  return isCheckFailed || verification?.error != null;
 }

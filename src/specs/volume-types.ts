@@ -36,14 +36,20 @@ export interface SnapshotJson {
   readonly Time: string;
   readonly Size: number | null;
   readonly Mode: string;
+  /** These fields are absent in a volume's `Backup`, and if the manager runs an earlier release. */
+  readonly Data?: "current" | "earlier" | "other-swarm" | "unknown";
+  readonly Lineage?: string;
+  readonly Stack?: string;
+  readonly Swarm?: string;
 }
 
 export interface VolumeBackupJson {
   readonly QueuedJobID: string | null;
   readonly Job: {
     readonly ID: string;
-    readonly Kind: "backup" | "maintenance";
+    readonly Kind: "backup" | "maintenance" | "verification";
     readonly Phase: string;
+    readonly Locked?: boolean;
     readonly BytesDone: number;
     readonly BytesTotal: number;
   } | null;
@@ -53,6 +59,10 @@ export interface VolumeBackupJson {
     readonly Warning: string;
   } | null;
   readonly Failure: { readonly JobID: string; readonly Reason: string } | null;
+  readonly QueuedVerificationID?: string | null;
+  readonly Verification?: { readonly JobID: string; readonly Error: string } | null;
+  readonly AbortedVerification?: { readonly JobID: string; readonly Reason: string } | null;
+  readonly CheckFailed?: boolean;
 }
 
 export interface StartedTransferJson {

@@ -2,7 +2,7 @@
 import type { BackupOwner } from "../model/backup-owner.ts";
 import type { BackupRetention } from "../model/backup-retention.ts";
 import type { BackupProgress, BackupSnapshot } from "../model/backup-snapshot.ts";
-import type { BackupJob } from "../model/volume-backup.ts";
+import type { BackupJob, CheckedPart } from "../model/volume-backup.ts";
 
 /** The secret that describes a repository. A node keeps it only in memory. */
 export interface RepositorySecret {
@@ -20,6 +20,8 @@ export interface AssignedBackup extends Pick<BackupJob, "id" | "kind" | "mode" |
   readonly owner?: BackupOwner;
   readonly retention: BackupRetention | null;
   readonly createsRepository: boolean;
+  readonly part?: CheckedPart | null | undefined;
+  readonly snapshot?: BackupSnapshot | undefined;
   /** True if the node has reported progress. A daemon that does not know the job has restarted. */
   readonly isStarted: boolean;
 }
@@ -36,6 +38,8 @@ export interface BackupReport {
   readonly jobId: string;
   readonly phase: Exclude<BackupJob["phase"], "stopped">;
   readonly progress: BackupProgress;
+  /** True while the job waits for the lock of another restic process. */
+  readonly isLocked?: boolean;
   /** Null while the job runs. */
   readonly result: BackupOutcome | null;
 }
@@ -43,6 +47,7 @@ export interface BackupReport {
 export interface BackupOutcome {
   readonly error: string | null;
   readonly snapshot: BackupSnapshot | null;
+  /** A problem of a job that has run to its end: of a backup, a prune, or a verified snapshot. */
   readonly warning: string | null;
 }
 

@@ -1,12 +1,26 @@
 /** Converts snapshots and the backup state of a volume to the JSON of the /shoal/v1/volumes routes. */
 
+import type { RelatedSnapshot } from "../../model/backup-history.ts";
 import { readBackupPolicy } from "../../model/backup-policy.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
+import { formatSwarm } from "../../model/backup-tags.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { hasFailedCheck } from "../../model/volume-backup.ts";
 import { formatTime } from "./time.ts";
 
-export function writeSnapshot({ id, time, sizeBytes, mode }: BackupSnapshot): object {
+function writeSnapshot({ id, time, sizeBytes, mode }: BackupSnapshot): object {
   return { ID: id, Time: formatTime(time), Size: sizeBytes, Mode: mode };
+}
+
+export function writeRelatedSnapshot(snapshot: RelatedSnapshot): object {
+  const { relation, origin } = snapshot;
+  return {
+    ...writeSnapshot(snapshot),
+    Data: relation,
+    Lineage: origin?.lineage ?? "",
+    Stack: origin?.stack ?? "",
+    Swarm: origin === undefined ? "" : formatSwarm(origin),
+  };
 }
 
 /** Returns null if the volume is not backed up. */
@@ -14,6 +28,7 @@ export function writeVolumeBackup({ labels, backup }: ManagedVolume): object | n
   const policy = readBackupPolicy(labels);
   if (policy === null || backup === undefined) return null;
   const { dueAt, overdueAt, requestId, job, last, failure, maintenance } = backup;
+  const { verificationRequest, verification, abortedVerification: aborted } = backup;
   return {
     Secret: policy.secretName,
     Schedule: policy.schedule,
@@ -25,6 +40,7 @@ export function writeVolumeBackup({ labels, backup }: ManagedVolume): object | n
       ID: job.id,
       Kind: job.kind,
       Phase: job.phase,
+      Locked: job.isLocked ?? false,
       BytesDone: job.progress?.bytesDone ?? 0,
       BytesTotal: job.progress?.bytesTotal ?? 0,
     },
@@ -41,5 +57,16 @@ export function writeVolumeBackup({ labels, backup }: ManagedVolume): object | n
     Maintenance: maintenance.hasRun
       ? { At: formatTime(maintenance.at), Error: maintenance.error ?? "" }
       : null,
+    QueuedVerificationID: verificationRequest?.id ?? null,
+    Verification: verification
+      ? {
+          JobID: verification.jobId,
+          SnapshotID: verification.snapshotId,
+          At: formatTime(verification.at),
+          Error: verification.error ?? "",
+        }
+      : null,
+    AbortedVerification: aborted ? { JobID: aborted.jobId, Reason: aborted.reason } : null,
+    CheckFailed: hasFailedCheck(backup),
   };
 }

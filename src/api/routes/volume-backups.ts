@@ -4,7 +4,7 @@ import type { RepositoryQuery, RestoreQuery } from "../../backend/volume-backups
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { parseTimestamp } from "../convert/time.ts";
-import { writeSnapshot } from "../convert/volume-backup.ts";
+import { writeRelatedSnapshot } from "../convert/volume-backup.ts";
 import { sendJson } from "../reply.ts";
 import { getQuery, pathParameter } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
@@ -22,14 +22,22 @@ export function volumeBackupRoutes(routes: RouteTable): void {
   routes.get("/shoal/v1/volumes/:name/snapshots", administer, async (request, reply) => {
     const name = pathParameter(request, "name");
     const snapshots = await getBackups(request).snapshots(name, readRepositoryQuery(request));
-    return sendJson(reply, snapshots.map(writeSnapshot));
+    return sendJson(reply, snapshots.map(writeRelatedSnapshot));
   });
   routes.post("/shoal/v1/volumes/:name/restore", administer, async (request, reply) => {
     const as = getQuery(request).get("as") || null;
     const query = { ...readRepositoryQuery(request), at: readSnapshotSelector(request), as };
     const started = await getBackups(request).restore(pathParameter(request, "name"), query);
-    const snapshot = writeSnapshot(started.snapshot);
+    const snapshot = writeRelatedSnapshot(started.snapshot);
     return sendJson(reply, { ...writeStartedTransfer(started), Snapshot: snapshot });
+  });
+  routes.post("/shoal/v1/volumes/:name/verify", administer, async (request, reply) => {
+    const query = { at: readSnapshotSelector(request) };
+    const started = await getBackups(request).verify(pathParameter(request, "name"), query);
+    return sendJson(reply, {
+      JobID: started.jobId,
+      Snapshot: writeRelatedSnapshot(started.snapshot),
+    });
   });
 }
 

@@ -23,4 +23,5 @@ export const fakeVolumeBackups: VolumeBackupBackend = {
   backUp: notFound,
   snapshots: notFound,
   restore: notFound,
+  verify: notFound,
 };

@@ -8,7 +8,7 @@ import type {
 } from "../../specs/volume-types.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
-import type { FlagSpec } from "../flag.ts";
+import type { FlagSpec, Flags } from "../flag.ts";
 import { escapeLine } from "../output/escape.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { humanSize, timeAgo } from "../output/units.ts";
@@ -17,6 +17,11 @@ import { listFormatFlag, quietFlag } from "./common-flags.ts";
 
 /** The number of digits with which restic abbreviates the ID of a snapshot. */
 const shortIdDigits = 8;
+
+const originTexts: Partial<Record<NonNullable<SnapshotJson["Data"]>, string>> = {
+  earlier: ", which is of earlier data under this name",
+  "other-swarm": ", which another swarm has taken",
+};
 
 const detachFlag: FlagSpec = {
   name: "detach",
@@ -83,15 +88,21 @@ export const restore: CommandSpec = {
     detachFlag,
     { name: "node", kind: "string", help: "Node that receives the volume" },
     secretFlag,
+    {
+      name: "verify",
+      kind: "bool",
+      help: "Only check that the snapshot restores, in scratch space on the volume's node",
+    },
   ],
   run: async ({ cli, args: [source = ""], flags }) => {
     for (const flag of ["as", "at", "node", "secret"]) {
       if (flags.text(flag) === "") throw failure("invalid", `--${flag} must not be empty`);
     }
+    if (flags.isEnabled("verify")) return await verify(cli, source, flags);
     const name = flags.text("as") ?? source;
     const query = {
       ...toSnapshotQuery(flags.text("at"), cli.now()),
-      as: name,
+      as: flags.text("as") ?? "",
       node: flags.text("node") ?? "",
       secret: flags.text("secret") ?? "",
     };
@@ -115,7 +126,38 @@ export function describeLastBackup({ Backup }: ManagedVolumeJson, nowMs: number)
   if (Backup === null) return "";
   const age = Backup.Last === null ? "never" : timeAgo(Backup.Last.Snapshot.Time, nowMs);
   if (Backup.Job?.Kind === "backup") return `${age} (running)`;
-  return Backup.Failure === null ? age : `${age} (failing)`;
+  if (Backup.Failure !== null) return `${age} (failing)`;
+  return Backup.CheckFailed === true ? `${age} (check failed)` : age;
+}
+
+async function verify(cli: Cli, name: string, flags: Flags): Promise<number> {
+  const conflicting = ["as", "node", "secret"].find((flag) => flags.text(flag) !== null);
+  if (conflicting !== undefined) {
+    const reason = "it uses the volume's own node and repository, and creates no volume";
+    throw failure("invalid", `--verify cannot be combined with --${conflicting}: ${reason}`);
+  }
+  const query = toSnapshotQuery(flags.text("at"), cli.now());
+  const { JobID: jobId, Snapshot: snapshot } = await cli
+    .engine()
+    .unversionedJson<{ JobID: string; Snapshot: SnapshotJson }>(
+      "POST",
+      volumePath(name, "verify"),
+      { query },
+    );
+  printLine(cli, `verifying ${describeSnapshot(snapshot)}`);
+  if (flags.isEnabled("detach")) return 0;
+  const state = await waitForJob(cli, name, jobId, `verifying volume ${name}`);
+  const subject = `snapshot ${snapshot.ID.slice(0, shortIdDigits)} of volume ${name}`;
+  if (state?.Verification?.JobID !== jobId) {
+    const aborted = state?.AbortedVerification;
+    const reason = aborted?.JobID === jobId ? aborted.Reason : "it was canceled";
+    throw failure("failed-precondition", escapeLine(`${subject} could not be verified: ${reason}`));
+  }
+  const { Error: error } = state.Verification;
+  if (error !== "")
+    throw failure("failed-precondition", escapeLine(`${subject} does not restore: ${error}`));
+  printLine(cli, `${subject} restores without errors`);
+  return 0;
 }
 
 /** Unix seconds have 10 digits, so they are not mistaken for an abbreviated ID. */
@@ -126,11 +168,7 @@ function toSnapshotQuery(at: string | null, nowMs: number): Record<string, strin
 }
 
 async function waitForBackup(cli: Cli, name: string, jobId: string): Promise<void> {
-  const isDone = ({ Backup }: ManagedVolumeJson) =>
-    Backup?.QueuedJobID !== jobId && Backup?.Job?.ID !== jobId;
-  const { Backup: state } = await watchVolume(cli, name, isDone, (volume) =>
-    describeProgress(volume, jobId),
-  );
+  const state = await waitForJob(cli, name, jobId, `backing up volume ${name}`);
   if (state?.Last?.JobID !== jobId) {
     const reason = state?.Failure?.JobID === jobId ? state.Failure.Reason : "it was canceled";
     throw failure("failed-precondition", escapeLine(`backing up volume ${name} failed: ${reason}`));
@@ -139,19 +177,28 @@ async function waitForBackup(cli: Cli, name: string, jobId: string): Promise<voi
   if (state.Last.Warning !== "") warn(cli, escapeLine(state.Last.Warning));
 }
 
-function describeProgress({ Name, Backup }: ManagedVolumeJson, jobId: string): string {
+/** Resolves with the state of the volume's backups once the job has ended. */
+async function waitForJob(cli: Cli, name: string, jobId: string, subject: string) {
+  const isDone = ({ Backup }: ManagedVolumeJson) =>
+    ![Backup?.QueuedJobID, Backup?.QueuedVerificationID, Backup?.Job?.ID].includes(jobId);
+  const describe = (volume: ManagedVolumeJson) => describeProgress(volume, jobId, subject);
+  return (await watchVolume(cli, name, isDone, describe)).Backup;
+}
+
+function describeProgress({ Backup }: ManagedVolumeJson, jobId: string, subject: string): string {
   const job = Backup?.Job;
   // The leader starts a queued job within moments, unless the repository is in use.
-  if (job?.ID !== jobId) return `the backup of volume ${Name} is queued`;
-  const subject = `backing up volume ${Name}`;
+  if (job?.ID !== jobId) return `${subject}: queued`;
+  if (job.Locked === true) return `${subject}: waiting for the lock of another restic process`;
   if (job.Phase === "stopping") return `${subject}: stopping its tasks`;
   if (job.BytesTotal === 0) return subject;
   return `${subject}: ${humanSize(job.BytesDone)} of ${humanSize(job.BytesTotal)}`;
 }
 
-function describeSnapshot({ ID, Time, Size }: SnapshotJson): string {
+function describeSnapshot({ ID, Time, Size, Data }: SnapshotJson): string {
   const size = Size === null ? "" : ` (${humanSize(Size)})`;
-  return `snapshot ${ID.slice(0, shortIdDigits)} of ${toWholeSeconds(Time)}${size}`;
+  const origin = (Data && originTexts[Data]) ?? "";
+  return `snapshot ${ID.slice(0, shortIdDigits)} of ${toWholeSeconds(Time)}${size}${origin}`;
 }
 
 function toWholeSeconds(time: string): string {
@@ -166,8 +213,12 @@ function layout(nowMs: number): ListLayout<SnapshotJson> {
       Created: { header: "CREATED", value: ({ Time }) => timeAgo(Time, nowMs) },
       Size: { header: "SIZE", value: ({ Size }) => (Size === null ? "" : humanSize(Size)) },
       Mode: { header: "MODE", value: ({ Mode }) => Mode },
+      Data: { header: "DATA", value: ({ Data }) => Data ?? "unknown" },
+      Lineage: { header: "LINEAGE", value: ({ Lineage }) => Lineage ?? "" },
+      Stack: { header: "STACK", value: ({ Stack }) => Stack ?? "" },
+      Swarm: { header: "SWARM", value: ({ Swarm }) => Swarm ?? "" },
     },
-    table: ["ID", "Time", "Created", "Size", "Mode"],
+    table: ["ID", "Time", "Created", "Size", "Mode", "Data", "Lineage"],
     quiet: "ID",
   };
 }

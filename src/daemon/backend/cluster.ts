@@ -34,7 +34,7 @@ import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
 import { createStackBackend } from "./stacks.ts";
 import { createStoreAccess, type RequestHooks } from "./store-access.ts";
-import { createVolumeBackupBackend } from "./volume-backups.ts";
+import { createVolumeBackupBackend, type SnapshotLister } from "./volume-backups.ts";
 import { createVolumeDataBackend } from "./volume-data.ts";
 
 /**
@@ -50,6 +50,7 @@ export interface ClusterBackendOptions {
   readonly logs: SwarmLogs;
   readonly localNetworks: LocalNetworks;
   readonly userListener: Pick<UserListener, "requireAddress">;
+  readonly listSnapshots?: SnapshotLister;
   /** Set for the backend of a single request. */
   readonly hooks?: RequestHooks;
 }
@@ -197,7 +198,7 @@ export function createClusterBackend(
       ...createManagedVolumeBackend({ clock, random, change, read }),
       ...createVolumeDataBackend({ swarm, store, random }),
     },
-    volumeBackups: createVolumeBackupBackend({ swarm, clock, random, change, view }),
+    volumeBackups: createVolumeBackupBackend({ ...options, ...store }),
     tasks,
     networks,
     ...secretAndConfigBackends,

@@ -1,5 +1,9 @@
 /** The backend operations for the backups of managed volumes. */
-import type { VolumeBackupBackend } from "../../backend/volume-backups.ts";
+import {
+  RepositoryError,
+  type RepositoryQuery,
+  type VolumeBackupBackend,
+} from "../../backend/volume-backups.ts";
 import { requestSnapshots } from "../../io/cluster/client.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -10,35 +14,66 @@ import {
   chooseRestoreNode,
   chooseSecret,
   requestBackup,
+  requestVerification,
+  requireVerifiable,
   startRestore,
 } from "../../manager/backups/requests.ts";
+import {
+  chooseLineage,
+  chooseSnapshot,
+  chooseStack,
+  relateToVolume,
+} from "../../manager/backups/restores.ts";
+import { validateBackupSecret } from "../../manager/backups/status.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import { selectSnapshot } from "../../model/backup-snapshot.ts";
+import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import type { Node } from "../../model/node.ts";
 import type { Secret } from "../../model/secret.ts";
 import { isVolumeName } from "../../model/volume.ts";
+import type { View } from "../../store/types.ts";
+import type { SnapshotsRequest } from "../../wire/backups.ts";
 import { findStartedTransfer } from "./managed-volumes.ts";
 import type { StoreAccess } from "./store-access.ts";
 
-export interface VolumeBackupBackendOptions extends Pick<StoreAccess, "view" | "change"> {
+/** Has a node list snapshots. `operation` begins the message of an error. */
+export type SnapshotLister = (
+  node: Node,
+  request: SnapshotsRequest,
+  operation: string,
+) => Promise<readonly BackupSnapshot[]>;
+
+export interface VolumeBackupBackendOptions
+  extends Pick<StoreAccess, "linearizedState" | "change"> {
   readonly swarm: Pick<SwarmNode, "identity" | "state">;
   readonly clock: Clock;
   readonly random: Random;
+  /** By default, the request goes to the node's cluster port. */
+  readonly listSnapshots?: SnapshotLister | undefined;
 }
 
+/** It reads all rows, so the caller must set the `limits` of a user's queries. */
 export function createVolumeBackupBackend(
   options: VolumeBackupBackendOptions,
 ): VolumeBackupBackend {
   const { swarm, clock, random, change } = options;
-
-  async function listSnapshots(volumeName: string, secret: Secret, node: Node) {
-    if (!isVolumeName(volumeName)) throw failure("invalid", `invalid volume name ${volumeName}`);
+  const getView = async () => (await options.linearizedState()).view;
+  const listOnNode: SnapshotLister = (node, request, operation) => {
     const address = dialAddress(swarm.state(), node.clusterAddress);
+    return requestSnapshots(address, swarm.identity(), node.id, request, operation);
+  };
+
+  async function list(volumeName: string, secret: Secret, node: Node) {
+    if (!isVolumeName(volumeName)) throw failure("invalid", `invalid volume name ${volumeName}`);
     const request = { volumeName, secret: toRepositorySecret(secret) };
     const nodeName = node.description?.hostname ?? node.id;
     const operation = `listing the snapshots of volume ${volumeName} on ${nodeName}`;
-    return await requestSnapshots(address, swarm.identity(), node.id, request, operation);
+    try {
+      validateBackupSecret(secret);
+      return await (options.listSnapshots ?? listOnNode)(node, request, operation);
+    } catch (error) {
+      throw new RepositoryError(operation, error);
+    }
   }
 
   return {
@@ -46,29 +81,45 @@ export function createVolumeBackupBackend(
       return (await change(name, (view) => requestBackup(view, name, clock.now(), random))).jobId;
     },
     async snapshots(name, query) {
-      const view = await options.view();
+      const view = await getView();
       const node = chooseListingNode(view, name, query.node, swarm.state()?.nodeId ?? "");
-      return await listSnapshots(name, chooseSecret(view, name, query.secret), node);
+      const snapshots = await list(name, findSecret(view, name, query), node);
+      const related = relateToVolume(await getView(), name, snapshots);
+      return related.filter((snapshot) => query.limits?.allowsSnapshot(snapshot) ?? true);
     },
     async restore(sourceName, query) {
-      const view = await options.view();
+      const view = await getView();
       const name = query.as ?? sourceName;
-      const secret = chooseSecret(view, sourceName, query.secret);
-      const node = chooseRestoreNode(view, { name, sourceName }, query.node, clock.now());
-      const snapshots = await listSnapshots(sourceName, secret, node);
-      const snapshot = selectSnapshot(snapshots, query.at);
-      if (snapshot === undefined) {
-        const reason =
-          snapshots.length === 0
-            ? `the repository in secret ${secret.spec.name} has no snapshot of it`
-            : `no snapshot matches; "shoal volume snapshots ${sourceName}" lists them`;
-        throw failure("not-found", `cannot restore volume ${sourceName}: ${reason}`);
-      }
-      const source = { secretId: secret.id, snapshot };
-      const started = await change(name, (current) =>
-        startRestore(current, { name, nodeId: node.id }, source, clock.now(), random),
-      );
-      return { ...findStartedTransfer(name, started), snapshot };
+      const secret = findSecret(view, sourceName, query);
+      const target = { name, sourceName, allowsNode: query.limits?.allowsNode };
+      const node = chooseRestoreNode(view, target, query.node, clock.now());
+      const snapshots = await list(sourceName, secret, node);
+      const started = await change(name, (current) => {
+        const related = relateToVolume(current, sourceName, snapshots);
+        const snapshot = chooseSnapshot(current, sourceName, related, query);
+        const lineage = chooseLineage(snapshot, sourceName, name);
+        const stack = query.limits?.newStack ?? chooseStack(snapshot, sourceName, name);
+        const source = { secretId: secret.id, snapshot, lineage };
+        const destination = { name, nodeId: node.id, stack };
+        return { ...startRestore(current, destination, source, clock.now(), random), snapshot };
+      });
+      return { ...findStartedTransfer(name, started), snapshot: started.snapshot };
+    },
+    async verify(name, query) {
+      const view = await getView();
+      const node = requireVerifiable(view, name);
+      const defaults = { ...query, as: null, node: null, secret: null, isVerification: true };
+      const snapshots = await list(name, findSecret(view, name, defaults), node);
+      const { jobId, snapshot } = await change(name, (current) => {
+        const related = relateToVolume(current, name, snapshots);
+        const snapshot = chooseSnapshot(current, name, related, defaults);
+        return { ...requestVerification(current, name, snapshot, clock.now(), random), snapshot };
+      });
+      return { jobId, snapshot };
     },
   };
+}
+
+function findSecret(view: View, name: string, { secret, limits }: RepositoryQuery): Secret {
+  return chooseSecret(view, name, limits?.secretId ?? secret);
 }

@@ -9,7 +9,7 @@ import { BackupFiles } from "./backup-files.ts";
 
 const root = mkdtempSync(join(tmpdir(), "shoal-backup-files-"));
 afterAll(() => rmSync(root, { recursive: true }));
-const files = new BackupFiles(findProgramPaths().core);
+const files = new BackupFiles(findProgramPaths().core, { stallMs: 60_000, onActivity: () => {} });
 const { signal } = new AbortController();
 const hasXfs = /\bxfs\b/.test(readFileSync("/proc/filesystems", "utf8"));
 
@@ -67,9 +67,11 @@ test.runIf(hasXfs)("a clone has the content and the metadata of every kind of fi
   expect(shell(describe, "xfs/b")).toBe(shell(describe, "xfs/a"));
 });
 
-test("a symbolic link is found if its target is not UTF-8", async () => {
-  shell("mkdir -p links/sub; ln -s café links/valid; ln -s a links/$'\\xe9'");
-  expect(await files.findNonUtf8Link(join(root, "links"), signal)).toBeNull();
+test("an inspection counts neither holes nor hard links, and finds a target that is not UTF-8", async () => {
+  shell(`mkdir -p links/sub; cd links; ln -s café valid; ln -s a $'\\xe9'
+    head -c 8192 /dev/urandom >file; ln file hard; truncate -s 1G sparse`);
+  const inspect = () => files.inspect(join(root, "links"), signal);
+  expect(await inspect()).toEqual({ diskBytes: 8192, nonUtf8Link: null });
   shell("ln -s $'caf\\xe9' links/sub/odd");
-  expect(await files.findNonUtf8Link(join(root, "links"), signal)).toBe("./sub/odd");
+  expect((await inspect()).nonUtf8Link).toBe("./sub/odd");
 });

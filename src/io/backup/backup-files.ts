@@ -1,15 +1,25 @@
 /** Runs the core's `backup-files` command, which makes the system calls that a backup needs. */
 import { failure } from "../../lib/errors.ts";
 import { runConfined } from "./confined-process.ts";
+import type { StallWatch } from "./stall-watch.ts";
 
 /** The timeout for flushing a file system to its disk. */
 const syncTimeoutMs = 600_000;
 
+export interface VolumeFacts {
+  /** The space that the files take. */
+  readonly diskBytes: number | null;
+  /** The path of a symbolic link whose target is not valid UTF-8. */
+  readonly nonUtf8Link: string | null;
+}
+
 export class BackupFiles {
   readonly #corePath: string;
+  readonly #watch: StallWatch;
 
-  constructor(corePath: string) {
+  constructor(corePath: string, watch: StallWatch) {
     this.#corePath = corePath;
+    this.#watch = watch;
   }
 
   /**
@@ -23,21 +33,22 @@ export class BackupFiles {
     signal: AbortSignal,
   ): Promise<boolean> {
     const argv = this.#argv("mark-changed", directory, String(sinceSeconds));
-    return (await runConfined({ argv, signal })).exitCode === 0;
+    return (await runConfined({ argv, signal, watch: this.#watch })).exitCode === 0;
   }
 
   /** Returns false if a file cannot be cloned, such as a btrfs file with copy-on-write disabled. */
   async clone(directory: string, target: string, signal: AbortSignal): Promise<boolean> {
     const argv = this.#argv("clone", directory, target);
-    return (await runConfined({ argv, signal })).exitCode === 0;
+    return (await runConfined({ argv, signal, watch: this.#watch })).exitCode === 0;
   }
 
-  /** Returns the path of a symbolic link whose target is not valid UTF-8, or null. */
-  async findNonUtf8Link(directory: string, signal: AbortSignal): Promise<string | null> {
-    let path: string | null = null;
-    const argv = this.#argv("find-non-utf8-link", directory);
-    await runConfined({ argv, signal, onLine: (line) => (path = line) });
-    return path;
+  /** Both facts are null if the tree cannot be read. restic then reports the reason. */
+  async inspect(directory: string, signal: AbortSignal): Promise<VolumeFacts> {
+    let output = "";
+    const argv = this.#argv("inspect", directory);
+    const onLine = (line: string) => (output = line);
+    const { exitCode } = await runConfined({ argv, signal, onLine, watch: this.#watch });
+    return exitCode === 0 ? JSON.parse(output) : { diskBytes: null, nonUtf8Link: null };
   }
 
   /** Writes the changes of the directory's file system to its disk. */

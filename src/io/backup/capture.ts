@@ -10,7 +10,7 @@ import { failure } from "../../lib/errors.ts";
 import type { BackupRequest } from "../../worker/backup/backup-store.ts";
 import { removeTree } from "../files/remove-tree.ts";
 import type { BackupFiles } from "./backup-files.ts";
-import type { Restic } from "./restic.ts";
+import type { BackupSummary, Restic } from "./restic.ts";
 
 /** The kernel takes file times from a coarse clock, and some file systems round them. */
 const fileTimeMarginSeconds = 2;
@@ -25,13 +25,12 @@ export interface Capture {
   readonly cloneDirectory: string;
 }
 
-type Captured = Awaited<ReturnType<Restic["backup"]>>;
-
 /** Returns the snapshot with the volume's state. A first pass leaves another one with the same tags. */
-export async function captureVolume(capture: Capture, signal: AbortSignal): Promise<Captured> {
+export async function captureVolume(capture: Capture, signal: AbortSignal): Promise<BackupSummary> {
   const { restic, files, request, tags, parentId, cloneDirectory } = capture;
   const { directory, volumeName, quiesce, onProgress } = request;
-  const pass = { directory, host: volumeName, tags, parentId, allowsIncomplete: false, onProgress };
+  const defaults = { mayLack: "none", isUrgent: false } as const;
+  const pass = { ...defaults, directory, host: volumeName, tags, parentId, onProgress };
   if (quiesce !== null) {
     try {
       const isCloned =
@@ -48,14 +47,17 @@ export async function captureVolume(capture: Capture, signal: AbortSignal): Prom
   }
   const syncStartSeconds = Math.floor(Date.now() / 1_000);
   await files.sync(directory, signal);
-  if (quiesce === null) return await restic.backup(pass, signal);
-  const first = await restic.backup({ ...pass, allowsIncomplete: true }, signal);
+  if (quiesce === null) return await restic.backup({ ...pass, mayLack: "deleted" }, signal);
+  const first = await restic.backup({ ...pass, mayLack: "any" }, signal);
   return await whileQuiesced(quiesce, signal, async (held) => {
     const since = syncStartSeconds - fileTimeMarginSeconds;
     const isMarked = await files.markChanged(directory, since, held);
     // After this sync, the next write to a file changes its times, which the next backup relies on.
     const synced = files.sync(directory, held);
-    const second = restic.backup({ ...pass, parentId: isMarked ? first.id : null }, held);
+    const second = restic.backup(
+      { ...pass, parentId: isMarked ? first.id : null, isUrgent: true },
+      held,
+    );
     await Promise.allSettled([synced, second]);
     await synced;
     return await second;

@@ -14,7 +14,15 @@ const explanations = {
   full: "no space left on device",
   incomplete: "the backup lacks files that could not be read",
   missing: "the repository does not exist",
+  rejected: "the server rejects the credentials in the secret",
+  damaged: "the repository is damaged",
 } as const;
+/** The words with which each kind of store says that the file `config` or its bucket is not there. */
+const missingPattern =
+  /unable to open config file.*(?:no such file or directory|(?:stat: file|<config\/>|The specified (?:key|bucket|blob|container)) does not exist)/;
+const rejectedPattern =
+  /access key id|signature we calculated|access denied|HTTP response \(40[13]\)|Permission denied \(publickey/i;
+const damagedPattern = /ciphertext verification failed|Pack ID does not match|damaged pack files/;
 /** The maximum length of restic's own text in an error message. */
 const detailLengthMax = 400;
 
@@ -22,7 +30,7 @@ export class ResticError extends ShoalError {
   readonly problem: ResticProblem;
 
   constructor(command: string, exitCode: number, output: string, repository: BackupRepository) {
-    const problem = classify(exitCode, output);
+    const problem = classify(command, exitCode, output);
     const summary = summarize(redactCredentials(repository, output));
     const detail = `restic ${command}: ${summary || `exit code ${exitCode}`}`;
     super(
@@ -37,14 +45,15 @@ export function hasResticProblem(error: unknown, problem: ResticProblem): boolea
   return error instanceof ResticError && error.problem === problem;
 }
 
-function classify(exitCode: number, output: string): ResticProblem {
+function classify(command: string, exitCode: number, output: string): ResticProblem {
   if (exitCode === 127) return "not-installed";
   if (exitCode === 12 || output.includes("wrong password or no key found")) return "password";
   if (exitCode === 11 || output.includes("repository is already locked")) return "locked";
   if (output.includes("no space left on device")) return "full";
-  if (exitCode === 3) return "incomplete";
-  const isMissing = /unable to open config file.*(?:no such file|does not exist)/.test(output);
-  return exitCode === 10 || isMissing ? "missing" : "other";
+  if (exitCode === 3 && command === "backup") return "incomplete";
+  if (rejectedPattern.test(output)) return "rejected";
+  if (exitCode === 10 || missingPattern.test(output)) return "missing";
+  return damagedPattern.test(output) ? "damaged" : "other";
 }
 
 /** Returns the distinct lines of the error output as one line, without stack traces. */

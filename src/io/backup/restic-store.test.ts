@@ -1,166 +1,244 @@
-/**
- * Runs the real restic against repositories in a temporary directory. SHOAL_TEST_RESTIC selects
- * another restic program.
- */
-import { execFileSync, spawn } from "node:child_process";
+/** Backs up and restores with the real restic. */
+import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, describe, expect, test, vi } from "vitest";
-import { findProgramPaths } from "../../daemon/program-paths.ts";
+import { expect, onTestFinished, test } from "vitest";
 import type { VolumeFreeze } from "../../engine/volumes/freeze.ts";
-import { parseBackupRepository } from "../../model/backup-repository.ts";
+import { relateSnapshots } from "../../model/backup-history.ts";
+import { formatOwner } from "../../model/backup-tags.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { anOwner } from "../../model/testing/snapshots.ts";
-import type { BackupRequest } from "../../worker/backup/backup-store.ts";
 import { runConfined } from "./confined-process.ts";
-import { createResticStore } from "./restic-store.ts";
+import { resticProgram } from "./testing/repository.ts";
+import { aRepository, type StoreFixture, setUpStore, signal } from "./testing/store-fixture.ts";
+import { VanishedFiles } from "./vanished-files.ts";
 
-// Every restic command spends half a second of CPU time on deriving its key.
-vi.setConfig({ testTimeout: 180_000 });
+const live = { quiesce: null, mode: "live" } as const;
+const held: VolumeFreeze = { signal, release: async () => ({ held: true }) };
 
-const program = process.env["SHOAL_TEST_RESTIC"] ?? "restic";
-const root = mkdtempSync(join(tmpdir(), "shoal-restic-"));
-afterAll(() => rmSync(root, { recursive: true }));
-const { signal } = new AbortController();
-const options = { workDirectory: join(root, "work"), corePath: findProgramPaths().core, program };
-const store = createResticStore(options);
-const password = "correct horse";
-
-function shell(script: string, directory = root): string {
-  const env = { ...process.env, RESTIC_REPOSITORY: `${root}/repo`, RESTIC_PASSWORD: password };
-  return execFileSync("sh", ["-ec", script], { cwd: directory, env, encoding: "utf8" });
-}
-
-function aRepository(path = "repo", repositoryPassword = password) {
-  const text = `RESTIC_REPOSITORY=${root}/${path}\nRESTIC_PASSWORD=${repositoryPassword}`;
-  return parseBackupRepository("offsite", btoa(text));
-}
-
-function aRequest(volumeName: string, overrides: Partial<BackupRequest> = {}): BackupRequest {
-  const directory = join(root, volumeName);
-  mkdirSync(directory, { recursive: true });
-  const freeze: VolumeFreeze = { signal, release: async () => ({ held: true }) };
-  return {
-    repository: aRepository(),
-    volumeName,
-    directory,
-    owner: anOwner(),
-    mode: "pause",
-    retention: null,
-    createsRepository: true,
-    quiesce: async () => freeze,
-    onProgress: () => {},
-    ...overrides,
-  };
-}
-
-function listAll(): string[] {
-  const snapshots: { hostname: string; tags?: string[] }[] = JSON.parse(
-    shell(`${program} snapshots --no-cache --json`),
-  );
-  return snapshots.map(({ hostname, tags }) => `${hostname} ${tags?.[0] ?? "untagged"}`);
+/** Restores the newest snapshot to the directory `restored`. */
+async function restoreNewest({ root, store, request }: StoreFixture): Promise<void> {
+  const snapshot = (await store.snapshots(request.repository, "db")).at(-1);
+  if (snapshot === undefined) throw new Error("the repository has no snapshot");
+  mkdirSync(join(root, "restored"), { recursive: true });
+  await store.restore({ ...request, snapshot, directory: join(root, "restored") }, signal);
 }
 
 test("a restore returns the state during the pause, and retention keeps other snapshots", async () => {
-  const request = aRequest("db", {
-    retention: { last: 1 },
-    quiesce: async () => {
-      shell("echo paused >file", request.directory);
-      return { signal, release: async () => ({ held: true }) };
-    },
-  });
+  const fixture = setUpStore();
+  const { store, request, shell, listTags } = fixture;
   shell(
     `echo running >file; ln file hard; ln -s /etc/passwd link; mkfifo fifo; mkdir empty
     chown 70:71 . file; chmod 700 .; chmod 4750 file`,
-    request.directory,
+    "db",
   );
-  await store.backup({ ...request, quiesce: null, mode: "live" }, signal);
-  shell(`${program} backup --no-cache --quiet --host db db`);
-  const { snapshot, warning } = await store.backup(request, signal);
-  expect([warning, snapshot.mode]).toEqual([null, "pause"]);
-  expect(listAll()).toEqual(["db untagged", "db shoal"]);
+  await store.backup({ ...request, ...live }, signal);
+  shell("restic backup --quiet --host db db");
+  const quiesce = async () => {
+    shell("echo paused >db/file");
+    return held;
+  };
+  const result = await store.backup({ ...request, retention: { last: 1 }, quiesce }, signal);
+  expect([result.warning, result.snapshot.mode]).toEqual([null, "pause"]);
+  expect(listTags()).toEqual(["untagged", "shoal"]);
 
-  const directory = join(root, "restored");
-  mkdirSync(directory);
-  await store.restore({ ...request, snapshot, directory }, signal);
-  const describeTree = "find . -printf '%p %y %m %U:%G %n %l\\n' | sort";
-  expect(shell(describeTree, directory)).toBe(shell(describeTree, request.directory));
-  expect(readFileSync(join(directory, "hard"), "utf8")).toBe("paused\n");
+  await restoreNewest(fixture);
+  const describeTree = "find . -printf '%p %y %m %U:%G %n %l\\n' | sort; cat hard";
+  expect(shell(describeTree, "restored")).toBe(shell(describeTree, "db"));
+  expect(shell("cat restored/hard")).toBe("paused\n");
 });
 
-test("retention removes neither earlier data nor what an earlier release may have taken of it", async () => {
-  const request = aRequest("reused", { quiesce: null, mode: "live", retention: { last: 1 } });
-  shell("mkdir -p old/data; echo rows >old/data/file; echo rows >reused/file");
+test("snapshots without a lineage are listed, restored and retained, and earlier data stays", async () => {
+  const fixture = setUpStore();
+  const { store, request, shell } = fixture;
   // These are the tags of the release that did not record a lineage.
-  const tags = "shoal,shoal-swarm=cluster,shoal-mode=pause,shoal-size=5";
+  const flags = "--quiet --host db --tag shoal,shoal-swarm=cluster,shoal-mode=pause,shoal-size=3";
   for (const day of ["01", "03"]) {
-    const flags = `--quiet --host reused --tag ${tags} --time "2020-01-${day} 12:00:00"`;
-    shell(`cd old; ${program} backup --no-cache ${flags} data`);
+    shell(
+      `mkdir -p data; echo ${day} >data/file; restic backup ${flags} --time "2020-01-${day} 12:00:00" data`,
+    );
   }
-  const upgraded = anOwner({ untaggedSince: instant(Date.parse("2020-01-02T12:00Z")) });
-  await store.backup({ ...request, owner: upgraded }, signal);
-  shell("rm reused/file");
-  await store.backup({ ...request, owner: anOwner({ lineage: "empty" }) }, signal);
-  const snapshots = await store.snapshots(request.repository, "reused", signal);
-  expect(snapshots.map(({ origin, sizeBytes }) => [origin?.lineage, sizeBytes])).toEqual([
-    [null, 5],
-    ["first", 5],
-    ["empty", 0],
+  await restoreNewest(fixture);
+  expect(shell("cat restored/file; echo rows >db/file")).toBe("03\n");
+
+  const backUp = { ...request, ...live, retention: { last: 1 } };
+  const untaggedSince = instant(Date.parse("2020-01-02T12:00Z"));
+  await store.backup({ ...backUp, owner: anOwner({ untaggedSince }) }, signal);
+  shell("rm db/file");
+  const owner = anOwner({ lineage: "empty" });
+  await store.backup({ ...backUp, owner }, signal);
+  const snapshots = relateSnapshots(await store.snapshots(request.repository, "db"), owner, owner);
+  expect(
+    snapshots.map(({ relation, lineage, sizeBytes }) => [relation, lineage, sizeBytes]),
+  ).toEqual([
+    ["earlier", null, 3],
+    ["earlier", "first", 5],
+    ["current", "empty", 0],
   ]);
-  expect(snapshots[0]?.time).toBeLessThan(upgraded.untaggedSince ?? 0);
+  expect(snapshots[0]?.time).toBeLessThan(untaggedSince);
+});
+
+test("a node and a leader of an earlier release remove no snapshot of other data", async () => {
+  const { store, request, shell } = setUpStore();
+  const backUp = { ...request, ...live, retention: { last: 1 } };
+  await store.backup(backUp, signal);
+  const tags = `shoal,shoal-swarm=${formatOwner(anOwner({ lineage: "second" }))}`;
+  const earlierNode = `restic backup --quiet --host db --tag ${tags} db
+    restic forget --host=db --tag=${tags} --group-by=host --keep-last=1`;
+  shell(`touch db/file\n${earlierNode}\n${earlierNode}`);
+  const { warning } = await store.backup({ ...backUp, owner: "cluster" }, signal);
+  expect(warning).toBe("old snapshots are kept until the managers are upgraded");
+  const snapshots = await store.snapshots(request.repository, "db");
+  expect(snapshots.map(({ origin }) => origin?.lineage)).toEqual(["first", "second", null]);
+});
+
+test("the documented command removes one lineage of one swarm", async () => {
+  const { store, request, shell } = setUpStore();
+  for (const owner of [anOwner(), anOwner({ lineage: "second" }), anOwner({ recoveryId: "r" })]) {
+    await store.backup({ ...request, ...live, owner }, signal);
+  }
+  const manual = readFileSync("docs/backups.md", "utf8");
+  const command = /^restic snapshots .*\n.*\n.*xargs restic forget$/m.exec(manual)?.[0] ?? "false";
+  const values = {
+    shop_db: "db",
+    LINEAGE: "first",
+    SWARM: "cluster.0",
+    "xargs restic": `xargs ${resticProgram} --no-cache`,
+  };
+  shell(
+    Object.entries(values).reduce((text, [name, value]) => text.replaceAll(name, value), command),
+  );
+  const snapshots = await store.snapshots(request.repository, "db");
+  expect(snapshots.map(({ origin }) => [origin?.lineage, origin?.recoveryId])).toEqual([
+    ["second", null],
+    ["first", "r"],
+  ]);
 });
 
 test("a pause that does not hold leaves no snapshot", async () => {
+  const { store, request, listTags } = setUpStore();
   const release = async () => ({ held: false, reason: "container web was started" });
-  const request = aRequest("torn", { quiesce: async () => ({ signal, release }) });
-  await expect(store.backup(request, signal)).rejects.toThrow("container web was started");
-  expect(listAll().filter((line) => line.startsWith("torn"))).toEqual([]);
+  const backup = store.backup({ ...request, quiesce: async () => ({ signal, release }) }, signal);
+  await expect(backup).rejects.toThrow("container web was started");
+  expect(listTags()).toEqual([]);
 });
 
-test.for<[string, Partial<BackupRequest>]>([
-  ["wrong password", { repository: aRepository("repo", "tr0ub4dor") }],
-  ["earlier backups does not exist", { repository: aRepository("gone"), createsRepository: false }],
-  ["the directory contains other files", { repository: aRepository("db") }],
-])("a backup fails with a reason: %s", async ([reason, overrides]) => {
-  await expect(store.backup(aRequest("db", overrides), signal)).rejects.toThrow(reason);
+test("a backup fails with a reason, and succeeds after the advised restic init", async () => {
+  const { root, store, request, shell } = setUpStore();
+  const backUp = (path: string, createsRepository: boolean, ...lines: string[]) => {
+    const repository = aRepository(join(root, path), ...lines);
+    return store.backup({ ...request, ...live, repository, createsRepository }, signal);
+  };
+  shell("touch db/file");
+  await expect(backUp("repo", true, "RESTIC_PASSWORD=tr0ub4dor")).rejects.toThrow("wrong password");
+  await expect(backUp("db", true)).rejects.toThrow("the directory contains other files");
+  await expect(backUp("gone", false)).rejects.toThrow("create a new one with restic init");
+  shell("restic init --repo gone");
+  expect((await backUp("gone", false)).warning).toBeNull();
 });
 
 test("a program cannot follow a symlink out of the volume", async () => {
-  shell("mkdir outside linked; echo private >outside/file; ln -s $PWD/outside linked/directory");
-  const mount = { directory: join(root, "linked"), access: "ro" } as const;
+  const { root, shell } = setUpStore();
+  shell("mkdir outside; echo private >outside/file; ln -s $PWD/outside db/directory");
+  const mount = { directory: join(root, "db"), access: "ro" } as const;
   const result = await runConfined({ argv: ["cat", "data/directory/file"], mount, signal });
   expect(result.errorOutput).toContain("Too many levels of symbolic links");
 });
 
-describe.runIf(process.env["SHOAL_LONG_TESTS"] === "1")("with --long", () => {
-  test("a write through mmap between the two passes is backed up", async () => {
+test("a symbolic link that is not UTF-8 is restored exactly, or else the backup warns", async () => {
+  const fixture = setUpStore();
+  const { store, request, shell } = fixture;
+  shell("ln -s $'caf\\xe9' db/link");
+  const { warning } = await store.backup({ ...request, ...live }, signal);
+  await restoreNewest(fixture);
+  const isExact = shell("readlink restored/link | od -c") === shell("readlink db/link | od -c");
+  expect(warning).toEqual(isExact ? null : expect.stringContaining("links such as ./link"));
+});
+
+test("a live backup succeeds while files are being deleted", async () => {
+  const { root, store, request, shell } = setUpStore();
+  // restic lists the directory, and reaches the last files only after it has read the others.
+  shell("for i in $(seq 2000); do echo $i >a$i; done", "db");
+  const script = "while :; do echo x >z$((++i)); rm -f z$((i - 2)); done";
+  const writer = spawn("bash", ["-c", script], { cwd: join(root, "db") });
+  const backup = store.backup({ ...request, ...live }, signal).finally(() => writer.kill());
+  await Promise.allSettled([backup, once(writer, "exit")]);
+  expect((await backup).snapshot.sizeBytes).toBeGreaterThan(8_000);
+});
+
+test.for<[string, object, boolean]>([
+  ["gone", {}, true],
+  ["file", { Err: 2 }, true],
+  ["file", { message: "lstat data/file: no such file or directory" }, true],
+  ["file", {}, false],
+  ["file", { Err: 13 }, false],
+  ["caf\ufffd", {}, false],
+])("whether an error for %s with %j shows that it was deleted", async ([name, error, expected]) => {
+  const { root, shell } = setUpStore();
+  shell("touch db/file");
+  const vanished = new VanishedFiles();
+  vanished.note(
+    JSON.stringify({ during: "archival", item: `/run/shoal-backup/data/${name}`, error }),
+  );
+  expect(await vanished.explainAllErrors(join(root, "db"))).toBe(expected);
+});
+
+test.for([live, {}])(
+  "a backup with %j that lacks a file fails and leaves no snapshot",
+  async (mode) => {
+    const { root, request, createStore, listTags } = setUpStore();
+    const program = join(root, "limited-restic");
+    const command = `setpriv --bounding-set=-dac_override,-dac_read_search ${resticProgram} "$@"`;
+    writeFileSync(program, `#!/bin/sh\nexec ${command}\n`, { mode: 0o755 });
+    writeFileSync(join(root, "db/unreadable"), "text", { mode: 0 });
+    const backup = createStore({ program }).backup({ ...request, ...mode }, signal);
+    await expect(backup).rejects.toThrow(/lacks files.*unreadable/);
+    expect(listTags()).toEqual([]);
+  },
+);
+
+test.runIf(existsSync("/usr/bin/python3"))(
+  "a write through mmap between the two passes is backed up",
+  async () => {
+    const { root, store, request, shell } = setUpStore();
     // The page stays dirty, so the last write does not change the file's times.
     const script = `import mmap, select
 file = open("file", "r+b"); page = mmap.mmap(file.fileno(), 0)
+print(flush=True)
 while not select.select([0], [], [], 0.01)[0]: page[0:3] = b"old"
 page[0:3] = b"new"`;
-    const request = aRequest("mapped");
-    writeFileSync(join(request.directory, "file"), "old");
-    const writer = spawn("python3", ["-c", script], { cwd: request.directory });
-    const quiesce = async (): Promise<VolumeFreeze> => {
+    shell("printf old >db/file");
+    const writer = spawn("/usr/bin/python3", ["-c", script], { cwd: join(root, "db") });
+    await once(writer.stdout, "data");
+    const quiesce = async () => {
       writer.stdin.end();
       await once(writer, "exit");
-      return { signal, release: async () => ({ held: true }) };
+      return held;
     };
     const { snapshot } = await store.backup({ ...request, quiesce }, signal);
-    expect(shell(`${program} dump --no-cache ${snapshot.id} /data/file`)).toBe("new");
-  });
+    expect(shell(`restic dump ${snapshot.id} /data/file`)).toBe("new");
+  },
+);
 
-  test("a backup that lacks a file fails and leaves no snapshot", async () => {
-    const limited = join(root, "limited-restic");
-    const command = `setpriv --bounding-set=-dac_override,-dac_read_search ${program} "$@"`;
-    writeFileSync(limited, `#!/bin/sh\nexec ${command}\n`, { mode: 0o755 });
-    const request = aRequest("partial");
-    writeFileSync(join(request.directory, "unreadable"), "text", { mode: 0 });
-    const backup = createResticStore({ ...options, program: limited }).backup(request, signal);
-    await expect(backup).rejects.toThrow(/lacks files.*unreadable/);
-    expect(listAll().filter((line) => line.startsWith("partial"))).toEqual([]);
-  });
-});
+const hasXfs = /\bxfs\b/.test(readFileSync("/proc/filesystems", "utf8"));
+
+test.runIf(hasXfs)(
+  "with reflinks, the pause ends before the upload, which has its state",
+  async () => {
+    const { root, request, createStore, shell, listTags } = setUpStore();
+    shell("truncate -s 300M image; mkfs.xfs -q image; mkdir xfs; mount -o loop image xfs");
+    onTestFinished(() => void shell("umount xfs"));
+    shell("mkdir xfs/db; printf paused >xfs/db/file");
+    const release = async () => {
+      expect(listTags()).toEqual([]);
+      shell("printf resumed >xfs/db/file");
+      return { held: true } as const;
+    };
+    const { snapshot } = await createStore({ workDirectory: join(root, "xfs/work") }).backup(
+      { ...request, directory: join(root, "xfs/db"), quiesce: async () => ({ signal, release }) },
+      signal,
+    );
+    expect(shell(`restic dump ${snapshot.id} /data/file; ls xfs/work/clones`)).toBe("paused");
+  },
+);

@@ -1,25 +1,27 @@
 /** Runs the host's restic, version 0.14 or later, on one repository. */
-import { mkdir, readFile } from "node:fs/promises";
-import { homedir } from "node:os";
+import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { errorMessage, failure } from "../../lib/errors.ts";
-import type { BackupRepository, SftpLocation } from "../../model/backup-repository.ts";
+import { failure } from "../../lib/errors.ts";
+import type { BackupRepository } from "../../model/backup-repository.ts";
 import type { BackupProgress } from "../../model/backup-snapshot.ts";
+import type { Proxies } from "../../model/proxies.ts";
+import type { CheckedPart } from "../../model/volume-backup.ts";
+import type { OnActivity } from "../../worker/backup/backup-store.ts";
 import { listDirectory } from "../files/own-files.ts";
 import { type ConfinedCommand, confinedRoot, dataName, runConfined } from "./confined-process.ts";
+import type { BackupTimeouts } from "./limits.ts";
+import { repositoryEnvironment, repositoryOptions } from "./restic-command.ts";
 import { hasResticProblem, ResticError } from "./restic-errors.ts";
+import { readIoCounters } from "./stall-watch.ts";
+import { VanishedFiles } from "./vanished-files.ts";
 
-/** The timeout for listing snapshots. */
-const listTimeoutMs = 45_000;
-/** How often, and at which interval, a command is retried while the repository is locked. */
-const lockRetriesMax = 4;
-const lockRetryMs = 2_000;
 /** The number of snapshots that one command removes, which limits its command line. */
 const forgottenIdsMax = 1_000;
 const progressIntervalMs = 1_000;
-/** The variables of the daemon's environment that restic needs to reach a server. */
-const inheritedVariable = /^(?:(?:https?|no)_proxy|SSL_CERT_(?:FILE|DIR))$/i;
+/** The first and the longest delay before a command is repeated in a locked repository. */
+const lockRetryMs = 1_000;
+const lockRetryMsMax = 30_000;
 /** The entries that a directory may have before a repository is created in it. */
 const repositoryEntries = ["data", "index", "keys", "locks", "snapshots", "lost+found"];
 
@@ -27,7 +29,10 @@ export interface ResticOptions {
   readonly repository: BackupRepository;
   /** The directory for restic's cache and temporary files, which are encrypted. */
   readonly workDirectory: string;
-  readonly program?: string;
+  readonly program: string;
+  readonly proxies: Proxies;
+  readonly timeouts: BackupTimeouts;
+  readonly onActivity: OnActivity;
 }
 
 export interface ResticSnapshot {
@@ -38,15 +43,31 @@ export interface ResticSnapshot {
   readonly original?: string;
 }
 
+export interface ResticListing {
+  readonly all: readonly ResticSnapshot[];
+  /** True if restic has skipped a snapshot that it could not read. */
+  readonly isPartial: boolean;
+}
+
 export interface ResticBackupRequest {
   readonly directory: string;
   readonly host: string;
   readonly tags: readonly string[];
   /** The snapshot from which unchanged files are taken. If null, all files are read. */
   readonly parentId: string | null;
-  /** If true, a snapshot that lacks files is returned instead of being an error. */
-  readonly allowsIncomplete: boolean;
+  /** The files that the snapshot may lack. */
+  readonly mayLack: "none" | "deleted" | "any";
+  /** If true, containers are waiting, so the backup waits only briefly for an exclusive lock. */
+  readonly isUrgent: boolean;
   readonly onProgress: (progress: BackupProgress) => void;
+}
+
+export interface ResticRestoreRequest {
+  readonly id: string;
+  readonly directory: string;
+  /** If false, the metadata is read from the repository too. */
+  readonly usesCache: boolean;
+  readonly onBytesDone: (bytes: number) => void;
 }
 
 type RunOptions = Omit<ConfinedCommand, "argv" | "env">;
@@ -56,6 +77,13 @@ export class Restic {
 
   constructor(options: ResticOptions) {
     this.#options = options;
+  }
+
+  /** Returns true if restic is older than version 0.`minor`. */
+  async isOlderThan(minor: number, signal: AbortSignal): Promise<boolean> {
+    let output = "";
+    await this.#run(["version"], { signal, onLine: (line) => (output ||= line) });
+    return Number(/^restic 0\.(\d+)/.exec(output)?.[1]) < minor;
   }
 
   async init(signal: AbortSignal): Promise<void> {
@@ -73,33 +101,39 @@ export class Restic {
   }
 
   /** Lists the snapshots of a host, oldest first. It works in a locked repository. */
-  async snapshots(host: string, signal: AbortSignal): Promise<ResticSnapshot[]> {
-    const args = ["snapshots", "--json", "--no-lock", `--host=${host}`];
+  async snapshots(host: string, signal: AbortSignal): Promise<ResticListing> {
     const abort = new AbortController();
+    let attempts = 0;
     // restic 0.18 retries for 15 minutes, even if the bucket does not exist or the keys are wrong.
-    const onErrorOutput = (text: string) => {
-      const cause = [...text.matchAll(/Stat\(<config\/>\) returned error.*?: (.*)\n/g)][1]?.[1];
-      if (cause !== undefined) abort.abort(new Error(`unable to open config file: ${cause}`));
+    const onErrorLine = (line: string) => {
+      const cause = /^Stat\(<config\/>\) returned error.*?: (.*)/.exec(line)?.[1];
+      if (cause !== undefined && ++attempts > 1)
+        abort.abort(`unable to open config file: ${cause}`);
     };
-    const limited = AbortSignal.any([signal, abort.signal]);
-    const timeout = new Error(`no response within ${listTimeoutMs / 1_000} seconds`);
-    const timer = setTimeout(() => abort.abort(timeout), listTimeoutMs);
     let lastLine = "";
-    const onLine = (line: string) => (lastLine = line || lastLine);
-    await this.#run(args, { signal: limited, onLine, onErrorOutput }).finally(() =>
-      clearTimeout(timer),
-    );
+    const errorOutput = await this.#run(["snapshots", "--json", "--no-lock", `--host=${host}`], {
+      signal: AbortSignal.any([signal, abort.signal]),
+      timeoutMs: this.#options.timeouts.listMs,
+      onLine: (line) => (lastLine = line || lastLine),
+      onErrorLine,
+    });
     const snapshots: ResticSnapshot[] | null = JSON.parse(lastLine);
-    return (snapshots ?? []).sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
+    const all = (snapshots ?? []).sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
+    return { all, isPartial: /could not load|Ignoring/.test(errorOutput) };
   }
 
   /** Creates a snapshot. Returns its ID, which restic 0.14 abbreviates, and its size. */
-  async backup(
-    request: ResticBackupRequest,
-    signal: AbortSignal,
-  ): Promise<{ readonly id: string; readonly sizeBytes: number }> {
-    const { directory, host, tags, parentId, onProgress } = request;
-    const args = ["backup", "--json", `--host=${host}`, `--tag=${tags.join(",")}`];
+  async backup(request: ResticBackupRequest, signal: AbortSignal): Promise<BackupSummary> {
+    const { directory, host, tags, parentId, mayLack, isUrgent, onProgress } = request;
+    const parent = parentId === null ? "--force" : `--parent=${parentId}`;
+    const args = [
+      "backup",
+      "--json",
+      `--host=${host}`,
+      `--tag=${tags.join(",")}`,
+      parent,
+      dataName,
+    ];
     const summary = { id: "", sizeBytes: 0 };
     const onLine = (line: string) => {
       const message = parseMessage(line);
@@ -110,115 +144,140 @@ export class Restic {
         summary.sizeBytes = message.total_bytes_processed ?? 0;
       }
     };
-    const parent = parentId === null ? "--force" : `--parent=${parentId}`;
+    const vanished = new VanishedFiles();
+    const onErrorLine = (line: string) => vanished.note(line);
     const mount = { directory, access: "ro" } as const;
-    await this.#runWithLock([...args, parent, dataName], { signal, onLine, mount }).catch(
-      (error: unknown) => {
-        if (!request.allowsIncomplete || !hasResticProblem(error, "incomplete")) throw error;
-      },
-    );
+    const { sharedLockMs, exclusiveLockMs } = this.#options.timeouts;
+    const waitMs = isUrgent ? sharedLockMs : exclusiveLockMs;
+    try {
+      await this.#runWithLock(args, { signal, onLine, onErrorLine, mount }, waitMs);
+    } catch (error) {
+      if (mayLack === "none" || !hasResticProblem(error, "incomplete")) throw error;
+      if (mayLack === "deleted" && !(await vanished.explainAllErrors(directory))) throw error;
+    }
     if (summary.id === "") throw failure("internal", "restic backup did not report a snapshot");
     return summary;
   }
 
-  /** Replaces the tags of a snapshot, which changes its ID. */
+  /** Creates a snapshot that contains only a text. It needs no exclusive lock. */
+  async writeNote(
+    host: string,
+    tags: readonly string[],
+    text: string,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const args = ["backup", `--host=${host}`, `--tag=${tags.join(",")}`, "--force", "--stdin"];
+    const waitMs = this.#options.timeouts.exclusiveLockMs;
+    await this.#runWithLock([...args, "--stdin-filename=README"], { signal, input: text }, waitMs);
+  }
+
+  /** Replaces the tags of a snapshot, which changes its ID. It fails if any other lock exists. */
   async setTags(id: string, tags: readonly string[], signal: AbortSignal): Promise<void> {
-    await this.#runWithLock(["tag", `--set=${tags.join(",")}`, id], { signal });
+    await this.#runWithLock(["tag", `--set=${tags.join(",")}`, id], { signal }, 0);
   }
 
   async forget(ids: readonly string[], signal: AbortSignal): Promise<void> {
+    const { repository, timeouts } = this.#options;
     for (let start = 0; start < ids.length; start += forgottenIdsMax) {
-      await this.#runWithLock(["forget", ...ids.slice(start, start + forgottenIdsMax)], { signal });
+      const args = ["forget", ...ids.slice(start, start + forgottenIdsMax)];
+      const errorOutput = await this.#runWithLock(args, { signal }, timeouts.sharedLockMs);
+      // Some versions exit with code 0 if the server refuses the removal.
+      if (errorOutput.includes("unable to remove"))
+        throw new ResticError("forget", 1, errorOutput, repository);
     }
   }
 
-  /** Deletes the data that no snapshot refers to, and checks the repository's structure. */
-  async pruneAndCheck(signal: AbortSignal): Promise<void> {
-    await this.#runWithLock(["prune"], { signal });
-    await this.#runWithLock(["check"], { signal });
+  /**
+   * Checks the repository's structure, and reads a part of its data. It takes no lock, which would
+   * keep other swarms from backing up for as long as it reads.
+   */
+  async check(part: CheckedPart | null, signal: AbortSignal): Promise<void> {
+    const subset = part === null ? [] : [`--read-data-subset=${part.number}/${part.count}`];
+    await this.#run(["check", "--no-lock", ...subset], { signal });
   }
 
-  /** Fills `directory` from a snapshot, including its own owner and mode, and verifies the files. */
-  async restore(
-    id: string,
-    directory: string,
-    onBytesDone: (bytes: number) => void,
-    signal: AbortSignal,
-  ): Promise<void> {
-    let help = "";
-    await this.#run(["restore", "--help"], { signal, onLine: (line) => (help += line) });
-    const sparse = help.includes("--sparse") ? ["--sparse"] : [];
+  /** Deletes the data that no snapshot refers to. */
+  async prune(signal: AbortSignal): Promise<void> {
+    await this.#runWithLock(["prune"], { signal }, this.#options.timeouts.sharedLockMs);
+  }
+
+  /** Fills a directory from a snapshot, including its own owner and mode, and verifies the files. */
+  async restore(request: ResticRestoreRequest, signal: AbortSignal): Promise<void> {
+    const { id, directory, usesCache, onBytesDone } = request;
+    const args = ["restore", id, "--no-lock", "--verify", `--target=${confinedRoot}`];
+    if (!(await this.isOlderThan(15, signal))) args.push("--sparse");
+    if (!usesCache) args.push("--no-cache");
     let timer: NodeJS.Timeout | undefined;
     // restic 0.14 reports no progress for a restore, so the kernel's counter is used.
     const onSpawn = (pid: number) => {
       timer = setInterval(async () => {
-        const counters = await readFile(`/proc/${pid}/io`, "utf8").catch(() => "");
-        const written = /^wchar: (\d+)/m.exec(counters)?.[1];
-        if (written !== undefined && timer !== undefined) onBytesDone(Number(written));
+        const written = await readIoCounters(pid, "wchar").catch(() => null);
+        if (written !== null && timer !== undefined) onBytesDone(written);
       }, progressIntervalMs);
     };
-    const args = ["restore", id, "--no-lock", "--verify", `--target=${confinedRoot}`, ...sparse];
+    const abort = new AbortController();
+    // restic would go on to download all other files, and keep the disk full meanwhile.
+    const onErrorLine = (line: string) => {
+      if (line.includes("no space left on device")) abort.abort(line);
+    };
+    const limited = AbortSignal.any([signal, abort.signal]);
+    const mount = { directory, access: "rw" } as const;
     try {
-      await this.#run(args, { signal, onSpawn, mount: { directory, access: "rw" } });
+      await this.#run(args, { signal: limited, onSpawn, onErrorLine, mount });
     } finally {
       clearInterval(timer);
       timer = undefined;
     }
   }
 
-  /** Runs a command that locks the repository, and retries it while another lock is in the way. */
-  async #runWithLock(args: readonly string[], options: RunOptions): Promise<void> {
+  /** Runs a command that locks the repository, and repeats it while another lock is in the way. */
+  async #runWithLock(
+    args: readonly string[],
+    options: RunOptions,
+    waitMs: number,
+  ): Promise<string> {
     const { signal } = options;
+    const deadline = performance.now() + waitMs;
     for (let retries = 0; ; retries++) {
       try {
         return await this.#run(args, options);
       } catch (error) {
-        if (!hasResticProblem(error, "locked") || retries === lockRetriesMax) throw error;
+        const isOver = retries > 0 && performance.now() >= deadline;
+        if (!hasResticProblem(error, "locked") || isOver) throw error;
       }
-      // Without --remove-all, restic removes only the locks of processes that no longer run.
-      if (retries === 0) await this.#run(["unlock"], { signal });
-      else await delay(lockRetryMs);
+      if (retries > 0) {
+        this.#options.onActivity("locked");
+        await delay(Math.min(lockRetryMs * retries, lockRetryMsMax), undefined, { signal });
+      }
+      // Without --remove-all, restic removes only stale locks.
+      await this.#run(["unlock"], { signal });
     }
   }
 
-  async #run(args: readonly string[], options: RunOptions): Promise<void> {
-    const { repository, workDirectory, program = "restic" } = this.#options;
-    const { location, variables } = repository;
+  /** Returns the error output of a command that has succeeded. */
+  async #run(args: readonly string[], options: RunOptions): Promise<string> {
+    const { repository, workDirectory, program, proxies, timeouts, onActivity } = this.#options;
     const cache = join(workDirectory, "cache");
     await mkdir(cache, { recursive: true, mode: 0o700 });
-    const inherited = Object.entries(process.env).filter(([name]) => inheritedVariable.test(name));
-    const isSftp = location.kind === "sftp";
     const { exitCode, errorOutput } = await runConfined({
       ...options,
-      argv: [program, ...args, "--cleanup-cache", ...(isSftp ? [sftpOption(location)] : [])],
+      argv: [program, ...args, "--cleanup-cache", ...repositoryOptions(repository)],
       env: {
-        ...Object.fromEntries(inherited),
-        ...variables,
-        HOME: homedir(),
+        ...repositoryEnvironment(repository, proxies),
         TMPDIR: workDirectory,
         RESTIC_CACHE_DIR: cache,
         RESTIC_PROGRESS_FPS: String(1_000 / progressIntervalMs),
-        SSH_PRIVATE_KEY: (isSftp && location.privateKey) || "",
-        SSH_KNOWN_HOSTS: (isSftp && location.knownHosts) || "",
       },
+      watch: { stallMs: timeouts.stallMs, onActivity: () => onActivity("working") },
     });
-    if (exitCode === 0) return;
-    const { aborted, reason } = options.signal;
-    const output = aborted ? errorMessage(reason) : errorOutput;
-    throw new ResticError(args[0] ?? "", exitCode, output, repository);
+    if (exitCode === 0) return errorOutput;
+    throw new ResticError(args[0] ?? "", exitCode, errorOutput, repository);
   }
 }
 
-/** Returns the option with the ssh command, which must never prompt or wait for a dead server. */
-function sftpOption({ destination, port, privateKey, knownHosts }: SftpLocation): string {
-  const words = [
-    "ssh -o BatchMode=yes -o ConnectTimeout=20 -o ServerAliveInterval=15",
-    privateKey === null ? "" : `-F /dev/null -o IdentitiesOnly=yes -i ${confinedRoot}/identity`,
-    knownHosts === null ? "" : `-o UserKnownHostsFile=${confinedRoot}/known_hosts`,
-    port === null ? "" : `-p ${port}`,
-    `${destination} -s sftp`,
-  ];
-  return `--option=sftp.command=${words.filter((word) => word !== "").join(" ")}`;
+export interface BackupSummary {
+  readonly id: string;
+  readonly sizeBytes: number;
 }
 
 /** The fields of restic's JSON messages that are used. */

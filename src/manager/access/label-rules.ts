@@ -17,6 +17,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   api: checkTaskApi,
   // A backup secret names a directory of the node, or a server to which the node connects.
   backup: "admin",
+  backupCheck: "admin",
   backupKeep: "admin",
   backupMode: "admin",
   backupSchedule: "admin",

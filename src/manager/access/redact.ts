@@ -9,7 +9,7 @@ import { volumeNotice } from "../volumes/status.ts";
 import { isVisible } from "./visibility.ts";
 
 const hiddenName = "(another stack's)";
-const hiddenVolumeError = "the details of this error require the role admin";
+export const hiddenVolumeError = "the details of this error require the role admin";
 /** Matches "by service 'web' (ID)", "by task ID" and "of network backend". */
 const singleReference = /\b(by|of) (service|network|task) '?([\w.-]+)'?(?: \(\w+\))?/g;
 /** Matches the lists of services that use a secret or that wait for each other. */
@@ -65,6 +65,7 @@ export function hideVolumeErrors(
       backup?.failure?.reason,
       backup?.maintenance.error,
       backup?.last?.warning,
+      backup?.verification?.error,
       ...failures.map(({ reason }) => reason),
     ];
   });
@@ -83,6 +84,7 @@ export function redactVolume(
   view: View,
 ): { readonly volume: ManagedVolume; readonly notice: string | null } {
   const { backup, failures } = volume;
+  const { verification, abortedVerification: aborted } = backup ?? {};
   // In the user's own view, the backup secret would appear to be missing.
   const notice = volumeNotice(volume, view);
   return {
@@ -98,6 +100,10 @@ export function redactVolume(
             warning: backup.last.warning && hiddenVolumeError,
           },
           failure: backup.failure && { ...backup.failure, reason: hiddenVolumeError },
+          ...(verification && {
+            verification: { ...verification, error: verification.error && hiddenVolumeError },
+          }),
+          ...(aborted && { abortedVerification: { ...aborted, reason: hiddenVolumeError } }),
           maintenance: {
             ...backup.maintenance,
             error: backup.maintenance.error && hiddenVolumeError,

@@ -2,11 +2,12 @@ import { expect, test } from "vitest";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { backupFamilies } from "../../metrics/backups.ts";
 import { featureLevels } from "../../model/feature-level.ts";
-import { newManagedVolume } from "../../model/managed-volume.ts";
+import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import type { BackupOutcome } from "../../wire/backups.ts";
+import { lookUp } from "../control/lookup.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
@@ -15,7 +16,7 @@ import { requireVolume } from "../volumes/lookup.ts";
 import { volumeNotice } from "../volumes/status.ts";
 import { backupController } from "./controller.ts";
 import { assignBackup, storeBackupReport } from "./jobs.ts";
-import { requestBackup } from "./requests.ts";
+import { requestBackup, requestVerification, startRestore } from "./requests.ts";
 
 const minuteMs = 60_000;
 const dayMs = 24 * 60 * minuteMs;
@@ -26,7 +27,7 @@ function setUp(...names: string[]) {
   const proposer = createTestProposer(store, createTestClock());
   const random = createTestRandom(1);
   let now = Date.parse("2027-01-01T00:00Z") as InstantMs;
-  const description = testDescription({ featureLevel: featureLevels.storage });
+  const description = testDescription({ featureLevel: featureLevels.dataSafety });
   const data = btoa("RESTIC_REPOSITORY=/srv/backups\nRESTIC_PASSWORD=x");
   const labels = { "shoal.backup": "offsite" };
   const location = { state: "ready", nodeId: "n1", nodeName: "n1" } as const;
@@ -54,19 +55,36 @@ function setUp(...names: string[]) {
   ]);
   const volume = (name: string) => requireVolume(store.view(), name);
   const job = (name: string) => assignBackup(volume(name), store.view());
+  const aSnapshot = () => ({ id: "a".repeat(64), time: now, sizeBytes: 1, mode: "pause" });
+  const report = (name: string, result: BackupOutcome | null, nodeId = "n1") => {
+    const progress = { bytesDone: 0, bytesTotal: 0 };
+    const state = { jobId: job(name)?.id ?? "", phase: "running", progress, result } as const;
+    const action = storeBackupReport(volume(name), { kind: "backup", ...state }, nodeId, now);
+    commit(action === null ? [] : [action]);
+  };
   return {
     advance,
     job,
     notice: (name: string) => volumeNotice(volume(name), store.view()),
     request: (name: string) => commit(requestBackup(store.view(), name, now, random).group),
     isOverdue: () => backupFamilies(store.view(), now)[1]?.samples[0]?.value === 1,
-    finish(name: string, error: string | null = null, nodeId = "n1") {
-      const snapshot = { id: "a".repeat(64), time: now, sizeBytes: 1, mode: "pause" };
-      const result: BackupOutcome = { error, snapshot, warning: null };
-      const progress = { bytesDone: 0, bytesTotal: 0 };
-      const state = { jobId: job(name)?.id ?? "", phase: "running", progress, result } as const;
-      const action = storeBackupReport(volume(name), { kind: "backup", ...state }, nodeId, now);
-      commit(action === null ? [] : [action]);
+    isCheckFailed: () => backupFamilies(store.view(), now)[3]?.samples[0]?.value === 1,
+    finish: (name: string, error: string | null = null, nodeId = "n1") =>
+      report(name, { error, snapshot: aSnapshot(), warning: null }, nodeId),
+    warn: (name: string, warning: string) => report(name, { error: null, snapshot: null, warning }),
+    reportAlive: (name: string) => report(name, null),
+    verify: (name: string) =>
+      commit(requestVerification(store.view(), name, aSnapshot(), now, random).group),
+    restore(name: string) {
+      const source = { secretId: "s1", snapshot: aSnapshot() };
+      const target = { name, nodeId: "n1", stack: undefined };
+      commit(startRestore(store.view(), target, source, now, random).group);
+    },
+    change: (name: string, changes: Partial<ManagedVolume>) =>
+      commit([updateRow("volumes", volume(name), changes)]),
+    downgradeNode() {
+      const description = testDescription({ featureLevel: featureLevels.delivery });
+      commit([updateRow("nodes", lookUp(store.view(), "nodes", "n1"), { description })]);
     },
     setNodeState(state: "ready" | "down") {
       commit(
@@ -149,4 +167,93 @@ test("a repository is pruned and checked once a week, and a failure is reported"
   // After the failure, the other volume tries too, and both try again after their next backup.
   expect(maintainedOnDays).toEqual([7, 14, 14, 15, 15]);
   expect(notice("a")).toBeNull();
+});
+
+/** Runs the jobs of a week on volume a, and returns the part that its check has read. */
+function runWeek({ advance, job, finish }: ReturnType<typeof setUp>, error: string | null = null) {
+  advance(7 * dayMs);
+  finish("a");
+  const { part } = job("a") ?? {};
+  finish("a", error);
+  return part && `${part.number}/${part.count}`;
+}
+
+test("the checks read one part after another, and repeat a part until it is intact", () => {
+  const fixture = setUp("a");
+  const setShare = (share: string) =>
+    fixture.change("a", { labels: { "shoal.backup": "offsite", "shoal.backup.check": share } });
+  expect([runWeek(fixture), runWeek(fixture, "a pack is damaged")]).toEqual(["1/10", "2/10"]);
+  expect(fixture.notice("a")).toBe("checking the backups of volume a failed: a pack is damaged");
+  expect(fixture.isCheckFailed()).toBe(true);
+  expect([runWeek(fixture), fixture.isCheckFailed()]).toEqual(["2/10", false]);
+  setShare("50%");
+  expect([runWeek(fixture), runWeek(fixture), runWeek(fixture)]).toEqual(["1/2", "2/2", "1/2"]);
+  setShare("0%");
+  expect(runWeek(fixture)).toBeNull();
+});
+
+test("a prune that fails is not reported as a failed check", () => {
+  const { advance, finish, warn, notice, isCheckFailed } = setUp("a");
+  advance(7 * dayMs);
+  finish("a");
+  warn("a", "the repository is locked");
+  expect(notice("a")).toBe("pruning the backups of volume a failed: the repository is locked");
+  expect(isCheckFailed()).toBe(false);
+});
+
+test("a job that falls silent frees its repository after 30 minutes", () => {
+  const { request, advance, job, reportAlive, notice } = setUp("a", "b");
+  request("a");
+  request("b");
+  for (let reports = 0; reports < 3; reports++) {
+    advance(29 * minuteMs);
+    reportAlive("a");
+  }
+  expect(job("b")).toBeUndefined();
+  advance(30 * minuteMs);
+  expect(notice("a")).toContain("node n1 reported no progress for 30m");
+  expect(job("b")?.kind).toBe("backup");
+});
+
+test("a node of an earlier release is not expected to report, and gets no verification", () => {
+  const { request, advance, job, verify, downgradeNode } = setUp("a");
+  downgradeNode();
+  expect(() => verify("a")).toThrow("node n1 runs an earlier release");
+  request("a");
+  advance(60 * minuteMs);
+  expect(job("a")?.kind).toBe("backup");
+});
+
+test("a restore interrupts a prune, and delays no backup of another volume", () => {
+  const { advance, finish, job, restore, request, change, notice } = setUp("a");
+  advance(7 * dayMs);
+  finish("a");
+  expect(job("a")?.kind).toBe("maintenance");
+  restore("copy");
+  expect([job("a"), notice("a")]).toEqual([undefined, null]);
+  request("a");
+  expect(job("a")?.kind).toBe("backup");
+  finish("a");
+  change("copy", { transfer: null });
+  expect(job("a")?.kind).toBe("maintenance");
+});
+
+test("a snapshot that does not restore is reported until a verification succeeds", () => {
+  const { verify, request, job, finish, warn, notice, isCheckFailed } = setUp("a", "b");
+  verify("a");
+  request("b");
+  expect([job("a")?.kind, job("b")?.kind]).toEqual(["verification", "backup"]);
+  finish("a", "no space left");
+  expect([notice("a"), isCheckFailed()]).toEqual([null, false]);
+  verify("a");
+  warn("a", "a pack is damaged");
+  verify("a");
+  finish("a", "no space left");
+  expect(notice("a")).toContain(
+    "snapshot aaaaaaaa of volume a does not restore: a pack is damaged",
+  );
+  expect(isCheckFailed()).toBe(true);
+  verify("a");
+  finish("a");
+  expect([notice("a"), isCheckFailed()]).toEqual([null, false]);
 });

@@ -1,12 +1,13 @@
 /**
- * The controller that starts backups and the weekly prune and check. A repository has one job at a
- * time, because restic locks it exclusively to change or remove snapshots.
+ * The controller that starts backups, verifications and the weekly check and prune. One job at a time
+ * writes to a repository, because restic locks it exclusively to change or remove snapshots.
  */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { type BackupPolicy, nextBackupTime, readBackupPolicy } from "../../model/backup-policy.ts";
+import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import { isClosedForTransfer, type ManagedVolume } from "../../model/managed-volume.ts";
 import {
   type BackupJob,
@@ -20,8 +21,9 @@ import { DecisionBuilder } from "../orchestrator/rows.ts";
 import { isInFuture } from "../orchestrator/slots.ts";
 import { tasksOnVolume } from "../volumes/lookup.ts";
 import { computeOverdueTime, failJob, findSecret } from "./jobs.ts";
-import { jobMsMax, maintenanceIntervalMs, maintenanceRetryMs, stoppedMsMax } from "./limits.ts";
-import { describeMissingSecret, findBackupObstacle, findSecretProblem } from "./status.ts";
+import { jobMsMax, jobSilenceMsMax, stoppedMsMax } from "./limits.ts";
+import { MaintenancePlan } from "./maintenance.ts";
+import { findBackupObstacle, findSecretProblem, findVerificationObstacle } from "./status.ts";
 
 const controllerKey = "backups";
 
@@ -37,10 +39,9 @@ interface Context {
   readonly view: View;
   readonly now: InstantMs;
   readonly random: Random;
-  /** The IDs of the secrets whose repositories have a job or a restore. */
-  readonly busySecretIds: Set<string>;
-  /** The time of the latest successful prune and check, by secret ID and node ID. */
-  readonly maintainedAt: ReadonlyMap<string, InstantMs>;
+  /** The IDs of the secrets whose repositories are in use, by the kind of use. */
+  readonly busy: Readonly<Record<BackupJob["kind"] | "restore", Set<string>>>;
+  readonly maintenance: MaintenancePlan;
   /** Returns true if the time has come. Otherwise, the controller runs again at that time. */
   readonly hasReached: (at: InstantMs | null) => boolean;
 }
@@ -53,21 +54,25 @@ function isRelevantChange({ table, before, after }: Change): boolean {
 function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
   const builder = new DecisionBuilder();
   const volumes = [...view.table("volumes").all()];
-  const busySecretIds = new Set<string>();
-  const maintainedAt = new Map<string, InstantMs>();
-  for (const { backup, transfer, nodeId } of volumes) {
-    if (backup?.job != null) busySecretIds.add(backup.job.secretId);
-    if (transfer?.restore !== undefined) busySecretIds.add(transfer.restore.secretId);
-    if (backup?.last == null || backup.maintenance.error !== null) continue;
-    const key = `${backup.last.secretId}/${nodeId}`;
-    const { at } = backup.maintenance;
-    if (backup.maintenance.hasRun && at > (maintainedAt.get(key) ?? 0)) maintainedAt.set(key, at);
+  const busy: Context["busy"] = {
+    backup: new Set(),
+    maintenance: new Set(),
+    verification: new Set(),
+    restore: new Set(),
+  };
+  const maintenance = new MaintenancePlan(view);
+  for (const volume of volumes) {
+    const { backup, transfer } = volume;
+    if (backup?.job != null) busy[backup.job.kind].add(backup.job.secretId);
+    if (transfer?.restore !== undefined) busy.restore.add(transfer.restore.secretId);
+    maintenance.add(volume);
+    yield;
   }
   const hasReached = (at: InstantMs | null) => {
     if (at !== null && at > now) builder.requeueAt(at);
     return at !== null && at <= now;
   };
-  const context = { view, now, random, busySecretIds, maintainedAt, hasReached };
+  const context = { view, now, random, busy, maintenance, hasReached };
   // The volume that has waited longest goes first, so that a frequent schedule cannot starve it.
   for (const volume of volumes.sort((a, b) => waitingSince(a) - waitingSince(b))) {
     yield;
@@ -90,9 +95,13 @@ function step(volume: ManagedVolume, context: Context): VolumeBackup | undefined
   if (backup?.schedule !== policy.schedule || isInFuture(backup.scheduledAt, now)) {
     return withSchedule(backup, policy.schedule, now);
   }
-  return backup.job === null
-    ? startJob(volume, backup, policy, context)
-    : superviseJob(volume, backup, backup.job, context);
+  if (backup.job !== null) return superviseJob(volume, backup, backup.job, context);
+  return (
+    startBackup(volume, backup, policy, context) ??
+    startVerification(volume, backup, policy, context) ??
+    startMaintenance(volume, backup, policy, context) ??
+    backup
+  );
 }
 
 export function withSchedule(
@@ -110,58 +119,90 @@ export function withSchedule(
   };
 }
 
-function startJob(
+function startBackup(
   volume: ManagedVolume,
   backup: VolumeBackup,
-  { secretName, mode }: BackupPolicy,
+  policy: BackupPolicy,
   context: Context,
-): VolumeBackup {
-  const { view, now, random, busySecretIds, hasReached } = context;
+): VolumeBackup | null {
+  const { view, now, busy, hasReached } = context;
   const { requestId, failure } = backup;
   const isScheduled = hasReached(backup.dueAt) || hasReached(failure?.retryAt ?? null);
-  const isWanted = isScheduled || requestId !== null;
-  const secret = findSecret(view, secretName);
-  if (!isWanted && !needsMaintenance(volume, backup, secret?.id, context)) return backup;
-  if (secret !== undefined && busySecretIds.has(secret.id)) return backup;
-  const obstacle = findBackupObstacle(volume, view) ?? findSecretProblem(view, secretName);
+  if (!isScheduled && requestId === null) return null;
+  const secretId = findSecret(view, policy.secretName)?.id ?? "";
+  if (busy.backup.has(secretId) || busy.maintenance.has(secretId)) return backup;
+  const obstacle = findBackupObstacle(volume, view) ?? findSecretProblem(view, policy.secretName);
   // A scheduled backup stays due until it can run, but a user's request fails.
-  if (obstacle !== null || secret === undefined) {
-    if (requestId === null) return backup;
+  if (obstacle !== null) {
+    if (requestId === null) return null;
     const request = { id: requestId, kind: "backup", isScheduled: false } as const;
-    const reason = obstacle ?? describeMissingSecret(secretName);
-    return failJob({ ...backup, requestId: null }, request, reason, now);
+    return failJob({ ...backup, requestId: null }, request, obstacle, now);
   }
-  busySecretIds.add(secret.id);
-  const job: BackupJob = {
-    id: requestId ?? random.id(),
-    kind: isWanted ? "backup" : "maintenance",
-    secretId: secret.id,
-    copyId: volume.copyId,
-    mode,
-    isScheduled,
-    phase: "running",
-    phaseStartedAt: now,
-    progress: null,
-  };
-  if (!isWanted) return { ...backup, job };
+  const job = { ...newJob(volume, "backup", requestId, secretId, policy, context), isScheduled };
   const dueAt = nextBackupTime(backup.schedule, now);
   return { ...backup, job, requestId: null, scheduledAt: now, dueAt };
 }
 
-/** Volumes share a prune and check only on one node, because a directory may differ between nodes. */
-function needsMaintenance(
-  { nodeId }: ManagedVolume,
-  { last, maintenance }: VolumeBackup,
-  secretId: string | undefined,
-  { maintainedAt, hasReached }: Context,
-): boolean {
-  if (last === null || last.secretId !== secretId) return false;
-  if (maintenance.error !== null) {
-    // A later successful backup shows that the repository is reachable again.
-    return last.snapshot.time > after(maintenance.at, maintenanceRetryMs);
+function startVerification(
+  volume: ManagedVolume,
+  backup: VolumeBackup,
+  policy: BackupPolicy,
+  context: Context,
+): VolumeBackup | null {
+  if (backup.verificationRequest == null) return null;
+  const { view, now, busy } = context;
+  const { id, snapshot } = backup.verificationRequest;
+  const secretId = findSecret(view, policy.secretName)?.id ?? "";
+  if (busy.verification.has(secretId) || busy.maintenance.has(secretId)) return backup;
+  const started = { ...backup, verificationRequest: null };
+  const obstacle =
+    findVerificationObstacle(volume, view) ?? findSecretProblem(view, policy.secretName);
+  if (obstacle !== null) {
+    return failJob(started, { id, kind: "verification", isScheduled: false }, obstacle, now);
   }
-  const latest = Math.max(maintenance.at, maintainedAt.get(`${secretId}/${nodeId}`) ?? 0);
-  return hasReached(after(latest as InstantMs, maintenanceIntervalMs));
+  const job = newJob(volume, "verification", id, secretId, policy, context);
+  return { ...started, job: { ...job, snapshot } };
+}
+
+/** A prune must have the repository to itself, because it deletes the files that others read. */
+function startMaintenance(
+  volume: ManagedVolume,
+  backup: VolumeBackup,
+  policy: BackupPolicy,
+  context: Context,
+): VolumeBackup | null {
+  const { view, busy, maintenance, hasReached } = context;
+  const secretId = findSecret(view, policy.secretName)?.id ?? "";
+  if (!hasReached(maintenance.dueAt(volume, secretId))) return null;
+  if (Object.values(busy).some((secretIds) => secretIds.has(secretId))) return null;
+  const obstacle = findBackupObstacle(volume, view) ?? findSecretProblem(view, policy.secretName);
+  if (obstacle !== null) return null;
+  // A node of an earlier release checks only the structure.
+  const part = hasCurrentNode(volume, view) ? maintenance.nextPart(volume) : null;
+  const job = newJob(volume, "maintenance", null, secretId, policy, context);
+  return { ...backup, job: { ...job, part } };
+}
+
+/** Creates a job, and marks its repository as busy. */
+function newJob(
+  { copyId }: ManagedVolume,
+  kind: BackupJob["kind"],
+  requestId: string | null,
+  secretId: string,
+  { mode }: BackupPolicy,
+  { now, random, busy }: Context,
+): BackupJob {
+  busy[kind].add(secretId);
+  const state = { phase: "running", phaseStartedAt: now, progress: null } as const;
+  return {
+    id: requestId ?? random.id(),
+    kind,
+    secretId,
+    copyId,
+    mode,
+    isScheduled: false,
+    ...state,
+  };
 }
 
 function superviseJob(
@@ -170,7 +211,9 @@ function superviseJob(
   job: BackupJob,
   context: Context,
 ): VolumeBackup {
-  const { view, now } = context;
+  const { view, now, busy } = context;
+  // The maintenance stays due, and starts again after the restore.
+  if (job.kind === "maintenance" && busy.restore.has(job.secretId)) return { ...backup, job: null };
   const reason = findCancelReason(volume, job, context);
   if (reason !== null) return failJob(backup, job, reason, now);
   if (job.phase !== "stopping" || tasksOnVolume(volume, view).length > 0) return backup;
@@ -189,7 +232,15 @@ function findCancelReason(
   if (volume.state !== "ready") return `the volume is ${volume.state}`;
   if (view.table("secrets").get(job.secretId) === undefined) return "its secret was removed";
   const limitMs = isStoppedForBackup(volume) ? stoppedMsMax : jobMsMax;
-  return hasReached(after(job.phaseStartedAt, limitMs))
-    ? `it did not finish within ${formatGoDuration(limitMs * 1e6)}`
-    : null;
+  if (hasReached(after(job.phaseStartedAt, limitMs))) {
+    return `it did not finish within ${formatGoDuration(limitMs * 1e6)}`;
+  }
+  // A node of an earlier release does not report that a job is alive.
+  const silentAt = after(job.reportedAt ?? job.phaseStartedAt, jobSilenceMsMax);
+  if (!hasCurrentNode(volume, view) || !hasReached(silentAt)) return null;
+  return `node ${volume.nodeName} reported no progress for ${formatGoDuration(jobSilenceMsMax * 1e6)}`;
+}
+
+function hasCurrentNode({ nodeId }: ManagedVolume, view: View): boolean {
+  return hasLevel(view.table("nodes").get(nodeId ?? ""), featureLevels.dataSafety);
 }

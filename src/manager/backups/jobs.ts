@@ -16,7 +16,7 @@ import type {
   RepositorySecret,
 } from "../../wire/backups.ts";
 import { reportedErrorLengthMax } from "../volumes/limits.ts";
-import { backupAttemptsMax, backupRetryMs } from "./limits.ts";
+import { aliveIntervalMs, backupAttemptsMax, backupRetryMs } from "./limits.ts";
 import { getBackupOwner } from "./owner.ts";
 
 export function findSecret(view: View, name: string): Secret | undefined {
@@ -33,12 +33,14 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
   const secret = view.table("secrets").get(job?.secretId ?? "");
   if (job?.copyId !== volume.copyId || secret === undefined) return undefined;
   const owner = getBackupOwner(volume, view);
-  const { id, kind, mode, phase } = job;
+  const { id, kind, mode, phase, part, snapshot } = job;
   return {
     id,
     kind,
     mode,
     phase,
+    part,
+    snapshot,
     secret: toRepositorySecret(secret),
     swarmId: formatOwner(owner),
     owner,
@@ -79,9 +81,15 @@ export function storeBackupReport(
     job.mode === "stop" &&
     (requestsStop || (report.phase === "resumed" && job.phase !== "resumed"));
   const phase = changesPhase ? { phase: report.phase, phaseStartedAt: now } : {};
-  if (!changesPhase && progress.bytesDone === job.progress?.bytesDone) return null;
+  const isLocked = report.isLocked === true;
+  const isNews =
+    changesPhase ||
+    progress.bytesDone !== job.progress?.bytesDone ||
+    isLocked !== job.isLocked ||
+    Math.abs(now - (job.reportedAt ?? 0)) >= aliveIntervalMs;
+  if (!isNews) return null;
   return updateRow("volumes", volume, {
-    backup: { ...backup, job: { ...job, ...phase, progress } },
+    backup: { ...backup, job: { ...job, ...phase, progress, isLocked, reportedAt: now } },
   });
 }
 
@@ -92,8 +100,13 @@ export function failJob(
   reason: string,
   at: InstantMs,
 ): VolumeBackup {
-  if (job.kind === "maintenance")
-    return { ...backup, job: null, maintenance: { at, hasRun: true, error: reason } };
+  if (job.kind === "maintenance") {
+    const maintenance = { ...backup.maintenance, at, hasRun: true, error: reason };
+    return { ...backup, job: null, maintenance };
+  }
+  if (job.kind === "verification") {
+    return { ...backup, job: null, abortedVerification: { jobId: job.id, reason } };
+  }
   const count = (backup.failure?.count ?? 0) + 1;
   const retryAt = job.isScheduled && count < backupAttemptsMax ? after(at, backupRetryMs) : null;
   return { ...backup, job: null, failure: { jobId: job.id, reason, at, count, retryAt } };
@@ -111,12 +124,25 @@ function finishJob(
   now: InstantMs,
 ): VolumeBackup {
   if (result.error !== null) return failJob(backup, job, toText(result.error), now);
+  const warning = result.warning === null ? null : toText(result.warning);
   if (job.kind === "maintenance") {
-    return { ...backup, job: null, maintenance: { at: now, hasRun: true, error: null } };
+    const checked = { at: now, part: job.part ?? null };
+    return {
+      ...backup,
+      job: null,
+      maintenance: { at: now, hasRun: true, error: warning, checked },
+    };
+  }
+  if (job.kind === "verification") {
+    const snapshotId = job.snapshot?.id ?? "";
+    return {
+      ...backup,
+      job: null,
+      verification: { jobId: job.id, snapshotId, at: now, error: warning },
+    };
   }
   const snapshot = toSnapshot(result.snapshot, job);
   if (snapshot === null) return failJob(backup, job, "the node reported no snapshot", now);
-  const warning = result.warning === null ? null : toText(result.warning);
   return {
     ...backup,
     job: null,

@@ -12,3 +12,11 @@ export const stoppedMsMax: number = 30 * 60_000;
 export const maintenanceIntervalMs: number = 7 * 24 * 3_600_000;
 /** The minimum delay before a prune and check that has failed is tried again. */
 export const maintenanceRetryMs: number = 12 * 3_600_000;
+/** The share of a repository's data that each check reads, unless a label sets it. */
+export const checkPercentDefault = 10;
+/** The time without a report after which a job is canceled. A working job reports every minute. */
+export const jobSilenceMsMax: number = 30 * 60_000;
+/** The minimum time between two writes of a report that only shows that a job is alive. */
+export const aliveIntervalMs = 30_000;
+/** The number of snapshots that a refused restore offers. */
+export const restoreChoicesMax = 5;

@@ -4,6 +4,7 @@ import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { readBackupPolicy } from "../../model/backup-policy.ts";
 import { namesBackupRepository } from "../../model/backup-repository.ts";
+import { type BackupSnapshot, toStoredSnapshot } from "../../model/backup-snapshot.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
@@ -28,7 +29,12 @@ import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volu
 import { newTransfer } from "../volumes/transfers.ts";
 import { withSchedule } from "./controller.ts";
 import { findSecret } from "./jobs.ts";
-import { describeMissingSecret, findBackupObstacle, validateBackupSecret } from "./status.ts";
+import {
+  describeMissingSecret,
+  findBackupObstacle,
+  findVerificationObstacle,
+  validateBackupSecret,
+} from "./status.ts";
 
 /**
  * Queues a backup. It never joins one that is already running, because that one may lack the
@@ -43,7 +49,7 @@ export function requestBackup(
   const volume = requireVolume(view, name);
   const policy = readBackupPolicy(volume.labels);
   if (policy === null) throw refusal("back up", name, "it has no label shoal.backup=SECRET");
-  chooseSecret(view, name, null);
+  validateBackupSecret(chooseSecret(view, name, null));
   const obstacle = findBackupObstacle(volume, view);
   if (obstacle !== null) throw refusal("back up", name, obstacle);
   const backup = volume.backup ?? withSchedule(undefined, policy.schedule, now);
@@ -52,15 +58,47 @@ export function requestBackup(
   return { group, jobId: requestId };
 }
 
+/** Returns the node that would verify a snapshot of the volume. Throws if it cannot. */
+export function requireVerifiable(view: View, name: string): Node {
+  requireLevel(view, featureLevels.dataSafety, "the verification of backups");
+  const volume = findVolume(view, name);
+  if (volume === undefined || readBackupPolicy(volume.labels) === null) {
+    const advice = `to try its snapshot, run "shoal volume restore ${name} --as ${name}-trial"`;
+    throw refusal("verify", name, `no volume of this name has the label shoal.backup; ${advice}`);
+  }
+  const obstacle =
+    volume.backup?.verificationRequest == null
+      ? findVerificationObstacle(volume, view)
+      : "another verification is waiting to start";
+  if (obstacle !== null) throw refusal("verify", name, obstacle);
+  return lookUp(view, "nodes", volume.nodeId ?? "");
+}
+
+/** Queues the restore of a snapshot to scratch space on the volume's node. */
+export function requestVerification(
+  view: View,
+  name: string,
+  snapshot: BackupSnapshot,
+  now: InstantMs,
+  random: Random,
+): { readonly group: ActionGroup; readonly jobId: string } {
+  requireVerifiable(view, name);
+  const volume = requireVolume(view, name);
+  const schedule = readBackupPolicy(volume.labels)?.schedule ?? "off";
+  const verificationRequest = { id: random.id(), snapshot: toStoredSnapshot(snapshot) };
+  const backup = {
+    ...(volume.backup ?? withSchedule(undefined, schedule, now)),
+    verificationRequest,
+  };
+  return { group: [updateRow("volumes", volume, { backup })], jobId: verificationRequest.id };
+}
+
 /**
- * Returns the valid secret of the repository with a volume's backups: the requested one, the one in
+ * Returns the secret of the repository with a volume's backups: the requested one, the one in
  * the volume's label, or else the only secret that describes a repository.
  */
 export function chooseSecret(view: View, name: string, reference: string | null): Secret {
-  const secret =
-    reference === null ? findDefaultSecret(view, name) : lookUp(view, "secrets", reference);
-  validateBackupSecret(secret);
-  return secret;
+  return reference === null ? findDefaultSecret(view, name) : lookUp(view, "secrets", reference);
 }
 
 function findDefaultSecret(view: View, name: string): Secret {
@@ -97,10 +135,17 @@ export function chooseListingNode(
   throw refusal("list the snapshots of", name, reason);
 }
 
+interface RestoreTarget {
+  readonly name: string;
+  readonly sourceName: string;
+  /** Limits the nodes among which Shoal chooses. */
+  readonly allowsNode?: ((nodeId: string) => boolean) | undefined;
+}
+
 /** Returns the node that receives a restored volume. Throws if the volume cannot be restored there. */
 export function chooseRestoreNode(
   view: View,
-  { name, sourceName }: { readonly name: string; readonly sourceName: string },
+  { name, sourceName, allowsNode = () => true }: RestoreTarget,
   reference: string | null,
   now: InstantMs,
 ): Node {
@@ -114,14 +159,15 @@ export function chooseRestoreNode(
       : findGroup(volume, findVolumeUsers(view), view);
   // A new volume is created next to its source, whose node can reach the repository.
   const holder = view.table("nodes").get((volume ?? findVolume(view, sourceName))?.nodeId ?? "");
-  const isHolderUsable = holder?.state === "ready" && holder.spec.availability === "active";
+  const isHolderUsable =
+    holder?.state === "ready" && holder.spec.availability === "active" && allowsNode(holder.id);
   // A task that also mounts a volume that was restored earlier can run only on that volume's node.
   const linked = findLinkedVolume(volume, view);
   const nodeId =
     reference !== null
       ? lookUp(view, "nodes", reference).id
       : (linked?.nodeId ??
-        (isHolderUsable ? holder.id : chooseTarget(group, () => true, view, now)));
+        (isHolderUsable ? holder.id : chooseTarget(group, allowsNode, view, now)));
   if (nodeId === null) throw refusal("restore", name, "no node can run its tasks");
   const problem =
     linked !== undefined && linked.nodeId !== nodeId
@@ -134,12 +180,13 @@ export function chooseRestoreNode(
 /** Starts the transfer that restores a snapshot, and creates the volume's row if there is none. */
 export function startRestore(
   view: View,
-  target: { readonly name: string; readonly nodeId: string },
-  restore: RestoreSource,
+  target: { readonly name: string; readonly nodeId: string; readonly stack: string | undefined },
+  source: RestoreSource,
   now: InstantMs,
   random: Random,
 ): { readonly group: ActionGroup; readonly transferId: string } {
-  const { name } = target;
+  const { name, stack } = target;
+  const restore = { ...source, snapshot: toStoredSnapshot(source.snapshot) };
   const { id: nodeId } = chooseRestoreNode(view, { name, sourceName: name }, target.nodeId, now);
   const volume = findVolume(view, name);
   const tasks = volume === undefined ? [] : (findVolumeUsers(view).get(volume.id) ?? []);
@@ -151,7 +198,7 @@ export function startRestore(
   }
   const labels = { [shoalLabels.volume.key]: "pinned" };
   const identity = { id: random.id(), name, labels, copyId: random.id() };
-  const row = newManagedVolume({ ...identity, state: "missing", transfer });
+  const row = newManagedVolume({ ...identity, stack, state: "missing", transfer });
   return { group: [insertRow("volumes", row)], transferId: fields.id };
 }
 

@@ -20,6 +20,17 @@ export function findBackupObstacle(volume: ManagedVolume, view: View): string | 
     : `node ${volume.nodeName} runs an earlier release`;
 }
 
+/** Returns the reason why the volume's node cannot verify a snapshot now, or null. */
+export function findVerificationObstacle(volume: ManagedVolume, view: View): string | null {
+  const node = view.table("nodes").get(volume.nodeId ?? "");
+  return (
+    findBackupObstacle(volume, view) ??
+    (hasLevel(node, featureLevels.dataSafety)
+      ? null
+      : `node ${volume.nodeName} runs an earlier release`)
+  );
+}
+
 export function describeMissingSecret(name: string): string {
   return `secret ${name} does not exist; create it with "docker secret create ${name} FILE"`;
 }
@@ -57,8 +68,16 @@ export function backupNotices({ name, labels, backup }: ManagedVolume, view: Vie
     notices.push(`volume ${name} was backed up, but ${backup.last.warning}`);
   }
   if (backup?.maintenance.error != null) {
-    const subject = `pruning and checking the backups of volume ${name}`;
-    notices.push(`${subject} failed: ${backup.maintenance.error}`);
+    const { at, checked, error } = backup.maintenance;
+    const verb = checked?.at === at ? "pruning" : "checking";
+    notices.push(`${verb} the backups of volume ${name} failed: ${error}`);
+  }
+  if (backup?.verification?.error != null) {
+    const { snapshotId, error } = backup.verification;
+    const advice = `after a repair, run "shoal volume restore ${name} --verify"`;
+    notices.push(
+      `snapshot ${snapshotId.slice(0, 8)} of volume ${name} does not restore: ${error}; ${advice}`,
+    );
   }
   return notices;
 }

@@ -18,6 +18,11 @@ export function checkServiceLabels(
     if (labelText(label, spec.labels) === undefined) continue;
     requireLevel(view, label.level, `the label ${label.key}`);
   }
+  const { backupCheck } = shoalLabels;
+  const { mounts } = spec.task.container;
+  if (mounts.some(({ volume }) => labelText(backupCheck, volume?.labels ?? {}) !== undefined)) {
+    requireLevel(view, backupCheck.level, `the label ${backupCheck.key}`);
+  }
   if (forwardsLogs(spec.task.logDriver)) {
     requireLevel(view, featureLevels.delivery, "the log drivers syslog, gelf and fluentd");
   }

@@ -1,17 +1,20 @@
 /** Runs the backup jobs that the leader assigns to this node, and reports their state. */
 import type { VolumeFreeze, VolumeFreezer } from "../../engine/volumes/freeze.ts";
+import { present } from "../../lib/assert.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { parseBackupRepository } from "../../model/backup-repository.ts";
 import type { BackupProgress } from "../../model/backup-snapshot.ts";
 import type { AssignedBackup, BackupOutcome, BackupReport } from "../../wire/backups.ts";
-import type { BackupStore } from "./backup-store.ts";
+import type { BackupStore, OnActivity } from "./backup-store.ts";
 
 /** The maximum time for which a backup pauses containers. */
 const pauseMsMax = 30_000;
 /** The minimum time between two progress reports, each of which is a write to the Raft log. */
 const progressIntervalMs = 2_000;
+/** How often a job without measurable progress reports that it is working. */
+const aliveIntervalMs = 60_000;
 
 /** The parts of a node that a backup job uses. */
 export interface BackupHost {
@@ -83,6 +86,7 @@ class RunningJob {
   readonly #finished: Promise<void>;
   #report: BackupReport;
   #nextProgressAt = 0 as InstantMs;
+  #nextAliveAt = 0 as InstantMs;
   #onTasksStopped: () => void = () => {};
 
   constructor(
@@ -127,9 +131,20 @@ class RunningJob {
       throw failure("unavailable", "the daemon restarted while the job was running");
     this.repeatReport();
     const repository = parseBackupRepository(job.secret.name, job.secret.data);
+    const onProgress = (progress: BackupProgress) => this.#noteProgress(progress);
+    const onActivity: OnActivity = (state) => this.#noteActivity(state === "locked");
+    const common = { repository, volumeName: name, onProgress, onActivity };
     if (job.kind === "maintenance") {
-      await store.maintain(repository, signal);
-      return { error: null, snapshot: null, warning: null };
+      const warning = await store.maintain({ ...common, part: job.part ?? null }, signal);
+      return { error: null, snapshot: null, warning };
+    }
+    if (job.kind === "verification") {
+      const snapshot = present(job.snapshot, "the snapshot of a verification");
+      return {
+        error: null,
+        snapshot,
+        warning: await store.verify({ ...common, snapshot }, signal),
+      };
     }
     const quiesce = {
       pause: () => freezer.freeze(name, pauseMsMax),
@@ -137,10 +152,9 @@ class RunningJob {
       live: null,
     }[job.mode];
     const { swarmId, owner = swarmId, mode, retention, createsRepository } = job;
-    const request = { repository, volumeName: name, owner, mode, retention, createsRepository };
+    const request = { ...common, owner, mode, retention, createsRepository };
     const directory = await findDirectory(this.#holder);
-    const onProgress = (progress: BackupProgress) => this.#noteProgress(progress);
-    const result = await store.backup({ ...request, directory, quiesce, onProgress }, signal);
+    const result = await store.backup({ ...request, directory, quiesce }, signal);
     return { error: null, ...result };
   }
 
@@ -173,7 +187,17 @@ class RunningJob {
     const now = monotonic(this.#options.clock).now();
     if (now < this.#nextProgressAt) return;
     this.#nextProgressAt = after(now, progressIntervalMs);
-    this.#send({ progress });
+    const { bytesDone, bytesTotal } = this.#report.progress;
+    // restic repeats its status while it hangs, which must not count as a sign of life.
+    if (progress.bytesDone === bytesDone && progress.bytesTotal === bytesTotal) return;
+    this.#send({ progress, isLocked: false });
+  }
+
+  #noteActivity(isLocked: boolean): void {
+    const now = monotonic(this.#options.clock).now();
+    if (now < this.#nextAliveAt && isLocked === (this.#report.isLocked ?? false)) return;
+    this.#nextAliveAt = after(now, aliveIntervalMs);
+    this.#send({ isLocked });
   }
 
   #send(changes: Partial<BackupReport>): void {

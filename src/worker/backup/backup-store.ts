@@ -4,6 +4,10 @@ import type { BackupOwner } from "../../model/backup-owner.ts";
 import type { BackupRepository } from "../../model/backup-repository.ts";
 import type { BackupRetention } from "../../model/backup-retention.ts";
 import type { BackupProgress, BackupSnapshot } from "../../model/backup-snapshot.ts";
+import type { CheckedPart } from "../../model/volume-backup.ts";
+
+/** Called while a job does work, or waits for the lock of another restic process. */
+export type OnActivity = (state: "working" | "locked") => void;
 
 export interface BackupRequest {
   readonly repository: BackupRepository;
@@ -23,11 +27,12 @@ export interface BackupRequest {
   /** Keeps containers from writing to the volume. If null, the volume is read while they run. */
   readonly quiesce: (() => Promise<VolumeFreeze>) | null;
   readonly onProgress: (progress: BackupProgress) => void;
+  readonly onActivity: OnActivity;
 }
 
 export interface BackupResult {
   readonly snapshot: BackupSnapshot;
-  /** The reason why old snapshots could not be removed after the backup, or null. */
+  /** A problem that did not prevent the backup, or null. */
   readonly warning: string | null;
 }
 
@@ -39,15 +44,31 @@ export interface RestoreRequest {
   readonly onProgress: (progress: BackupProgress) => void;
 }
 
+export interface VerifyRequest extends Omit<RestoreRequest, "directory"> {
+  readonly volumeName: string;
+  readonly onActivity: OnActivity;
+}
+
+export interface MaintenanceRequest {
+  readonly repository: BackupRepository;
+  /** The part of the data that is read. If null, only the structure is checked. */
+  readonly part: CheckedPart | null;
+  readonly onActivity: OnActivity;
+}
+
 export interface BackupStore {
-  /** Lists the complete snapshots of a volume, oldest first. */
-  snapshots(
-    repository: BackupRepository,
-    volumeName: string,
-    signal: AbortSignal,
-  ): Promise<readonly BackupSnapshot[]>;
+  /** Lists the complete snapshots of a volume, oldest first. It has its own timeout. */
+  snapshots(repository: BackupRepository, volumeName: string): Promise<readonly BackupSnapshot[]>;
   backup(request: BackupRequest, signal: AbortSignal): Promise<BackupResult>;
   restore(request: RestoreRequest, signal: AbortSignal): Promise<void>;
-  /** Deletes unused data from the repository and checks its structure. */
-  maintain(repository: BackupRepository, signal: AbortSignal): Promise<void>;
+  /**
+   * Restores a snapshot to scratch space, and removes it again. Resolves with the reason why it does
+   * not restore, or null. Rejects if the node could not try it.
+   */
+  verify(request: VerifyRequest, signal: AbortSignal): Promise<string | null>;
+  /**
+   * Checks the repository, and then deletes its unused data. Rejects if the check fails. Resolves
+   * with the reason why nothing could be deleted, or null.
+   */
+  maintain(request: MaintenanceRequest, signal: AbortSignal): Promise<string | null>;
 }

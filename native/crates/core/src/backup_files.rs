@@ -10,14 +10,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: i128 = 512;
+
 #[derive(Debug, PartialEq, Eq)]
 pub enum Command {
     /// Updates the ctime of the files that have changed since a time in Unix seconds.
     MarkChanged(PathBuf, i64),
     /// Clones a tree into a directory that does not exist yet.
     Clone(PathBuf, PathBuf),
-    /// Prints the first symbolic link whose target is not valid UTF-8.
-    FindNonUtf8Link(PathBuf),
+    /// Prints as JSON the disk usage of a tree, and a symbolic link whose target is not UTF-8.
+    Inspect(PathBuf),
     /// Writes the changes of a directory's file system to its disk.
     Sync(PathBuf),
 }
@@ -29,7 +32,7 @@ pub fn parse(args: &[String]) -> Option<Command> {
             Some(Command::MarkChanged(root.into(), since.parse().ok()?))
         }
         ["clone", source, target] => Some(Command::Clone(source.into(), target.into())),
-        ["find-non-utf8-link", root] => Some(Command::FindNonUtf8Link(root.into())),
+        ["inspect", root] => Some(Command::Inspect(root.into())),
         ["sync", root] => Some(Command::Sync(root.into())),
         _ => None,
     }
@@ -39,7 +42,7 @@ pub fn run(command: &Command) -> ExitCode {
     let outcome = match command {
         Command::MarkChanged(root, since) => mark_changed(root, *since),
         Command::Clone(source, target) => clone::clone_tree(source, target),
-        Command::FindNonUtf8Link(root) => find_non_utf8_link(root),
+        Command::Inspect(root) => inspect(root),
         Command::Sync(root) => walk::open_root(root).and_then(|root| Ok(fs::syncfs(root)?)),
     };
     match outcome {
@@ -71,21 +74,26 @@ fn mark_changed(root: &Path, since_seconds: i64) -> io::Result<()> {
 }
 
 /// Containers may change the tree meanwhile, so entries that vanish are skipped.
-fn find_non_utf8_link(root: &Path) -> io::Result<()> {
-    let mut found = None;
+fn inspect(root: &Path) -> io::Result<()> {
+    let (mut disk_bytes, mut link) = (0, None);
     walk::walk(root, &mut |entry| {
-        if found.is_none()
-            && entry.kind == FileType::Symlink
+        if entry.kind == FileType::RegularFile {
+            // Blocks beyond the end of a file are not restored, and hard links share their blocks.
+            let allocated = i128::from(entry.stat.st_blocks) * BLOCK_BYTES;
+            disk_bytes +=
+                allocated.min(entry.stat.st_size.into()) / i128::from(entry.stat.st_nlink).max(1);
+        } else if entry.kind == FileType::Symlink
+            && link.is_none()
             && let Ok(target) = fs::readlinkat(entry.parent, entry.name, Vec::new())
             && target.to_str().is_err()
         {
-            found = Some(entry.path.to_owned());
+            link = Some(entry.path.display().to_string());
         }
         Ok(())
     })?;
-    if let Some(path) = found {
-        println!("{}", path.display().to_string().escape_debug());
-    }
+    let disk_bytes = u64::try_from(disk_bytes).ok();
+    let facts = serde_json::json!({"diskBytes": disk_bytes, "nonUtf8Link": link});
+    println!("{facts}");
     Ok(())
 }
 

@@ -28,7 +28,7 @@ use std::process::ExitCode;
 const USAGE: &str = "usage:
   shoal-core serve --root DIR --socket PATH [--cgroup-parent PATH] [--pool N]
   shoal-core init [--keep] [--restart] -- COMMAND [ARG...]
-  shoal-core backup-files mark-changed|clone|find-non-utf8-link|sync DIR [ARG]
+  shoal-core backup-files mark-changed|clone|inspect|sync DIR [ARG]
   shoal-core hold-lookups [NETNS...]
   shoal-core check-storage DIR
   shoal-core probe tcp|http|https PORT PATH TIMEOUT_MS [PID INTERVAL_MS]
