@@ -44,6 +44,7 @@ import type { NetworkSpec } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
 import { AccessDenied, hasRole, notFoundError, type UserSpec } from "../../model/user.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
+import { restrictVolumeBackups } from "./restricted-backups.ts";
 import { restrictNodeObjects } from "./restricted-node.ts";
 
 /** A user, and the unfiltered rows that the user's requests are checked against. */
@@ -64,6 +65,7 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
     secrets: restrictFiles(backend.secrets, "secret", scope),
     configs: restrictFiles(backend.configs, "config", scope),
     managedVolumes: restrictManagedVolumes(backend.managedVolumes, scope),
+    volumeBackups: restrictVolumeBackups(backend.volumeBackups, user, view),
     registryLogins: {
       ...backend.registryLogins,
       async set(spec) {

@@ -27,6 +27,8 @@ const auditedReads = /\/(logs|export)$|^GET .*\/archive$/;
 const unauditedPosts = /\/(wait|resize|plan)$|\/exec\/:id\//;
 /** These pass the access check and then fail, because the fixture has no update in progress. */
 const needsUpdate = /services\/:id\/(resume|promote|abort)$/;
+/** These do the same, because no volume of the fixture is backed up. */
+const needsBackups = /volumes\/:name\/(backup|snapshots|restore|verify)$/;
 
 let fixture: AccessFixture;
 beforeAll(async () => {
@@ -122,6 +124,11 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
       } else if (needsUpdate.test(name)) {
         expect(text, name).toMatch(/cannot \w+ the update of service shop_a/);
         expect(results, name).toEqual([`${role} failed`]);
+      } else if (needsBackups.test(name)) {
+        expect([text, results], name).toEqual([
+          expect.stringContaining("backup secret"),
+          [`${role} failed`],
+        ]);
       } else {
         expect(status, `${name}: ${text}`).toBeLessThan(300);
         const isChange = !["GET", "HEAD"].includes(route.method) && !unauditedPosts.test(name);

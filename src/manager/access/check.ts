@@ -36,6 +36,7 @@ import { requireOwnName, restrictMounts } from "./names.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
 import { getTaskLabels, getVolumeStack, ownsLabels, restrictView } from "./visibility.ts";
+import { checkBackupAction } from "./volume-backups.ts";
 import { checkBackupSecret } from "./volume-labels.ts";
 
 interface NamedSpec {
@@ -59,7 +60,7 @@ export function checkActions(user: UserSpec, view: View, group: ActionGroup): vo
 }
 
 function checkAction(user: UserSpec, view: View, action: Action): void {
-  if (action.kind === "check") return;
+  if (action.kind === "check" || checkBackupAction(user, view, action)) return;
   if (action.table === "registryLogins") {
     const login = action.kind === "put" ? action.row : view.table("registryLogins").get(action.id);
     if (login !== undefined)

@@ -36,10 +36,13 @@ export function checkPlacement(spec: ServiceSpec, context: RuleContext): void {
 
 /** Rejects access to a container that runs on a manager. */
 export function checkTaskNode(nodeId: string | null, context: RuleContext): void {
-  const { user, view } = context;
-  const node = view.table("nodes").get(nodeId ?? "");
-  if (node === undefined || isWorker(node) || mayUseManagers(user, view)) return;
+  if (mayUseNode(context.user, context.view, nodeId)) return;
   requireGrant(context, "managers", "access a container on a manager");
+}
+
+export function mayUseNode(user: UserSpec, view: View, nodeId: string | null): boolean {
+  const node = view.table("nodes").get(nodeId ?? "");
+  return node === undefined || isWorker(node) || mayUseManagers(user, view);
 }
 
 function mayUseManagers(user: UserSpec, view: View): boolean {

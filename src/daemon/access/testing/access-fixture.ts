@@ -64,11 +64,13 @@ export interface AccessFixture {
  * Starts a swarm with the stacks `shop` and `blog`. Each has a service, task, container, network,
  * secret, config and volume. There is one user for each role, who works on `shop`.
  */
-export async function openAccessFixture(): Promise<AccessFixture> {
+export async function openAccessFixture(
+  overrides: Partial<ClusterBackendOptions> = {},
+): Promise<AccessFixture> {
   const [store, clock, state] = [createStore(), createTestClock(), aFakeState()];
   const proposer = createTestProposer(store, clock);
   const audit: AccessFixture["audit"] = [];
-  const backend = createBackend(store, proposer, clock, state, audit);
+  const backend = createBackend(store, proposer, clock, state, audit, overrides);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket, clock });
   const expiresAt = after(clock.now(), 3_600_000);
   const server = createServer((incoming, response) => {
@@ -149,6 +151,7 @@ function createBackend(
   clock: TestClock,
   state: FakeState,
   audit: AccessFixture["audit"],
+  overrides: Partial<ClusterBackendOptions>,
 ): Backend {
   const linearize = async () => void (await proposer.propose([]));
   const raft = { propose: proposer.propose, linearize, status: () => raftStatus };
@@ -157,6 +160,7 @@ function createBackend(
   const swarm = {
     manager: () => manager,
     managerOrNull: () => manager,
+    state: () => null,
     onManager: (listener) => listener(manager),
   } as SwarmNode;
   const fake = fakeBackend(state);
@@ -178,6 +182,7 @@ function createBackend(
       listTaskNetworks: async () => [],
     },
     userListener: { requireAddress: async () => ({ host: "192.0.2.1", port: 2378 }) },
+    ...overrides,
   };
   const withRows = (cluster: ReturnType<typeof createClusterBackend>) => ({
     ...cluster,
