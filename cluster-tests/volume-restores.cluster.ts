@@ -227,6 +227,17 @@ describe.runIf(isLong)("with --long", () => {
     expect((await shoal.inspect("wiki_db")).Notice).toBe("");
   });
 
+  test("a restore that hangs can be canceled and repeated", async () => {
+    const packs = (await shell("ls $RESTIC_REPOSITORY/data/*/*")).split("\n");
+    await shell(packs.map((pack) => `mv ${pack} ${pack}.away; mkfifo ${pack}`).join(";"));
+    await shoal.volume("restore", "wiki_db", "--as", "wiki_copy", "--detach");
+    const { err } = await shoal.run("volume", "restore", "wiki_db", "--as", "wiki_copy");
+    await followAdvice(shoal, err, /run "shoal volume (cancel .*?)"/);
+    await shell(packs.map((pack) => `mv ${pack}.away ${pack}`).join(";"));
+    await shoal.volume("restore", "wiki_db", "--as", "wiki_copy");
+    expect(await inVolume(production, "wiki_copy", "cat file")).toBe("pages");
+  });
+
   test("a restore onto a full disk changes nothing, and succeeds when there is room", async () => {
     const volumes = path(`machines/${staging}/data/volumes`);
     // A machine sees only the mounts that exist when it starts.

@@ -3,11 +3,13 @@ import { after, type InstantMs } from "../../lib/clock.ts";
 import { backupFamilies } from "../../metrics/backups.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
+import { aMount, aServiceSpec } from "../../model/testing/rows.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import type { BackupOutcome } from "../../wire/backups.ts";
 import { lookUp } from "../control/lookup.ts";
+import { checkServiceLabels } from "../control/service-labels.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
@@ -256,4 +258,27 @@ test("a snapshot that does not restore is reported until a verification succeeds
   verify("a");
   finish("a");
   expect([notice("a"), isCheckFailed()]).toEqual([null, false]);
+});
+
+test("the label shoal.backup.check is refused while a manager would ignore it", () => {
+  const store = createStore();
+  const description = testDescription({ featureLevel: featureLevels.delivery });
+  const manager = { raftId: "1", address: "192.0.2.1:2377" };
+  createTestProposer(store, createTestClock()).commit([
+    insertRow("nodes", testNode("m1", { description, role: "manager", manager })),
+  ]);
+  const { task, ...spec } = aServiceSpec("db");
+  const volume = {
+    labels: { "shoal.backup.check": "5%" },
+    driver: null,
+    noCopy: false,
+    subpath: "",
+  };
+  const container = {
+    ...task.container,
+    mounts: [aMount({ kind: "volume", source: "db", volume })],
+  };
+  expect(() =>
+    checkServiceLabels(store.view(), { ...spec, task: { ...task, container } }, null),
+  ).toThrow("does not support the label shoal.backup.check");
 });

@@ -136,7 +136,8 @@ class RunningJob {
     const common = { repository, volumeName: name, onProgress, onActivity };
     if (job.kind === "maintenance") {
       const warning = await store.maintain({ ...common, part: job.part ?? null }, signal);
-      return { error: null, snapshot: null, warning };
+      // A leader of an earlier release sends no part, and would ignore the warning.
+      return { error: job.part === undefined ? warning : null, snapshot: null, warning };
     }
     if (job.kind === "verification") {
       const snapshot = present(job.snapshot, "the snapshot of a verification");
