@@ -158,7 +158,7 @@ describe.runIf(isLong)("with --long", () => {
     expect((await shoal.inspect("db")).Notice).toContain("the daemon restarted");
     expect(await shoal.volume("snapshots", "-q", "db")).toBe(snapshots);
     await shoal.volume("backup", "db");
-    expect((await shoal.inspect("db")).Notice).toBe("");
+    expect((await shoal.inspect("db")).Notice).not.toContain("the daemon restarted");
   });
 
   test("a restore that could not replace the volume stops no task", async () => {

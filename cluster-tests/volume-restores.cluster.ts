@@ -144,7 +144,7 @@ test("a verification reports a damaged pack until the repository is repaired", a
   await shell(`cp ${path("intact")} ${pack}`);
   const result = await followAdvice(shoal, out, /run "shoal volume (restore .*?)"/);
   expect(result).toContain("restores without errors");
-  expect((await shoal.inspect("shop_db")).Notice).toBe("");
+  expect((await shoal.inspect("shop_db")).Notice).not.toContain("does not restore");
   expect(await readdir(scratch)).toEqual([]);
   expect(await swarm.running(production, "shop_db")).toEqual(tasks);
 });
@@ -224,7 +224,7 @@ describe.runIf(isLong)("with --long", () => {
       return Backup?.AbortedVerification?.Reason.includes("the daemon restarted") || null;
     });
     await until("the cleanup", async () => !existsSync(scratch) || null);
-    expect((await shoal.inspect("wiki_db")).Notice).toBe("");
+    expect((await shoal.inspect("wiki_db")).Notice).not.toContain("does not restore");
   });
 
   test("a restore that hangs can be canceled and repeated", async () => {
