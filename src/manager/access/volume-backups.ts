@@ -29,7 +29,7 @@ export function ownsVolume(user: UserSpec, view: View, volume: ManagedVolume): b
 export function requireOwnVolumeName(user: UserSpec, view: View, name: string): string {
   const [stack = ""] = name.split("_");
   if (isOwnVolumeName(name, { user, view, name, stack })) return stack;
-  const reason = `its name must begin with one of the user's stacks (${formatStacks(user)}) and _`;
+  const reason = `its name must begin with one of the user's stacks (${formatStacks(user)}) and _, and must not belong to another stack`;
   throw deny(user, "stack", `restore into volume ${name}: ${reason}`);
 }
 
