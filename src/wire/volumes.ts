@@ -169,9 +169,16 @@ export interface CopyRequest {
    * `measure` returns the size, and `check-move` does so only if no standalone container would
    * prevent a move. `list` streams the files with their inode numbers and ctimes, and
    * `list-sealed` does so only once no container can write. `read` connects to rsync. `freeze`
-   * pauses the volume's containers until the client sends another line.
+   * pauses the volume's containers until the client sends another line. `ping` only responds.
    */
-  readonly operation: "measure" | "check-move" | "list" | "list-sealed" | "read" | "freeze";
+  readonly operation:
+    | "ping"
+    | "measure"
+    | "check-move"
+    | "list"
+    | "list-sealed"
+    | "read"
+    | "freeze";
 }
 export interface CopyResponse {
   readonly error?: string;

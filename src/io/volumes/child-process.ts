@@ -21,6 +21,8 @@ export interface RunningProgram {
   readonly child: ChildProcess;
   /** Rejects if the program cannot be started, or if the signal aborts. */
   readonly exit: Promise<ProgramExit>;
+  /** Kills the program and its children, unless it has exited. */
+  readonly kill: () => void;
 }
 
 /** Starts a program in its own process group, which is killed when the signal aborts. */
@@ -32,9 +34,10 @@ export function startProgram(
   signal.throwIfAborted();
   const environment = { PATH: process.env["PATH"] ?? "/usr/bin:/bin", LC_ALL: "C", ...env };
   const child = spawn(program, args, { cwd, env: environment, stdio, detached: true });
+  let hasExited = false;
   const killGroup = () => {
     try {
-      if (child.pid !== undefined) process.kill(-child.pid, "SIGKILL");
+      if (child.pid !== undefined && !hasExited) process.kill(-child.pid, "SIGKILL");
     } catch {
       // The group has no process left.
     }
@@ -51,6 +54,8 @@ export function startProgram(
     });
     child.once("exit", (code) => {
       killGroup();
+      // Another process may get the same ID from now on.
+      hasExited = true;
       const finish = () =>
         signal.aborted ? reject(signal.reason) : resolve({ code, errorOutput });
       if (child.stderr === null || child.stderr.closed) finish();
@@ -59,7 +64,7 @@ export function startProgram(
   }).finally(() => signal.removeEventListener("abort", killGroup));
   // The caller may await something else first.
   exit.catch(() => {});
-  return { child, exit };
+  return { child, exit, kill: killGroup };
 }
 
 /** Runs a program whose output is short, and returns the output. Rejects unless it succeeds. */
@@ -78,7 +83,8 @@ export async function runToEnd(
 
 export function programFailure(program: string, { code, errorOutput }: ProgramExit): Error {
   const lines = errorOutput.split("\n").filter((line) => line.trim() !== "");
-  const detail = lines.slice(0, 2).join("; ") || `exit code ${code ?? "unknown"}`;
+  const detail =
+    lines.slice(0, 2).join("; ") || (code === null ? "it was killed" : `exit code ${code}`);
   return failure("internal", `${program} failed: ${detail}`);
 }
 

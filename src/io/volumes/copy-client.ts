@@ -14,8 +14,10 @@ import {
   runToEnd,
   startProgram,
 } from "./child-process.ts";
-import { listingTrailer, readLine, writeLine } from "./copy-connection.ts";
+import { closeIfIdle, closeIfSilent } from "./connection-watch.ts";
+import { closeReason, listingTrailer, onEnded, readLine, writeLine } from "./copy-connection.ts";
 import { copyFiles } from "./copy-store.ts";
+import { exitMsMax, silentMsMax } from "./limits.ts";
 
 /** How long a request is repeated while the source is unreachable or has not received its assignment. */
 const connectMsMax = 10_000;
@@ -31,6 +33,13 @@ const fastLinkBytesPerSecond = 30 * 1024 ** 2;
 const sampleBytesMin = 32 * 1024 ** 2;
 /** rsync's exit codes for files that changed or vanished while they were read. */
 const partialCodes = [23, 24];
+/** rsync's exit codes for a connection that has ended. */
+const disconnectedCodes = [5, 10, 12];
+/**
+ * rsync connects through this script, whose descriptor 3 leads to the other node. Both `cat`s hold
+ * rsync's socket, so both must exit before rsync sees the end of the connection.
+ */
+const connectScript = "exec 4<&0; cat <&4 >&3 & cat <&3; kill $! 2>/dev/null";
 
 export interface CopySession {
   readonly name: string;
@@ -124,6 +133,7 @@ async function fetchListing(
     if (child.stdin !== null) await pipeline(connection, child.stdin).catch(() => {});
     const result = await exit;
     if (result.code !== 0) throw programFailure("sort", result);
+    if (connection.errored !== null) throw closeReason(connection);
   } finally {
     connection.destroy();
   }
@@ -158,13 +168,19 @@ async function runRsync(
   ];
   const { connection } = await request(session, "read");
   try {
-    // rsync connects through this program, whose descriptor 3 leads to the other node.
-    const env = { RSYNC_CONNECT_PROG: "cat <&3 & exec cat >&3 3<&-" };
+    const env = { RSYNC_CONNECT_PROG: connectScript };
     const stdio = ["ignore", "pipe", "pipe", "pipe"] as const;
-    const { child, exit } = startProgram("rsync", args, { env, stdio: [...stdio], signal });
+    const { child, exit, kill } = startProgram("rsync", args, { env, stdio: [...stdio], signal });
     const tunnel = child.stdio[3] as Duplex | null | undefined;
     tunnel?.on("error", () => {}).pipe(connection);
-    if (tunnel != null) connection.once("close", () => tunnel.end()).pipe(tunnel);
+    if (tunnel != null) connection.pipe(tunnel);
+    let hasEnded = false;
+    onEnded(connection, () => {
+      hasEnded = true;
+      tunnel?.end();
+      // After an orderly end, rsync may still be writing what it has received.
+      setTimeout(kill, connection.errored === null ? silentMsMax : exitMsMax).unref();
+    });
     child.stdout?.on("data", (chunk) => {
       const bytes = [...String(chunk).matchAll(/\r\s*(\d+)\s+\d+%/g)].at(-1)?.[1];
       if (bytes !== undefined) onBytes(Number(bytes));
@@ -176,7 +192,9 @@ async function runRsync(
       // A vanished file leaves the others exact.
       return result.code === 24;
     }
-    throw programFailure("rsync", result);
+    const isDisconnected = result.code === null || disconnectedCodes.includes(result.code);
+    const isCutOff = connection.errored !== null || (hasEnded && isDisconnected);
+    throw isCutOff && !isPermanent ? closeReason(connection) : programFailure("rsync", result);
   } finally {
     connection.destroy();
   }
@@ -184,9 +202,10 @@ async function runRsync(
 
 /** Sends a request on a new connection, which closes when the session's signal aborts. */
 async function request(
-  { name, jobId, connect, signal }: CopySession,
+  session: CopySession,
   operation: CopyRequest["operation"],
 ): Promise<{ readonly connection: Duplex; readonly response: CopyResponse }> {
+  const { name, jobId, connect, signal } = session;
   const deadline = performance.now() + connectMsMax;
   for (;;) {
     let connection: Duplex | null = null;
@@ -197,6 +216,8 @@ async function request(
       signal.addEventListener("abort", destroy);
       connection.once("close", () => signal.removeEventListener("abort", destroy));
       signal.throwIfAborted();
+      closeIfIdle(connection);
+      closeIfSilent(connection, () => ping(session));
       writeLine(connection, { name, jobId, operation } satisfies CopyRequest);
       const response = ((await readLine(connection)) ?? {}) as CopyResponse;
       if (response.error === undefined) return { connection, response };
@@ -208,6 +229,19 @@ async function request(
       if (!isTransient || performance.now() > deadline) throw error;
     }
     await delay(connectRetryMs, undefined, { signal });
+  }
+}
+
+/** Resolves if the source's daemon responds. An earlier release responds with an error. */
+async function ping({ name, jobId, connect }: CopySession): Promise<void> {
+  const connection = (await connect()).on("error", () => {});
+  const timer = setTimeout(() => connection.destroy(), silentMsMax).unref();
+  try {
+    writeLine(connection, { name, jobId, operation: "ping" } satisfies CopyRequest);
+    await readLine(connection);
+  } finally {
+    clearTimeout(timer);
+    connection.destroy();
   }
 }
 

@@ -1,6 +1,6 @@
-/** Reads and writes the JSON lines that begin a connection between the two nodes of a volume copy. */
+/** The connection between the two nodes of a volume copy: its JSON lines, and the reason why it ended. */
 import type { Duplex } from "node:stream";
-import { failure } from "../../lib/errors.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
 
 const lineBytesMax = 8_192;
 /** Ends a listing. It sorts after all entries, which begin with a digit. */
@@ -22,8 +22,7 @@ export function readLine(connection: Duplex): Promise<unknown> {
         reject(failure("invalid", "copying a volume: the other node sent invalid data", error));
       }
     };
-    const onClose = () =>
-      finish(() => reject(failure("unavailable", "the connection between the nodes was closed")));
+    const onClose = () => finish(() => reject(closeReason(connection)));
     const onReadable = () => {
       for (let chunk = connection.read(); chunk !== null; chunk = connection.read()) {
         received = Buffer.concat([received, chunk]);
@@ -35,7 +34,24 @@ export function readLine(connection: Duplex): Promise<unknown> {
         });
       }
     };
-    if (connection.destroyed) return onClose();
+    if (connection.destroyed || connection.readableEnded) return onClose();
     connection.on("readable", onReadable).once("close", onClose).once("end", onClose);
   });
+}
+
+/** Returns the error for a connection that has ended too early. */
+export function closeReason({ errored }: Duplex): ShoalError {
+  if (errored instanceof ShoalError) return errored;
+  const detail = errored === null ? "" : ` (${errored.message})`;
+  return failure("unavailable", `the connection between the nodes was closed${detail}`, errored);
+}
+
+/** Calls `listener` once, when no more data can arrive on the connection. */
+export function onEnded(connection: Duplex, listener: () => void): void {
+  const finish = () => {
+    connection.off("end", finish).off("close", finish);
+    listener();
+  };
+  if (connection.destroyed || connection.readableEnded) listener();
+  else connection.on("end", finish).on("close", finish);
 }

@@ -11,6 +11,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { CopyRequest, HolderAssignment } from "../../wire/volumes.ts";
 import { diskUsage, flushFileSystem, programFailure, startProgram } from "./child-process.ts";
+import { closeIfIdle, watchConnection } from "./connection-watch.ts";
 import { listingTrailer, readLine, writeLine } from "./copy-connection.ts";
 import type { LocalVolumes } from "./local-volumes.ts";
 
@@ -20,8 +21,8 @@ const freezeMsMax = 30_000;
 const keepAliveMs = 5_000;
 
 export interface CopyServerOptions {
-  readonly local: LocalVolumes;
-  readonly freezer: Engine["freezer"];
+  readonly local: Pick<LocalVolumes, "openForCopy">;
+  readonly freezer: Pick<Engine["freezer"], "freeze">;
   /** A directory for temporary files that is not on the volumes' disk, which may be full. */
   readonly execRoot: string;
   readonly findHolder: (name: string) => HolderAssignment | undefined;
@@ -38,6 +39,7 @@ export async function serveCopy(
   // The client never half-closes, so the end of its data means that it has gone.
   connection.once("end", () => connection.destroy());
   if (connection instanceof Socket) connection.setKeepAlive(true, keepAliveMs);
+  closeIfIdle(connection.on("error", () => {}));
   let hasResponded = false;
   const accept = (response: object = {}) => {
     hasResponded = true;
@@ -45,7 +47,14 @@ export async function serveCopy(
   };
   try {
     const request = ((await readLine(connection)) ?? {}) as CopyRequest;
+    if (request.operation === "ping") {
+      accept();
+      return void connection.resume().end();
+    }
     const directory = await authorize(request, peerNodeId, options);
+    watchConnection(connection, () =>
+      findAssignment(request, peerNodeId, options) ? null : "the managers have ended the copy",
+    );
     const { signal } = abort;
     switch (request.operation) {
       case "measure":
@@ -77,19 +86,30 @@ export async function serveCopy(
 
 /** Returns the directory that the peer may read. */
 async function authorize(
-  { name, jobId, operation }: CopyRequest,
+  request: CopyRequest,
   peerNodeId: string,
-  { findHolder, local }: CopyServerOptions,
+  options: CopyServerOptions,
 ): Promise<string> {
+  const holder = findAssignment(request, peerNodeId, options);
+  const mustBeSealed = request.operation === "list-sealed";
+  if (holder === undefined || (mustBeSealed && !holder.isSealed)) {
+    throw failure("unavailable", "the managers have not assigned this copy to the source node");
+  }
+  const willMove = request.operation === "check-move";
+  return await options.local.openForCopy(holder, { mustBeSealed, willMove });
+}
+
+/** Returns the assignment of the requested volume, if it lets the peer read for this job. */
+function findAssignment(
+  { name, jobId }: CopyRequest,
+  peerNodeId: string,
+  { findHolder }: CopyServerOptions,
+): HolderAssignment | undefined {
   const holder = findHolder(name);
   const isReader = holder?.readers.some(
     (reader) => reader.nodeId === peerNodeId && reader.jobId === jobId,
   );
-  const mustBeSealed = operation === "list-sealed";
-  if (holder === undefined || isReader !== true || (mustBeSealed && !holder.isSealed)) {
-    throw failure("unavailable", "the managers have not assigned this copy to the source node");
-  }
-  return await local.openForCopy(holder, { mustBeSealed, willMove: operation === "check-move" });
+  return isReader === true ? holder : undefined;
 }
 
 /**
@@ -163,7 +183,7 @@ async function runRsyncDaemon(
 async function freeze(
   connection: Duplex,
   name: string,
-  freezer: Engine["freezer"],
+  freezer: CopyServerOptions["freezer"],
   accept: () => void,
 ): Promise<void> {
   const frozen = await freezer.freeze(name, freezeMsMax);
