@@ -40,6 +40,15 @@ const disconnectedCodes = [5, 10, 12];
  * rsync's socket, so both must exit before rsync sees the end of the connection.
  */
 const connectScript = "exec 4<&0; cat <&4 >&3 & cat <&3; kill $! 2>/dev/null";
+/**
+ * Writes the names of the files whose entries differ between two listings. rsync rejects a listed
+ * name that has a backslash and a wildcard, so files with a backslash are removed and copied again.
+ */
+const listChangesScript = String.raw`
+  comm -z -13 "$1" "$2" | cut -z -s -d " " -f 3- > "$3"
+  grep -qzF '\' "$3" || exit 0
+  find _data -type f -path '*\\*' -delete
+  comm -z -13 "$1" "$2" | cut -z -s -d " " -f 3- | sed -z '/\\/d' > "$3"`;
 
 export interface CopySession {
   readonly name: string;
@@ -83,9 +92,9 @@ export async function copyPass(
   let isExact = true;
   if (hasBaseline) {
     // rsync skips a file with the same size and mtime, so the content of changed files is compared first.
-    const script = 'comm -z -13 "$1" "$2" | cut -z -s -d " " -f 3- > "$3"';
-    const files = [path("listing"), path("nextListing"), path("changes")];
-    await runToEnd("bash", ["-o", "pipefail", "-c", script, "bash", ...files], { signal });
+    const files = [copyFiles.listing, copyFiles.nextListing, copyFiles.changes];
+    const args = ["-e", "-o", "pipefail", "-c", listChangesScript, "bash", ...files];
+    await runToEnd("bash", args, { cwd: directory, signal });
     if ((await stat(path("changes"))).size > 0) {
       const list = ["--from0", `--files-from=${path("changes")}`, "--ignore-missing-args"];
       isExact = await runRsync(session, ["--ignore-times", ...list], mode, onBytes);
