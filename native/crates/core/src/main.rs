@@ -32,6 +32,7 @@ const USAGE: &str = "usage:
   shoal-core hold-lookups [NETNS...]
   shoal-core check-storage DIR
   shoal-core probe tcp|http|https PORT PATH TIMEOUT_MS [PID INTERVAL_MS]
+  shoal-core volume measure|flush|send|receive DIR [MODE]
   shoal-core --help";
 /// The name and version that `--version` and `hello` report.
 const BINARY: &str = concat!("shoal-core ", env!("CARGO_PKG_VERSION"));
@@ -53,6 +54,12 @@ enum Mode {
 }
 
 fn main() -> ExitCode {
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|arg| arg == "volume")
+    {
+        return shoal_volumes::main(std::env::args_os().skip(2));
+    }
     let is_core_command = std::env::args_os().nth(1).is_some_and(|command| {
         [
             "serve",
