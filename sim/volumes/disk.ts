@@ -91,7 +91,7 @@ export class SimVolumeDisk {
         }
         if (this.#copies.get(copyId)?.isComplete !== true) throw failure("not-found", "no copy");
       },
-      updateStandby: async (assignment, signal) => {
+      updateStandby: async (assignment, _onProgress, signal) => {
         await fill(assignment, { jobId: assignment.runId, mustBeSealed: false }, true, signal);
         return 0;
       },

@@ -74,6 +74,7 @@ export function createWorkerOpener(dependencies: {
       corePath: dependencies.corePath,
       proxies: dependencies.proxies,
     }),
+    corePath: dependencies.corePath,
     connect: ({ address, nodeId }) =>
       openEngineConnection(address, dependencies.identity(), nodeId, clusterPaths.volumeCopy),
     clock,

@@ -79,12 +79,54 @@ export interface Transfer extends VolumeCopy {
   readonly progress: TransferProgress | null;
   /** The error that the target reported. The leader then cancels the transfer. */
   readonly error: string | null;
+  /** The copy that the volume once left on the target. A move updates it instead of starting empty. */
+  readonly baseCopyId?: string | undefined;
+  /** The leader sets the times when it first sees the transfer. */
+  readonly startedAt?: InstantMs;
+  /** When the phase began, or the target last reported progress or its result. */
+  readonly progressAt?: InstantMs;
+  /** When the target first finished `copying`. */
+  readonly copiedAt?: InstantMs;
+  /** Set from the phase `stopping` on. */
+  readonly downtime?: Downtime;
+}
+
+/** The time for which a transfer keeps tasks from using the volume. */
+export interface Downtime {
+  readonly startedAt: InstantMs;
+  /** When the limit starts: once the tasks have stopped, or their stop grace period has ended. */
+  readonly limitStartsAt: InstantMs;
+  readonly hasStoppedTasks: boolean;
+}
+
+/** The last step of a transfer, from the switch until the new copy is ready. No task starts meanwhile. */
+export interface Activation
+  extends Pick<Transfer, "id" | "kind" | "copyId" | "serviceIds" | "isPhaseDone"> {
+  readonly startedAt: InstantMs;
+  /** The time of the switch. */
+  readonly progressAt: InstantMs;
+  readonly downtime: Downtime;
+  /** The copy to go back to, if it was usable until the switch and is on another node. */
+  readonly previous: (VolumeCopy & { readonly lineage?: string | undefined }) | null;
+  /** The failures before the switch. They count again if the volume goes back. */
+  readonly failures: readonly TransferFailure[];
+}
+
+/** A time during which the containers of a volume were paused, or stopped for a transfer. */
+export interface Pause {
+  readonly cause: Transfer["kind"] | "standby" | "backup";
+  /** The ID of the transfer, standby run or backup job, or null if that had already ended. */
+  readonly jobId: string | null;
+  readonly endedAt: InstantMs;
+  readonly durationMs: number;
 }
 
 export interface TransferProgress {
-  /** The number of the current pass over the data, starting at 1. */
+  /** The number of the current pass over the data, starting at 1. It is 0 before the first one. */
   readonly pass: number;
   readonly bytes: number;
+  /** The size of the volume when the move began. */
+  readonly totalBytes?: number | undefined;
 }
 
 export interface TransferFailure {
@@ -106,6 +148,10 @@ export interface Standby {
   readonly startedAt: InstantMs | null;
   /** The reason why the last run failed or could not start. */
   readonly error: string | null;
+  /** When the run in progress last reported progress. */
+  readonly progressAt?: InstantMs | undefined;
+  /** The number of consecutive runs that have failed, and when the last one did. */
+  readonly failed?: { readonly count: number; readonly at: InstantMs } | undefined;
 }
 
 export interface ManagedVolume extends Stored {
@@ -134,6 +180,10 @@ export interface ManagedVolume extends Stored {
   /** The disk usage that the node last reported. */
   readonly sizeBytes: number | null;
   readonly transfer: Transfer | null;
+  /** It can be outdated: use `activationOf`. */
+  readonly activation?: Activation | undefined;
+  /** The most recent pauses of each cause, oldest first. */
+  readonly pauses?: readonly Pause[] | undefined;
   /** The most recent failures since the last successful transfer, oldest first. */
   readonly failures: readonly TransferFailure[];
   readonly oldCopies: readonly OldCopy[];
@@ -147,6 +197,7 @@ export interface ManagedVolume extends Stored {
 }
 
 export type TransferredVolume = ManagedVolume & { readonly transfer: Transfer };
+export type ActivatingVolume = ManagedVolume & { readonly activation: Activation };
 
 /** The copy of a managed volume that a task was placed on. */
 export interface VolumeBinding {
@@ -194,6 +245,15 @@ export function findSpareCopy({ standby, fallback }: ManagedVolume): DatedCopy |
 /** Returns true if a transfer requires that no task uses the volume. */
 export function isClosedForTransfer({ transfer }: ManagedVolume): boolean {
   return transfer !== null && transfer.phase !== "copying";
+}
+
+/** Returns the activation in progress. A leader of an earlier release ends one without removing it. */
+export function activationOf({ activation, state, copyId }: ManagedVolume): Activation | null {
+  return state === "activating" && activation?.copyId === copyId ? activation : null;
+}
+
+export function isActivating(volume: ManagedVolume): volume is ActivatingVolume {
+  return activationOf(volume) !== null;
 }
 
 /** Returns true if a transfer or a backup requires that no task uses the volume. */

@@ -47,7 +47,11 @@ export interface HolderAssignment extends NamedCopy {
   readonly history?: CopyHistory;
   readonly stack?: string | undefined;
   /** The nodes that may read the volume, each for one transfer or standby run. */
-  readonly readers: readonly { readonly nodeId: string; readonly jobId: string }[];
+  readonly readers: readonly {
+    readonly nodeId: string;
+    readonly jobId: string;
+    readonly isMove?: boolean;
+  }[];
   readonly backup?: AssignedBackup | undefined;
 }
 /** The node fills the copy that will become the valid one. */
@@ -59,6 +63,8 @@ export interface TargetAssignment extends NamedCopy {
   /** True for the last pass of a move. */
   readonly isFinal: boolean;
   readonly source: CopySource | null;
+  /** The copy that the volume left on this node. If it still exists, the move updates it. */
+  readonly baseCopyId?: string | undefined;
   /** The source of a restore. It is absent if its secret has been removed. */
   readonly restore?: AssignedRestore | undefined;
   readonly images: readonly Pick<ContainerSpec, "image" | "registryAuth">[];
@@ -126,6 +132,9 @@ export type AssignmentReport = { readonly volumeId: string } & (
     }
   /** A user has removed the volume from its node. */
   | { readonly kind: "removed"; readonly copyId: string }
+  /** The containers of the volume were paused. */
+  | { readonly kind: "pause"; readonly cause: "standby" | "backup"; readonly durationMs: number }
+  /** `transferId` can also be the ID of a standby run. */
   | { readonly kind: "progress"; readonly transferId: string; readonly progress: TransferProgress }
   | {
       readonly kind: "target";
@@ -160,25 +169,30 @@ export interface UnregisteredVolume {
   readonly keptFrom?: KeptFrom | undefined;
 }
 
+/**
+ * `live` tolerates files that change meanwhile. `sealed` is exact, and the source confirms that no
+ * container can write. `standby` ends with an exact pass while the volume's containers are paused.
+ */
+export type CopyMode = "live" | "sealed" | "standby";
+
 /** The first line that a node sends on a connection to the node that it copies a volume from. */
 export interface CopyRequest {
   readonly name: string;
   /** The ID of the transfer or standby run. */
   readonly jobId: string;
   /**
-   * `measure` returns the size, and `check-move` does so only if no standalone container would
-   * prevent a move. `list` streams the files with their inode numbers and ctimes, and
-   * `list-sealed` does so only once no container can write. `read` connects to rsync. `freeze`
-   * pauses the volume's containers until the client sends another line. `ping` only responds.
+   * `ping` only responds. `measure` returns the size, and `check-move` does so only if no standalone
+   * container would prevent a move. `sync-MODE` connects to the core's copy program.
+   *
+   * The others serve a release without that program. `list` streams the files with their inode
+   * numbers and ctimes, and `list-sealed` does so only once no container can write. `read` connects
+   * to rsync. `freeze` pauses the volume's containers until the client sends another line.
    */
   readonly operation:
-    | "ping"
-    | "measure"
-    | "check-move"
-    | "list"
-    | "list-sealed"
-    | "read"
-    | "freeze";
+    | ("ping" | "measure" | "check-move" | `sync-${CopyMode}`)
+    | ("list" | "list-sealed" | "read" | "freeze");
+  /** Absent if the client knows only rsync. */
+  readonly canSync?: true;
 }
 export interface CopyResponse {
   readonly error?: string;

@@ -96,14 +96,14 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const { pid } = await engine.get(taskContainerId(taskId));
       if (pid > 0) options.runReadinessProbe(readinessArguments(probe, pid), onChange, signal);
     },
-    async shutdown(taskId, graceMs) {
+    async shutdown(taskId, graceMs, drainMs = drainMsMax) {
       const id = taskContainerId(taskId);
       const findContainer = async () => (await engine.list()).find((item) => item.id === id);
       const running = await findContainer();
       const startedAt = monotonic(clock).now();
       // The task has left the load balancer, so let its open requests finish.
       if (running?.state === "running" && running.networks.length > 0) {
-        await waitForDrain(running.pid, Math.min(drainMsMax, graceMs / 2));
+        await waitForDrain(running.pid, Math.min(drainMs, graceMs / 2));
       }
       await engine.stop(id, Math.max(0, graceMs - (monotonic(clock).now() - startedAt)));
       const container = await findContainer();

@@ -87,8 +87,11 @@ export interface Executor {
     onChange: (reason: string | null) => void,
     signal: AbortSignal,
   ): Promise<void>;
-  /** Stops the container, and kills it after the grace period. Resolves to null if it never ran. */
-  shutdown(taskId: string, graceMs: number): Promise<TaskExit | null>;
+  /**
+   * Stops the container, and kills it after the grace period. Its open connections get `drainMs`
+   * before the signal. Resolves to null if it never ran.
+   */
+  shutdown(taskId: string, graceMs: number, drainMs?: number): Promise<TaskExit | null>;
   remove(taskId: string): Promise<void>;
   /**
    * Registers a listener that is called when an "unavailable" step may succeed again. Returns a

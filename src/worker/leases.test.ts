@@ -31,7 +31,7 @@ async function setUp(mode: string, overrides: Partial<LeaseEnforcer> = {}) {
     {
       ...shared,
       leases,
-      volumes: { checkTask: async () => {} },
+      volumes: { checkTask: async () => {}, isMoving: () => false },
       networks: new FakeNetworks(),
       semaphore: new Semaphore(1),
       resolveContent: (task) => ({ task, files: () => [] }),

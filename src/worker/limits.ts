@@ -80,3 +80,5 @@ export const leaveNetworksMs = 3_000;
  * period.
  */
 export const drainMsMax = 2_000;
+/** The same limit for a task whose volume moves. No other task takes new connections meanwhile. */
+export const moveDrainMsMax = 200;

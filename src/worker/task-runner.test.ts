@@ -25,7 +25,7 @@ function createFixture(options: { turns?: number; executor?: FakeExecutor } = {}
         clock,
         log: silentLog,
         semaphore,
-        volumes: { checkTask: async () => {} },
+        volumes: { checkTask: async () => {}, isMoving: () => false },
         leases: { acquire: async () => async () => {} },
         resolveContent: (task) => ({ task, files: () => [] }),
         report: (_taskId, next) => reports.push(next),

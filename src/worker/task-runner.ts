@@ -19,7 +19,7 @@ import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor, TaskExit } from "./executor.ts";
 import type { TaskLeases } from "./leases.ts";
-import { retryMsMax, retryMsMin } from "./limits.ts";
+import { moveDrainMsMax, retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import { waitWithReadiness } from "./readiness.ts";
 import type { TaskContent } from "./task-content.ts";
@@ -33,7 +33,7 @@ export interface RunnerOptions {
   /** Limits how many tasks are prepared or started concurrently. All tasks on the node share it. */
   readonly semaphore: Semaphore;
   readonly leases: Pick<TaskLeases, "acquire">;
-  readonly volumes: Pick<VolumeReconciler, "checkTask">;
+  readonly volumes: Pick<VolumeReconciler, "checkTask" | "isMoving">;
   readonly resolveContent: (task: AssignedTask) => TaskContent;
   /** Returns the reason why the task has to wait before it is prepared or started, or null. */
   readonly getWaitReason?: (task: AssignedTask, step: "prepare" | "start") => string | null;
@@ -210,7 +210,8 @@ export class TaskRunner {
         return this.#reportExit(await this.#runAbortable((signal) => this.#waitForExit(signal)));
       case "shutdown": {
         const graceMs = (this.#task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
-        const exit = await executor.shutdown(id, graceMs);
+        const drainMs = this.#options.volumes.isMoving(this.#task) ? moveDrainMsMax : undefined;
+        const exit = await executor.shutdown(id, graceMs, drainMs);
         networks.release(id);
         return this.#report("shutdown", "shutdown", {
           pid: 0,

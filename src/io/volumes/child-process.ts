@@ -1,5 +1,6 @@
 /** Runs the programs that read and write volumes, so that no work on the event loop grows with their size. */
 import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
+import { basename } from "node:path";
 import { failure } from "../../lib/errors.ts";
 
 /** The number of characters of a program's error output that are kept. */
@@ -71,14 +72,14 @@ export function startProgram(
 export async function runToEnd(
   program: string,
   args: readonly string[],
-  options: ProgramOptions & { readonly successCodes?: readonly number[] },
+  options: ProgramOptions,
 ): Promise<string> {
   const { child, exit } = startProgram(program, args, options);
   let output = "";
   for await (const chunk of child.stdout ?? []) output += String(chunk);
   const result = await exit;
-  if ((options.successCodes ?? [0]).includes(result.code ?? -1)) return output;
-  throw programFailure(program, result);
+  if (result.code === 0) return output;
+  throw programFailure(basename(program), result);
 }
 
 export function programFailure(program: string, { code, errorOutput }: ProgramExit): Error {
@@ -86,17 +87,4 @@ export function programFailure(program: string, { code, errorOutput }: ProgramEx
   const detail =
     lines.slice(0, 2).join("; ") || (code === null ? "it was killed" : `exit code ${code}`);
   return failure("internal", `${program} failed: ${detail}`);
-}
-
-/** Returns the disk usage of a directory in bytes. Files may vanish while it is measured. */
-export async function diskUsage(directory: string, signal: AbortSignal): Promise<number> {
-  const args = ["--summarize", "--one-file-system", "--block-size=1", "--", `${directory}/`];
-  const bytes = Number.parseInt(await runToEnd("du", args, { signal, successCodes: [0, 1] }), 10);
-  if (Number.isNaN(bytes)) throw failure("not-found", `measuring ${directory}: it cannot be read`);
-  return bytes;
-}
-
-/** Writes all changes of the file system that contains `path` to its disk. */
-export async function flushFileSystem(path: string, signal: AbortSignal): Promise<void> {
-  await runToEnd("sync", ["--file-system", "--", path], { signal });
 }

@@ -18,6 +18,7 @@ export function watchConnection(connection: Duplex, findProblem: () => string | 
     const problem = findProblem();
     if (problem !== null) connection.destroy(failure("unavailable", problem));
   }, watchIntervalMs).unref();
+  connection.setMaxListeners(connection.getMaxListeners() + 1);
   connection.once("close", () => clearInterval(timer));
 }
 

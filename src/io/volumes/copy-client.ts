@@ -1,259 +1,65 @@
 /** Fills a copy of a volume from another node, in passes that each transfer only the differences. */
-import { open, rename, stat, statfs } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import { pipeline } from "node:stream/promises";
-import { setTimeout as delay } from "node:timers/promises";
-import { failure, ShoalError } from "../../lib/errors.ts";
-import type { CopyRequest, CopyResponse } from "../../wire/volumes.ts";
-import { pathExists } from "../files/own-files.ts";
-import {
-  diskUsage,
-  flushFileSystem,
-  programFailure,
-  runToEnd,
-  startProgram,
-} from "./child-process.ts";
-import { closeIfIdle, closeIfSilent } from "./connection-watch.ts";
-import { closeReason, listingTrailer, onEnded, readLine, writeLine } from "./copy-connection.ts";
+import { errorMessage } from "../../lib/errors.ts";
+import type { TransferProgress } from "../../model/managed-volume.ts";
+import type { CopyMode } from "../../wire/volumes.ts";
+import { programFailure } from "./child-process.ts";
+import { closeReason, unknownOperationText } from "./copy-connection.ts";
+import { runCopyProgram } from "./copy-program.ts";
+import { type CopySession, request } from "./copy-session.ts";
 import { copyFiles } from "./copy-store.ts";
-import { exitMsMax, silentMsMax } from "./limits.ts";
+import { copyWithRsync } from "./rsync-client.ts";
 
-/** How long a request is repeated while the source is unreachable or has not received its assignment. */
-const connectMsMax = 10_000;
-const connectRetryMs = 100;
-/** The space that must remain free on the target's disk, in bytes. */
-const reserveBytes = 16 * 1024 ** 2;
-/**
- * From this throughput on, a changed file is sent whole. rsync's search for the changed blocks of a
- * busy database file reads only about twice as many bytes per second.
- */
-const fastLinkBytesPerSecond = 30 * 1024 ** 2;
-/** The smallest transfer from which the throughput is computed, in bytes. */
-const sampleBytesMin = 32 * 1024 ** 2;
-/** rsync's exit codes for files that changed or vanished while they were read. */
-const partialCodes = [23, 24];
-/** rsync's exit codes for a connection that has ended. */
-const disconnectedCodes = [5, 10, 12];
-/**
- * rsync connects through this script, whose descriptor 3 leads to the other node. Both `cat`s hold
- * rsync's socket, so both must exit before rsync sees the end of the connection.
- */
-const connectScript = "exec 4<&0; cat <&4 >&3 & cat <&3; kill $! 2>/dev/null";
-/**
- * Writes the names of the files whose entries differ between two listings. rsync rejects a listed
- * name that has a backslash and a wildcard, so files with a backslash are removed and copied again.
- */
-const listChangesScript = String.raw`
-  comm -z -13 "$1" "$2" | cut -z -s -d " " -f 3- > "$3"
-  grep -qzF '\' "$3" || exit 0
-  find _data -type f -path '*\\*' -delete
-  comm -z -13 "$1" "$2" | cut -z -s -d " " -f 3- | sed -z '/\\/d' > "$3"`;
+/** The exit code of the copy program when its connection has ended. */
+const disconnectedCode = 75;
 
-export interface CopySession {
-  readonly name: string;
-  readonly jobId: string;
-  /** The directory of the copy, which contains `_data`. */
-  readonly directory: string;
-  readonly connect: () => Promise<Duplex>;
-  readonly signal: AbortSignal;
-  /** What the first pass has measured about the connection. It is shared by all jobs for the source. */
-  readonly link: { isFast: boolean };
-}
-
-/**
- * `live` tolerates files that change meanwhile. `frozen` and `sealed` must be exact, and for
- * `sealed` the source confirms that no container can write.
- */
-export type PassMode = "live" | "frozen" | "sealed";
-
-/** Rejects if the volume does not fit on this node, or if it should move but cannot leave its node. */
-export async function checkSpace(session: CopySession, willMove: boolean): Promise<void> {
+/** Returns the size of the volume. Rejects if it should move, but cannot leave its node. */
+export async function measureSource(session: CopySession, willMove: boolean): Promise<number> {
   const { connection, response } = await request(session, willMove ? "check-move" : "measure");
   connection.destroy();
-  const { bavail, bsize } = await statfs(session.directory);
-  const needed = (response.sizeBytes ?? 0) - (await diskUsage(session.directory, session.signal));
-  if (needed + reserveBytes <= bavail * bsize) return;
-  const [neededText, freeText] = [needed + reserveBytes, bavail * bsize].map(formatMebibytes);
-  const reason = `the copy needs ${neededText}, and ${freeText} are free`;
-  throw failure("failed-precondition", `no space left on the target's disk: ${reason}`);
+  return Number(response.sizeBytes) || 0;
 }
 
-/** Makes the copy equal to the source, and writes it to the disk. */
-export async function copyPass(
+/**
+ * Makes the copy equal to the source, and writes it to the disk. Returns the milliseconds since the
+ * last pass began. Rejects with "unavailable" if the connection fails.
+ */
+export async function copyVolume(
   session: CopySession,
-  mode: PassMode,
-  onBytes: (bytes: number) => void,
-): Promise<void> {
-  const { directory, signal } = session;
-  const path = (file: keyof typeof copyFiles) => join(directory, copyFiles[file]);
-  await fetchListing(session, mode === "sealed" ? "list-sealed" : "list", path("nextListing"));
-  const hasBaseline = await pathExists(path("listing"));
-  let isExact = true;
-  if (hasBaseline) {
-    // rsync skips a file with the same size and mtime, so the content of changed files is compared first.
-    const files = [copyFiles.listing, copyFiles.nextListing, copyFiles.changes];
-    const args = ["-e", "-o", "pipefail", "-c", listChangesScript, "bash", ...files];
-    await runToEnd("bash", args, { cwd: directory, signal });
-    if ((await stat(path("changes"))).size > 0) {
-      const list = ["--from0", `--files-from=${path("changes")}`, "--ignore-missing-args"];
-      isExact = await runRsync(session, ["--ignore-times", ...list], mode, onBytes);
-    }
+  mode: CopyMode,
+  onProgress: (progress: TransferProgress) => void,
+): Promise<number> {
+  let connection: Duplex;
+  try {
+    ({ connection } = await request(session, `sync-${mode}`));
+  } catch (error) {
+    if (errorMessage(error) !== unknownOperationText) throw error;
+    return await copyWithRsync(session, mode, onProgress);
   }
-  const tree = ["--recursive", "--delete", ...(hasBaseline ? [] : ["--ignore-times"])];
-  const startedAt = performance.now();
-  const onFirstCopy = (bytes: number) => {
-    const bytesPerSecond = (1_000 * bytes) / (performance.now() - startedAt);
-    if (bytes >= sampleBytesMin) session.link.isFast = bytesPerSecond >= fastLinkBytesPerSecond;
-    onBytes(bytes);
+  try {
+    return await receive(session, connection, onProgress);
+  } finally {
+    connection.destroy();
+  }
+}
+
+async function receive(
+  { corePath, directory, signal }: CopySession,
+  connection: Duplex,
+  onProgress: (progress: TransferProgress) => void,
+): Promise<number> {
+  await rm(join(directory, copyFiles.listing), { force: true });
+  let takenAt = performance.now();
+  const onLine = (line: string) => {
+    const message: TransferProgress | { readonly ageMs: number } = JSON.parse(line);
+    if ("ageMs" in message) takenAt = performance.now() - message.ageMs;
+    else onProgress(message);
+    return undefined;
   };
-  isExact = (await runRsync(session, tree, mode, hasBaseline ? () => {} : onFirstCopy)) && isExact;
-  // While the containers are paused, the flush can wait.
-  if (mode !== "frozen") await flushFileSystem(directory, signal);
-  if (isExact && mode !== "frozen") await rename(path("nextListing"), path("listing"));
-}
-
-/** Runs a pass while the volume's containers are paused. Returns when the pause began. */
-export async function frozenPass(session: CopySession): Promise<number> {
-  const { connection } = await request(session, "freeze");
-  const frozenAt = performance.now();
-  try {
-    await copyPass(session, "frozen", () => {});
-    writeLine(connection, {});
-    const { error } = ((await readLine(connection)) ?? {}) as CopyResponse;
-    if (error !== undefined) throw failure("internal", String(error));
-  } finally {
-    connection.destroy();
-  }
-  await flushFileSystem(session.directory, session.signal);
-  return frozenAt;
-}
-
-async function fetchListing(
-  session: CopySession,
-  operation: "list" | "list-sealed",
-  path: string,
-): Promise<void> {
-  const { directory, signal } = session;
-  const { connection } = await request(session, operation);
-  try {
-    const args = ["-z", "--buffer-size=32M", "-T", directory, "-o", path];
-    const { child, exit } = startProgram("sort", args, { stdio: "pipe", signal });
-    if (child.stdin !== null) await pipeline(connection, child.stdin).catch(() => {});
-    const result = await exit;
-    if (result.code !== 0) throw programFailure("sort", result);
-    if (connection.errored !== null) throw closeReason(connection);
-  } finally {
-    connection.destroy();
-  }
-  const file = await open(path, "r");
-  try {
-    const position = Math.max(0, (await file.stat()).size - listingTrailer.length);
-    const { buffer } = await file.read(Buffer.alloc(listingTrailer.length), { position });
-    if (buffer.toString() === listingTrailer) return;
-    throw failure("unavailable", "the source node did not finish listing the volume's files");
-  } finally {
-    await file.close();
-  }
-}
-
-/** Returns false if a live pass could not read every file. */
-async function runRsync(
-  session: CopySession,
-  selection: readonly string[],
-  mode: PassMode,
-  onBytes: (bytes: number) => void,
-): Promise<boolean> {
-  const { directory, signal } = session;
-  const data = join(directory, "_data");
-  // An update in place would also change the other names of a file that is no longer linked to them.
-  const findLink = [data, "-type", "f", "-links", "+1", "-printf", "1", "-quit"];
-  const hasHardLinks = (await runToEnd("find", findLink, { signal })) !== "";
-  const args = [
-    ...["-lptgoDHAXS", "--numeric-ids", "--modify-window=-1", "--force", "--one-file-system"],
-    ...["--info=progress2", "--no-human-readable", ...(hasHardLinks ? [] : ["--inplace"])],
-    ...(session.link.isFast ? ["--whole-file"] : []),
-    ...[...selection, "rsync://source/volume/", `${data}/`],
-  ];
-  const { connection } = await request(session, "read");
-  try {
-    const env = { RSYNC_CONNECT_PROG: connectScript };
-    const stdio = ["ignore", "pipe", "pipe", "pipe"] as const;
-    const { child, exit, kill } = startProgram("rsync", args, { env, stdio: [...stdio], signal });
-    const tunnel = child.stdio[3] as Duplex | null | undefined;
-    tunnel?.on("error", () => {}).pipe(connection);
-    if (tunnel != null) connection.pipe(tunnel);
-    let hasEnded = false;
-    onEnded(connection, () => {
-      hasEnded = true;
-      tunnel?.end();
-      // After an orderly end, rsync may still be writing what it has received.
-      setTimeout(kill, connection.errored === null ? silentMsMax : exitMsMax).unref();
-    });
-    child.stdout?.on("data", (chunk) => {
-      const bytes = [...String(chunk).matchAll(/\r\s*(\d+)\s+\d+%/g)].at(-1)?.[1];
-      if (bytes !== undefined) onBytes(Number(bytes));
-    });
-    const result = await exit.finally(() => tunnel?.destroy());
-    if (result.code === 0) return true;
-    const isPermanent = /No space left|quota exceeded|not supported/i.test(result.errorOutput);
-    if (mode === "live" && partialCodes.includes(result.code ?? 0) && !isPermanent) {
-      // A vanished file leaves the others exact.
-      return result.code === 24;
-    }
-    const isDisconnected = result.code === null || disconnectedCodes.includes(result.code);
-    const isCutOff = connection.errored !== null || (hasEnded && isDisconnected);
-    throw isCutOff && !isPermanent ? closeReason(connection) : programFailure("rsync", result);
-  } finally {
-    connection.destroy();
-  }
-}
-
-/** Sends a request on a new connection, which closes when the session's signal aborts. */
-async function request(
-  session: CopySession,
-  operation: CopyRequest["operation"],
-): Promise<{ readonly connection: Duplex; readonly response: CopyResponse }> {
-  const { name, jobId, connect, signal } = session;
-  const deadline = performance.now() + connectMsMax;
-  for (;;) {
-    let connection: Duplex | null = null;
-    try {
-      connection = await connect();
-      const destroy = connection.destroy.bind(connection, undefined);
-      connection.on("error", () => {});
-      signal.addEventListener("abort", destroy);
-      connection.once("close", () => signal.removeEventListener("abort", destroy));
-      signal.throwIfAborted();
-      closeIfIdle(connection);
-      closeIfSilent(connection, () => ping(session));
-      writeLine(connection, { name, jobId, operation } satisfies CopyRequest);
-      const response = ((await readLine(connection)) ?? {}) as CopyResponse;
-      if (response.error === undefined) return { connection, response };
-      const code = response.isTransient === true ? "unavailable" : "failed-precondition";
-      throw failure(code, String(response.error));
-    } catch (error) {
-      connection?.destroy();
-      const isTransient = error instanceof ShoalError && error.code === "unavailable";
-      if (!isTransient || performance.now() > deadline) throw error;
-    }
-    await delay(connectRetryMs, undefined, { signal });
-  }
-}
-
-/** Resolves if the source's daemon responds. An earlier release responds with an error. */
-async function ping({ name, jobId, connect }: CopySession): Promise<void> {
-  const connection = (await connect()).on("error", () => {});
-  const timer = setTimeout(() => connection.destroy(), silentMsMax).unref();
-  try {
-    writeLine(connection, { name, jobId, operation: "ping" } satisfies CopyRequest);
-    await readLine(connection);
-  } finally {
-    clearTimeout(timer);
-    connection.destroy();
-  }
-}
-
-function formatMebibytes(bytes: number): string {
-  return `${Math.round(bytes / 1024 ** 2)} MiB`;
+  const result = await runCopyProgram(corePath, ["receive", directory], connection, signal, onLine);
+  if (result.code === 0) return performance.now() - takenAt;
+  const isCutOff = result.code === null ? connection.destroyed : result.code === disconnectedCode;
+  throw isCutOff ? closeReason(connection) : programFailure("the copy", result);
 }

@@ -5,6 +5,8 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 const lineBytesMax = 8_192;
 /** Ends a listing. It sorts after all entries, which begin with a digit. */
 export const listingTrailer = "~end\0";
+/** A client recognizes a source of an earlier release by this error. */
+export const unknownOperationText = "the other node requested an unknown operation";
 
 export function writeLine(connection: Duplex, value: object): void {
   connection.write(`${JSON.stringify(value)}\n`);

@@ -2,18 +2,18 @@
  * Serves a managed volume to the node that copies it. The client only names the volume and its job.
  * This node decides from its own assignment whether to serve it, and which directory to read.
  */
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { Socket } from "node:net";
-import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import { pipeline } from "node:stream/promises";
 import type { Engine } from "../../engine/engine.ts";
+import type { FreezeResult, VolumeFreeze } from "../../engine/volumes/freeze.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { CopyRequest, HolderAssignment } from "../../wire/volumes.ts";
-import { diskUsage, flushFileSystem, programFailure, startProgram } from "./child-process.ts";
 import { closeIfIdle, watchConnection } from "./connection-watch.ts";
-import { listingTrailer, readLine, writeLine } from "./copy-connection.ts";
+import { readLine, unknownOperationText, writeLine } from "./copy-connection.ts";
+import { runCopyProgram } from "./copy-program.ts";
+import { measureDirectory } from "./disk.ts";
 import type { LocalVolumes } from "./local-volumes.ts";
+import { runRsyncDaemon, sendListing } from "./rsync-server.ts";
 
 /** The longest time for which a standby run may pause the containers of a volume. */
 const freezeMsMax = 30_000;
@@ -25,6 +25,7 @@ export interface CopyServerOptions {
   readonly freezer: Pick<Engine["freezer"], "freeze">;
   /** A directory for temporary files that is not on the volumes' disk, which may be full. */
   readonly execRoot: string;
+  readonly corePath: string;
   readonly findHolder: (name: string) => HolderAssignment | undefined;
 }
 
@@ -56,15 +57,30 @@ export async function serveCopy(
       findAssignment(request, peerNodeId, options) ? null : "the managers have ended the copy",
     );
     const { signal } = abort;
+    const { corePath } = options;
     switch (request.operation) {
       case "measure":
-      case "check-move":
-        accept({ sizeBytes: await diskUsage(directory, signal) });
+      case "check-move": {
+        const { sizeBytes, hasSubvolumes } = await measureDirectory(corePath, directory, signal);
+        if (hasSubvolumes && request.canSync !== true) {
+          const reason = "which the target's release would leave empty; upgrade that node";
+          throw failure("failed-precondition", `the volume contains a btrfs subvolume, ${reason}`);
+        }
+        accept({ sizeBytes });
         break;
+      }
+      case "sync-live":
+      case "sync-sealed":
+      case "sync-standby": {
+        accept();
+        const args = ["send", directory, request.operation.slice("sync-".length)];
+        await send(connection, args, request.name, options, signal);
+        break;
+      }
       case "list":
       case "list-sealed":
         accept();
-        await sendListing(connection, directory, request.operation === "list", signal);
+        await sendListing(connection, directory, request.operation === "list", corePath, signal);
         break;
       case "read":
         await runRsyncDaemon(connection, directory, options.execRoot, accept, signal);
@@ -73,7 +89,7 @@ export async function serveCopy(
         await freeze(connection, request.name, options.freezer, accept);
         break;
       default:
-        throw failure("invalid", "the other node requested an unknown operation");
+        throw failure("invalid", unknownOperationText);
     }
     connection.resume().end();
   } catch (error) {
@@ -91,7 +107,7 @@ async function authorize(
   options: CopyServerOptions,
 ): Promise<string> {
   const holder = findAssignment(request, peerNodeId, options);
-  const mustBeSealed = request.operation === "list-sealed";
+  const mustBeSealed = request.operation === "list-sealed" || request.operation === "sync-sealed";
   if (holder === undefined || (mustBeSealed && !holder.isSealed)) {
     throw failure("unavailable", "the managers have not assigned this copy to the source node");
   }
@@ -112,70 +128,30 @@ function findAssignment(
   return isReader === true ? holder : undefined;
 }
 
-/**
- * Streams the inode number, ctime and path of each regular file. A write through mmap to a page that
- * is already dirty changes no timestamp. The flush after the listing cleans all pages, so that any
- * later write changes the ctime, and the next listing shows it.
- */
-async function sendListing(
+/** Runs the core's side of a copy, and pauses the volume's containers when it asks for that. */
+async function send(
   connection: Duplex,
-  directory: string,
-  isLive: boolean,
+  args: readonly string[],
+  name: string,
+  { corePath, freezer }: CopyServerOptions,
   signal: AbortSignal,
 ): Promise<void> {
-  // Timestamps are coarse, so a file that has just changed gets an entry that matches no other.
-  const now = Date.now();
-  const recent = ["-newerct", `@${(now - 1_100) / 1_000}`, "-printf", `%i recent-${now} %p\\0`];
-  const entries = ["(", ...recent, "-o", "-printf", "%i %C@ %p\\0", ")"];
-  const args = [".", "-ignore_readdir_race", "-xdev", "-type", "f", ...entries];
-  const { child, exit } = startProgram("find", args, { cwd: directory, signal });
-  if (child.stdout !== null) await pipeline(child.stdout, connection, { end: false });
-  const result = await exit;
-  // A file that a live listing misses is compared in the next pass.
-  if (result.code !== 0 && !(isLive && result.code === 1)) throw programFailure("find", result);
-  if (isLive) await flushFileSystem(directory, signal);
-  connection.write(listingTrailer);
-}
-
-/** The chroot keeps a running container from leading rsync to the host's files with a symlink. */
-async function runRsyncDaemon(
-  connection: Duplex,
-  directory: string,
-  execRoot: string,
-  accept: () => void,
-  signal: AbortSignal,
-): Promise<void> {
-  const temporary = await mkdtemp(join(execRoot, "rsync-"));
+  let frozen: Promise<VolumeFreeze> | undefined;
+  const respond = async (line: string) => {
+    frozen ??= freezer.freeze(name, freezeMsMax);
+    const freeze = await frozen;
+    return line === "freeze" ? "" : (describeBreak(await freeze.release()) ?? "");
+  };
   try {
-    const settings = [
-      "log file = /dev/null",
-      "reverse lookup = no",
-      "forward lookup = no",
-      "[volume]",
-      // The working directory is the volume. Its path may contain characters that this file cannot.
-      "path = /proc/self/cwd",
-      "use chroot = yes",
-      "read only = yes",
-      "numeric ids = yes",
-      "munge symlinks = no",
-      "uid = 0",
-      "gid = 0",
-    ];
-    const config = join(temporary, "rsyncd.conf");
-    await writeFile(config, `${settings.join("\n")}\n`);
-    const args = ["--server", "--daemon", `--config=${config}`, "."];
-    const { child, exit } = startProgram("rsync", args, { cwd: directory, stdio: "pipe", signal });
-    const { stdin, stdout } = child;
-    if (child.pid === undefined || stdin === null || stdout === null) return void (await exit);
-    accept();
-    // rsync may exit before it has read everything that the client sent.
-    stdin.on("error", () => {});
-    connection.pipe(stdin);
-    await pipeline(stdout, connection, { end: false });
-    await exit;
-    connection.unpipe(stdin);
+    // The program sends its errors to the other node.
+    await runCopyProgram(corePath, args, connection, signal, (line) =>
+      respond(line).catch(errorMessage),
+    );
   } finally {
-    await rm(temporary, { recursive: true, force: true });
+    frozen?.then(
+      (freeze) => freeze.release(),
+      () => {},
+    );
   }
 }
 
@@ -189,6 +165,9 @@ async function freeze(
   const frozen = await freezer.freeze(name, freezeMsMax);
   accept();
   await readLine(connection).catch(() => {});
-  const result = await frozen.release();
-  writeLine(connection, result.held ? {} : { error: `the pause ended early: ${result.reason}` });
+  writeLine(connection, { error: describeBreak(await frozen.release()) });
+}
+
+function describeBreak(result: FreezeResult): string | undefined {
+  return result.held ? undefined : `the pause ended early: ${result.reason}`;
 }

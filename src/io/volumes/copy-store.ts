@@ -3,7 +3,7 @@
  * ones. Each is a directory DATA_ROOT/volumes/.copies/COPY_ID with the layout of a volume, so that
  * one rename makes it the volume.
  */
-import { chmod, mkdir, rename, rm, stat, utimes } from "node:fs/promises";
+import { chmod, mkdir, opendir, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -30,6 +30,9 @@ export const copyFiles = {
   listing: "listing",
   nextListing: "listing.next",
   changes: "changes",
+  /** The core's record of the copy's blocks (native/crates/volumes/src/index.rs). */
+  index: "index",
+  nextIndex: "index.next",
 } as const;
 
 export class CopyStore {
@@ -69,6 +72,17 @@ export class CopyStore {
     await writeChecked(join(directory, "volume.json"), { ...volume, copyId });
     await markComplete(directory);
     await syncDirectory(this.#root);
+  }
+
+  /** Gives an open, empty copy the data of a complete one, and removes that. */
+  async reuse(baseCopyId: string, copyId: string): Promise<boolean> {
+    const data = join(this.directory(copyId), "_data");
+    if (!(await this.isComplete(baseCopyId)) || (await hasEntries(data))) return false;
+    const base = this.directory(baseCopyId);
+    await setMarker(join(base, copyFiles.complete), false);
+    await rename(join(base, "_data"), data);
+    await removeTree(base);
+    return true;
   }
 
   isComplete(copyId: string): Promise<boolean> {
@@ -139,4 +153,9 @@ async function markComplete(directory: string): Promise<void> {
   const marker = join(directory, copyFiles.complete);
   await setMarker(marker, true);
   await utimes(marker, 0, 0);
+}
+
+async function hasEntries(path: string): Promise<boolean> {
+  for await (const _entry of await opendir(path)) return true;
+  return false;
 }

@@ -1,4 +1,4 @@
-/** Implements the VolumeHost with the engine's volumes, a store of copies, and rsync over the cluster port. */
+/** Implements the VolumeHost with the engine's volumes, a store of copies, and connections to other nodes. */
 
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
@@ -6,7 +6,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { canWrite } from "../../engine/volumes/freeze.ts";
 import type { TaskImages } from "../../image/format/task-images.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { errorMessage, failure } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { TransferProgress } from "../../model/managed-volume.ts";
 import type {
@@ -18,21 +18,26 @@ import type {
   VolumeProbe,
 } from "../../wire/volumes.ts";
 import type { BackupHost } from "../../worker/backup/backup-jobs.ts";
-import type { VolumeHost, VolumeInventory } from "../../worker/volumes/volume-host.ts";
+import type {
+  PauseListener,
+  VolumeHost,
+  VolumeInventory,
+} from "../../worker/volumes/volume-host.ts";
 import { restoreInto } from "../backup/restore.ts";
 import { createVolumeStore } from "../containers/volume-store.ts";
-import { diskUsage } from "./child-process.ts";
-import { type CopySession, checkSpace, copyPass, frozenPass } from "./copy-client.ts";
+import { copyVolume, measureSource } from "./copy-client.ts";
 import { type CopyServerOptions, serveCopy } from "./copy-server.ts";
+import type { CopySession } from "./copy-session.ts";
 import { CopyStore } from "./copy-store.ts";
+import { measureDirectory } from "./disk.ts";
+import { DiskRoom } from "./disk-room.ts";
 import { describeVolumes, isListed } from "./inventory.ts";
 import { LocalVolumes } from "./local-volumes.ts";
+import { timePauses } from "./timed-freezer.ts";
 import { isMarked } from "./volume-directory.ts";
 
-/** The maximum number of passes while the tasks are running. */
-const livePassesMax = 3;
-/** No further live pass follows one that took less than this. */
-const shortPassMs = 2_000;
+/** How often the live passes of a move start, if the source's daemon restarts or the link fails. */
+const liveAttemptsMax = 3;
 
 export interface DiskVolumeHostOptions {
   readonly engine: Pick<Engine, "volumes" | "freezer" | "events" | "list">;
@@ -40,6 +45,7 @@ export interface DiskVolumeHostOptions {
   readonly dataRoot: string;
   readonly execRoot: string;
   readonly backupStore: BackupHost["store"];
+  readonly corePath: string;
   readonly connect: (source: CopySource) => Promise<Duplex>;
   readonly clock: Clock;
   readonly log: Log;
@@ -50,6 +56,8 @@ export class DiskVolumeHost implements VolumeHost {
   readonly #options: DiskVolumeHostOptions;
   readonly #copies: CopyStore;
   readonly #local: LocalVolumes;
+  readonly #room: DiskRoom;
+  readonly #pauseListeners = new Set<PauseListener>();
   /** The connections to other nodes, by node ID. */
   readonly #links = new Map<string, CopySession["link"]>();
 
@@ -57,11 +65,12 @@ export class DiskVolumeHost implements VolumeHost {
     const { engine, dataRoot, clock, log } = options;
     this.#options = options;
     this.#copies = new CopyStore(dataRoot);
+    this.#room = DiskRoom.of(dataRoot, options.corePath);
     const disk = { store: createVolumeStore(dataRoot), copies: this.#copies };
     this.#local = new LocalVolumes({ volumes: engine.volumes, ...disk, clock, log });
     this.backups = {
       store: options.backupStore,
-      freezer: engine.freezer,
+      freezer: this.#timedFreezer("backup"),
       findDirectory: async ({ name, copyId }) => {
         await this.verify(name, copyId);
         return engine.volumes.get(name).mountpoint;
@@ -75,8 +84,9 @@ export class DiskVolumeHost implements VolumeHost {
 
   /** Serves a connection from a node that copies a volume. */
   serve(connection: Duplex, peerNodeId: string, findHolder: CopyServerOptions["findHolder"]): void {
-    const { engine, execRoot } = this.#options;
-    const options = { local: this.#local, freezer: engine.freezer, execRoot, findHolder };
+    const { execRoot, corePath } = this.#options;
+    const freezer = this.#timedFreezer("standby");
+    const options = { local: this.#local, freezer, execRoot, corePath, findHolder };
     void serveCopy(connection, peerNodeId, options);
   }
 
@@ -92,6 +102,11 @@ export class DiskVolumeHost implements VolumeHost {
     });
   }
 
+  onPause(listener: PauseListener): () => void {
+    this.#pauseListeners.add(listener);
+    return () => void this.#pauseListeners.delete(listener);
+  }
+
   probe(name: string): Promise<VolumeProbe> {
     return this.#local.probe(name);
   }
@@ -105,7 +120,9 @@ export class DiskVolumeHost implements VolumeHost {
   }
 
   async measure(name: string, signal: AbortSignal): Promise<number> {
-    return await diskUsage(this.#options.engine.volumes.get(name).mountpoint, signal);
+    const { engine, corePath } = this.#options;
+    return (await measureDirectory(corePath, engine.volumes.get(name).mountpoint, signal))
+      .sizeBytes;
   }
 
   async receive(
@@ -122,33 +139,40 @@ export class DiskVolumeHost implements VolumeHost {
     if (kind === "restore") {
       await this.#local.checkReplaceable(name);
       const directory = join(await this.#copies.open(copyId), "_data");
-      const onBytes = (bytes: number) => onProgress({ pass: 1, bytes });
-      await restoreInto(this.backups.store, assignment.restore, directory, onBytes, signal);
+      let restoredBytes = 0;
+      const onBytes = (bytes: number) => {
+        // The leader takes every report as progress.
+        if (bytes !== restoredBytes) onProgress({ pass: 1, bytes });
+        restoredBytes = bytes;
+      };
+      // The size of a snapshot includes its holes, so it is no reason to refuse the restore.
+      await this.#room.occupy([directory], assignment.restore?.snapshot.sizeBytes ?? 0, () =>
+        restoreInto(this.backups.store, assignment.restore, directory, onBytes, signal),
+      );
       await this.#local.checkReplaceable(name);
       return await this.#complete(assignment);
     }
     if (source === null) throw failure("not-found", "the source node has left the swarm");
     const session = await this.#openSession(assignment, transferId, source, signal);
-    if (isFinal) {
-      await copyPass(session, "sealed", () => {});
-      return await this.#complete(assignment);
-    }
-    await checkSpace(session, true);
-    for (const image of assignment.images) {
-      const { volumeId: id } = assignment;
-      await this.#options.images.fetch(image, () => {}, signal, { kind: "volume", id, scope: id });
-    }
-    await runLivePasses(session, onProgress);
+    if (!isFinal) return await this.#copyLive(assignment, session, onProgress);
+    await copyVolume(session, "sealed", onProgress);
+    await this.#complete(assignment);
   }
 
-  async updateStandby(assignment: StandbyAssignment, signal: AbortSignal): Promise<number> {
+  async updateStandby(
+    assignment: StandbyAssignment,
+    onProgress: (progress: TransferProgress) => void,
+    signal: AbortSignal,
+  ): Promise<number> {
     const { runId, source } = assignment;
     const session = await this.#openSession(assignment, runId, source, signal);
-    await checkSpace(session, false);
-    await runLivePasses(session, () => {});
-    const frozenAt = await frozenPass(session);
+    const sizeBytes = await measureSource(session, false);
+    const ageMs = await this.#room.reserve([session.directory], sizeBytes, signal, () =>
+      copyVolume(session, "standby", onProgress),
+    );
+    const takenAt = performance.now() - ageMs;
     await this.#complete(assignment);
-    return performance.now() - frozenAt;
+    return performance.now() - takenAt;
   }
 
   setAside(assignment: OldAssignment): Promise<void> {
@@ -172,6 +196,44 @@ export class DiskVolumeHost implements VolumeHost {
     }
   }
 
+  /** Does the part of a move during which the tasks keep running. */
+  async #copyLive(
+    { volumeId: id, name, copyId, baseCopyId, images }: TargetAssignment,
+    session: CopySession,
+    onProgress: (progress: TransferProgress) => void,
+  ): Promise<void> {
+    const { signal } = session;
+    const { log } = this.#options;
+    const totalBytes = await measureSource(session, true);
+    const directories = [copyId, baseCopyId].flatMap((id) =>
+      id ? this.#copies.directory(id) : [],
+    );
+    await this.#room.reserve(directories, totalBytes, signal, async () => {
+      for (const image of images) {
+        const onPull = () => onProgress({ pass: 0, bytes: 0 });
+        await this.#options.images.fetch(image, onPull, signal, { kind: "volume", id, scope: id });
+      }
+      if (baseCopyId !== undefined && (await this.#copies.reuse(baseCopyId, copyId))) {
+        log.info({ volume: name }, "a volume moves back; its old copy is updated");
+      }
+      for (let attempt = 1; ; attempt++) {
+        try {
+          return await copyVolume(session, "live", (made) => onProgress({ ...made, totalBytes }));
+        } catch (error) {
+          const isCutOff = error instanceof ShoalError && error.code === "unavailable";
+          if (!isCutOff || signal.aborted || attempt === liveAttemptsMax) throw error;
+          log.warn({ volume: name, error: error.message }, "a copy was interrupted; will retry");
+        }
+      }
+    });
+  }
+
+  #timedFreezer(cause: Parameters<PauseListener>[1]): CopyServerOptions["freezer"] {
+    return timePauses(this.#options.engine.freezer, (name, durationMs) => {
+      for (const listener of this.#pauseListeners) listener(name, cause, durationMs);
+    });
+  }
+
   async #openSession(
     { name, copyId }: TargetAssignment | StandbyAssignment,
     jobId: string,
@@ -181,7 +243,8 @@ export class DiskVolumeHost implements VolumeHost {
     const directory = await this.#copies.open(copyId);
     const link = this.#links.get(source.nodeId) ?? { isFast: false };
     this.#links.set(source.nodeId, link);
-    return { name, jobId, directory, connect: () => this.#options.connect(source), signal, link };
+    const connect = () => this.#options.connect(source);
+    return { name, jobId, directory, corePath: this.#options.corePath, connect, signal, link };
   }
 
   #complete({ name, copyId, labels }: TargetAssignment | StandbyAssignment): Promise<void> {
@@ -193,20 +256,5 @@ export class DiskVolumeHost implements VolumeHost {
       createdAt,
       containerId: null,
     });
-  }
-}
-
-async function runLivePasses(
-  session: CopySession,
-  onProgress: (progress: TransferProgress) => void,
-): Promise<void> {
-  let previousMs = Number.POSITIVE_INFINITY;
-  for (let pass = 1; pass <= livePassesMax; pass++) {
-    const startedAt = performance.now();
-    await copyPass(session, "live", (bytes) => onProgress({ pass, bytes }));
-    const durationMs = performance.now() - startedAt;
-    // If the files change as fast as they are copied, another pass would not shorten the last one.
-    if (durationMs < shortPassMs || durationMs > previousMs / 2) return;
-    previousMs = durationMs;
   }
 }

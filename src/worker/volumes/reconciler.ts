@@ -1,10 +1,11 @@
 /** Runs one job for each volume assignment of this node, and reports the results to the leader. */
 
-import { after, type Clock } from "../../lib/clock.ts";
+import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import type { TransferProgress } from "../../model/managed-volume.ts";
+import { mountedVolumes } from "../../model/volume-declarations.ts";
 import type { AssignedTask } from "../../wire/session.ts";
 import type {
   AssignmentReport,
@@ -26,6 +27,8 @@ const progressIntervalMs = 2_000;
 /** The minimum time between two lists of the node's volumes, each of which may be a Raft entry. */
 const announceDelayMs = 250;
 const probeKeyPrefix = "probe/";
+/** A standby run reports its progress only to show that it does not hang. */
+const standbyProgressIntervalMs = 60_000;
 
 export interface VolumeReconcilerOptions {
   readonly host: VolumeHost;
@@ -59,6 +62,7 @@ export class VolumeReconciler {
   #cancelAnnounceDelay: (() => void) | null = null;
   #isAnnouncementDue = false;
   readonly #unsubscribe: () => void;
+  readonly #unsubscribePauses: (() => void) | undefined;
   readonly #backups: BackupJobs | undefined;
   #isStopped = false;
 
@@ -77,11 +81,22 @@ export class VolumeReconciler {
       if (action === "remove") this.#reportRemoval(name);
       this.#announce();
     });
+    this.#unsubscribePauses = host.onPause?.((name, cause, durationMs) => {
+      const volumeId = this.#holders.get(name)?.volumeId;
+      if (volumeId !== undefined) send({ kind: "pause", volumeId, cause, durationMs });
+    });
   }
 
   /** Returns the assignment of a volume whose valid copy is on this node. */
   holder(name: string): HolderAssignment | undefined {
     return this.#holders.get(name);
+  }
+
+  /** Returns true if a volume of the task is leaving this node. */
+  isMoving(task: AssignedTask): boolean {
+    return mountedVolumes(task.spec.container, task).some(({ name }) =>
+      this.#holders.get(name)?.readers.some(({ isMove }) => isMove === true),
+    );
   }
 
   sessionStarted(): void {
@@ -157,6 +172,7 @@ export class VolumeReconciler {
     this.#isStopped = true;
     this.#unsubscribe();
     this.#cancelAnnounceDelay?.();
+    this.#unsubscribePauses?.();
     this.#cancelCleanUp();
     for (const [key, job] of this.#jobs) this.#endJob(key, job);
     await Promise.all([...this.#ending.values(), this.#backups?.stop()]);
@@ -215,7 +231,10 @@ export class VolumeReconciler {
       case "target":
         return await this.#receive(assignment, report, signal);
       case "standby": {
-        const result = await host.updateStandby(assignment, signal).then(
+        const onProgress = this.#throttle(standbyProgressIntervalMs, (progress) =>
+          report({ kind: "progress", volumeId, transferId: assignment.runId, progress }),
+        );
+        const result = await host.updateStandby(assignment, onProgress, signal).then(
           (ageMs) => ({ ageMs: Math.round(ageMs), error: null }),
           (error: unknown) => ({ ageMs: 0, error: errorMessage(error) }),
         );
@@ -264,18 +283,29 @@ export class VolumeReconciler {
     const { host, clock, log } = this.#options;
     const { volumeId, transferId, isFinal, name } = assignment;
     const startedAt = clock.now();
-    let reportedAt = Number.NEGATIVE_INFINITY;
-    const onProgress = (progress: TransferProgress) => {
-      if (isFinal || Math.abs(clock.now() - reportedAt) < progressIntervalMs) return;
-      reportedAt = clock.now();
-      report({ kind: "progress", volumeId, transferId, progress });
-    };
+    const onProgress = this.#throttle(progressIntervalMs, (progress) =>
+      report({ kind: "progress", volumeId, transferId, progress }),
+    );
     const error = await host.receive(assignment, onProgress, signal).then(() => null, errorMessage);
     const details = { volume: name, isFinal, durationMs: clock.now() - startedAt };
     if (signal.aborted) return;
     if (error === null) log.info(details, "received a copy of a volume");
     else log.warn({ ...details, error }, "receiving a copy of a volume failed");
     report({ kind: "target", volumeId, transferId, isFinal, error });
+  }
+
+  /** Returns a function that passes on at most one call for each interval that has elapsed. */
+  #throttle(
+    intervalMs: number,
+    onProgress: (progress: TransferProgress) => void,
+  ): (progress: TransferProgress) => void {
+    const clock = monotonic(this.#options.clock);
+    let reportedAt = clock.now();
+    return (progress) => {
+      if (clock.now() - reportedAt < intervalMs) return;
+      reportedAt = clock.now();
+      onProgress(progress);
+    };
   }
 
   async #setAside(

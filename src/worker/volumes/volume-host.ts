@@ -1,6 +1,6 @@
 /**
- * The interface to a node's disk for managed volumes. io/volumes implements it with directories and
- * rsync, and the simulator implements it in memory. Every operation is idempotent.
+ * The interface to a node's disk for managed volumes. io/volumes implements it with directories,
+ * and the simulator implements it in memory. Every operation is idempotent.
  */
 
 import type { TransferProgress } from "../../model/managed-volume.ts";
@@ -24,6 +24,8 @@ export interface VolumeInventory {
   readonly list?: VolumeList;
 }
 
+export type PauseListener = (name: string, cause: "standby" | "backup", durationMs: number) => void;
+
 export interface VolumeHost {
   /** Absent in a simulated node. */
   readonly backups?: BackupHost;
@@ -31,6 +33,8 @@ export interface VolumeHost {
   /** Calls `listener` when a user creates or removes a volume, or one is renamed. Returns a function that unsubscribes. */
   onChange(listener: (action: "create" | "remove" | "change", name: string) => void): () => void;
   probe(name: string): Promise<VolumeProbe>;
+  /** Calls `listener` after each pause of a volume's containers. Absent in a simulated node. */
+  onPause?(listener: PauseListener): () => void;
   /**
    * Creates, adopts, activates or verifies the valid copy, according to its state, and seals or
    * unseals it. Returns the lineage that is stored with the data. Rejects with the reason if the node
@@ -48,7 +52,11 @@ export interface VolumeHost {
     signal: AbortSignal,
   ): Promise<void>;
   /** Updates a standby copy, and returns its age in milliseconds. */
-  updateStandby(assignment: StandbyAssignment, signal: AbortSignal): Promise<number>;
+  updateStandby(
+    assignment: StandbyAssignment,
+    onProgress: (progress: TransferProgress) => void,
+    signal: AbortSignal,
+  ): Promise<number>;
   setAside(assignment: OldAssignment): Promise<void>;
   /**
    * Handles the copies that no assignment names. A volume becomes an ordinary one, an incomplete

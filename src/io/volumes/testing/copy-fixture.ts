@@ -6,8 +6,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import type { HolderAssignment } from "../../../wire/volumes.ts";
-import type { CopySession } from "../copy-client.ts";
+import { unknownOperationText, writeLine } from "../copy-connection.ts";
 import { type CopyServerOptions, serveCopy } from "../copy-server.ts";
+import type { CopySession } from "../copy-session.ts";
+
+/** With "rsync", the source does not know the core's copy program, like an earlier release. */
+export type Carrier = "core" | "rsync";
+export const carriers: readonly Carrier[] = ["core", "rsync"];
+
+const corePath = join(import.meta.dirname, "../../../../native/target/release/shoal-core");
 
 export class CopyFixture {
   readonly source: string;
@@ -16,18 +23,21 @@ export class CopyFixture {
   /** False once the managers have ended the job. */
   isAssigned = true;
   isFrozen = false;
-  /** Runs when the containers are about to be paused. */
+  /** Runs when the containers are about to be paused, and when they have been resumed. */
   beforeFreeze: () => Promise<void> = async () => {};
+  afterFreeze: () => Promise<void> = async () => {};
   /** The bytes that the source has sent, and the number of connections that have ended. */
   sentBytes = 0;
   closedCount = 0;
   readonly #root: string;
+  readonly #carrier: Carrier;
   readonly #sockets = new Set<Socket>();
   #isCut = false;
   #hold: { readonly atBytes: number; readonly resolve: () => void } | null = null;
 
-  private constructor(root: string, signal: AbortSignal) {
+  private constructor(root: string, carrier: Carrier, signal: AbortSignal) {
     this.#root = root;
+    this.#carrier = carrier;
     this.source = join(root, "source", "_data");
     this.target = join(root, "copy", "_data");
     const open = async () => {
@@ -36,14 +46,14 @@ export class CopyFixture {
       return socket;
     };
     const job = { name: "db", jobId: "job", directory: join(root, "copy") };
-    this.session = { ...job, connect: open, signal, link: { isFast: false } };
+    this.session = { ...job, corePath, connect: open, signal, link: { isFast: false } };
   }
 
   /** Creates a fixture that is removed when the current test ends. */
-  static async create(): Promise<CopyFixture> {
+  static async create(carrier: Carrier): Promise<CopyFixture> {
     const root = await mkdtemp(join(tmpdir(), "shoal-copy-"));
     const abort = new AbortController();
-    const fixture = new CopyFixture(root, abort.signal);
+    const fixture = new CopyFixture(root, carrier, abort.signal);
     for (const path of [fixture.source, fixture.target]) await mkdir(path, { recursive: true });
     const servers = [
       createServer({ allowHalfOpen: true }, (socket) => fixture.#serve(socket)),
@@ -107,6 +117,7 @@ export class CopyFixture {
       await this.beforeFreeze();
       this.isFrozen = true;
       const release = async () => {
+        if (this.isFrozen) await this.afterFreeze();
         this.isFrozen = false;
         return { held: true } as const;
       };
@@ -116,6 +127,7 @@ export class CopyFixture {
       local: { openForCopy: async () => this.source },
       freezer: { freeze },
       execRoot: this.#root,
+      corePath,
       findHolder: () => (this.isAssigned ? holder : undefined),
     };
     void serveCopy(socket, "target", options);
@@ -134,6 +146,9 @@ export class CopyFixture {
       from.on("close", () => this.#isCut || to.destroySoon());
       from.on("data", (chunk) => {
         if (this.#isCut) return void from.pause();
+        if (this.#carrier === "rsync" && from === client && chunk.includes('"operation":"sync-')) {
+          return writeLine(client, { error: unknownOperationText });
+        }
         if (from === server) this.sentBytes += chunk.length;
         const hold = from === server && this.sentBytes >= (this.#hold?.atBytes ?? Infinity);
         const isFlowing = to.write(chunk);
