@@ -61,6 +61,9 @@ export class VolumeChecker {
     this.#histories.set(after.name, history);
     history.row = after;
     if (before === null || before.copyId === after.copyId) return;
+    // Going back from an activation must lose no write either.
+    if (before.activation?.kind === "move" && before.activation.previous?.copyId === after.copyId)
+      return;
     if (before.transfer?.kind === "move") {
       this.completedMoves += 1;
       return;

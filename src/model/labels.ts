@@ -82,6 +82,7 @@ interface LabelValues {
   scheduleTimeZone: string;
   secretEnv: readonly parse.SecretEnvEntry[] | null;
   sticky: boolean;
+  volumeMaxDowntime: number;
   volume: "pinned" | "follow";
   volumeStacks: string | null;
   volumeStandby: number | null;
@@ -342,6 +343,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.boolean,
     fallback: false,
     level: secrets,
+  }),
+  volumeMaxDowntime: label({
+    key: "shoal.volume.max-downtime",
+    targets: ["volume"],
+    parser: parse.positiveDurationMs,
+    fallback: 120_000,
+    level: featureLevels.dataSafety,
   }),
   volume: label({
     key: "shoal.volume",

@@ -3,8 +3,13 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
-import { shoalLabels } from "../../model/labels.ts";
-import { findSpareCopy, lineageOf, type ManagedVolume } from "../../model/managed-volume.ts";
+import { labelText, shoalLabels } from "../../model/labels.ts";
+import {
+  findSpareCopy,
+  isActivating,
+  lineageOf,
+  type ManagedVolume,
+} from "../../model/managed-volume.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import {
@@ -16,6 +21,7 @@ import { declaresOneWriter } from "../../model/volume-writers.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../feature-levels.ts";
+import { cancelActivation } from "../volumes/activation.ts";
 import { startMove } from "../volumes/controller.ts";
 import {
   findVolume,
@@ -62,9 +68,12 @@ export function moveVolume(
   return { group: startMove(group, nodeId, false, random) };
 }
 
-/** Cancels a transfer before its switch. The tasks continue on the current copy. */
+/** Cancels a transfer before its new copy is ready. The tasks continue on the previous copy. */
 export function cancelTransfer(view: View, name: string, now: InstantMs): VolumeChange {
-  const { transfer } = requireVolume(view, name);
+  const named = requireVolume(view, name);
+  const { transfer } = named;
+  if (transfer === null && isActivating(named))
+    return { group: cancelActivation(named, view, now) };
   if (transfer === null) throw refusal("cancel the transfer of", name, "none is in progress");
   const members = [...view.table("volumes").by("node", transfer.nodeId)]
     .filter(isTransferred)
@@ -187,6 +196,11 @@ export function checkVolumeDeclarations(
   if (declaresOneWriter(spec.task.container)) requireLevel(view, level, `the label ${key}`);
   if (!declaresVolumes(spec.task.container)) return;
   requireLevel(view, featureLevels.storage, "managed volumes");
+  const limit = shoalLabels.volumeMaxDowntime;
+  for (const { volume } of spec.task.container.mounts) {
+    const isSet = labelText(limit, volume?.labels ?? {}) !== undefined;
+    if (isSet) requireLevel(view, limit.level, `the label ${limit.key}`);
+  }
   const nodesByName = new Map<string, Set<string>>();
   const tasks = [...view.table("services").by("mounts-volumes", "yes")].flatMap(({ id }) => [
     ...view.table("tasks").by("service", id),

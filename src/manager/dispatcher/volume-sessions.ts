@@ -19,6 +19,7 @@ import type { Session } from "./session.ts";
 const reportKinds: readonly unknown[] = [
   "holder",
   "removed",
+  "pause",
   "progress",
   "target",
   "standby",

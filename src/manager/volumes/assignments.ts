@@ -37,7 +37,8 @@ function holderAssignments(
   const { id: volumeId, name, copyId, state, labels, transfer, standby } = volume;
   if (isInDoubt(volume)) return [{ role: "keep", volumeId, name, copyId }];
   const readers = [];
-  if (transfer?.kind === "move") readers.push({ nodeId: transfer.nodeId, jobId: transfer.id });
+  if (transfer?.kind === "move")
+    readers.push({ nodeId: transfer.nodeId, jobId: transfer.id, isMove: true });
   if (standby?.runId != null && standby.spare !== null) {
     readers.push({ nodeId: standby.spare.nodeId, jobId: standby.runId });
   }
@@ -63,7 +64,8 @@ function targetAssignments(
   const source = kind === "move" ? findSource(volume, view) : null;
   const images = isFinal ? [] : listImages(transfer, view);
   const restore = assignRestore(volume, view);
-  const job = { transferId, kind, labels, isFinal, source, images, restore };
+  const { baseCopyId } = transfer;
+  const job = { transferId, kind, labels, isFinal, source, baseCopyId, images, restore };
   return [{ role: "target", volumeId, name, copyId, ...job }];
 }
 

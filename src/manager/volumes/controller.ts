@@ -2,7 +2,12 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
-import type { ManagedVolume, TransferredVolume } from "../../model/managed-volume.ts";
+import {
+  isActivating,
+  isClosedForTransfer,
+  type ManagedVolume,
+  type TransferredVolume,
+} from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -11,8 +16,18 @@ import { type Controller, type Decision, inSteps } from "../controller.ts";
 import { meetsConstraints } from "../orchestrator/constraints.ts";
 import { DecisionBuilder } from "../orchestrator/rows.ts";
 import { isInFuture } from "../orchestrator/slots.ts";
-import { movesPerNodeMax, retryDelayMs, retryDelayMsMax, targetRecheckMs } from "./limits.ts";
+import { stepActivation } from "./activation.ts";
+import { hasElapsed } from "./deadlines.ts";
+import {
+  downtimeBackOffFactor,
+  downtimeBackOffMsMax,
+  movesPerNodeMax,
+  retryDelayMs,
+  retryDelayMsMax,
+  targetRecheckMs,
+} from "./limits.ts";
 import { taskVolumes } from "./lookup.ts";
+import { findPause } from "./outcomes.ts";
 import { stepStandby } from "./standby.ts";
 import { chooseTarget, findGroup, findVolumeUsers, type VolumeGroup } from "./targets.ts";
 import { isTransferred, newTransfer, stepTransfer, type TransferContext } from "./transfers.ts";
@@ -39,9 +54,10 @@ function isRelevantChange({ table, before, after }: Change): boolean {
 function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
   const builder = new DecisionBuilder();
   const volumes = [...view.table("volumes").all()];
-  const transfers = groupByTransfer(volumes);
+  const transfers = groupBy(volumes.filter(isTransferred), ({ transfer }) => transfer.id);
+  const activations = groupBy(volumes.filter(isActivating), ({ activation }) => activation.id);
   const users = findVolumeUsers(view);
-  const closed = [...transfers.values()].flat().filter((row) => row.transfer.phase !== "copying");
+  const closed = volumes.filter(isClosedForTransfer);
   const context: TransferContext = {
     view,
     now,
@@ -49,8 +65,13 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
     stoppedServiceIds: new Set(
       closed.flatMap(({ id }) => (users.get(id) ?? []).map(({ serviceId }) => serviceId)),
     ),
+    promisedNodeIds: new Set(),
     requeueAt: (at) => builder.requeueAt(at),
   };
+  for (const members of activations.values()) {
+    builder.add(stepActivation(members, context));
+    yield;
+  }
   for (const members of transfers.values()) {
     builder.add(cancelIfUnnecessary(members, context) ?? stepTransfer(members, context));
     yield;
@@ -62,7 +83,7 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
   const handled = new Set<ManagedVolume>();
   for (const volume of volumes) {
     yield;
-    if (volume.transfer !== null || handled.has(volume)) continue;
+    if (volume.transfer !== null || handled.has(volume) || isActivating(volume)) continue;
     const mayMove = (movesByNode.get(volume.nodeId) ?? 0) < movesPerNodeMax;
     const group = mayMove && needsMove(volume, context) ? findGroup(volume, users, view) : null;
     const move = group === null ? [] : startAutomaticMove(volume, group, context, random);
@@ -78,12 +99,10 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
   return builder.decision();
 }
 
-function groupByTransfer(volumes: readonly ManagedVolume[]): Map<string, TransferredVolume[]> {
-  const transfers = new Map<string, TransferredVolume[]>();
-  for (const volume of volumes.filter(isTransferred)) {
-    transfers.set(volume.transfer.id, [...(transfers.get(volume.transfer.id) ?? []), volume]);
-  }
-  return transfers;
+function groupBy<T>(items: readonly T[], getKey: (item: T) => string): Map<string, T[]> {
+  const groups = new Map<string, T[]>();
+  for (const item of items) groups.set(getKey(item), [...(groups.get(getKey(item)) ?? []), item]);
+  return groups;
 }
 
 function needsMove(volume: ManagedVolume, context: TransferContext): boolean {
@@ -137,7 +156,7 @@ function startAutomaticMove(
   context: TransferContext,
   random: Random,
 ): ActionGroup {
-  const { view, now, requeueAt } = context;
+  const { view, now, requeueAt, promisedNodeIds } = context;
   const requiredNodeId = mustLeave(first, context) ? null : findPartnerNodeId(first, context);
   const canMove = ({ state, transfer, labels, nodeId }: ManagedVolume) =>
     state === "ready" &&
@@ -145,6 +164,7 @@ function startAutomaticMove(
     followsTasks(labels) &&
     view.table("nodes").get(nodeId ?? "")?.state === "ready";
   if (!group.volumes.every(canMove)) return [];
+  if (!group.volumes.every((volume) => hasRecovered(volume, context))) return [];
   const isAllowed = (nodeId: string) =>
     (requiredNodeId ?? nodeId) === nodeId &&
     group.volumes.every((volume) => retryTime(volume, nodeId, now) <= now);
@@ -153,6 +173,9 @@ function startAutomaticMove(
     requeueAt(after(now, targetRecheckMs));
     return [];
   }
+  // The write that has taken the node makes the controller run again.
+  if (promisedNodeIds.has(nodeId)) return [];
+  promisedNodeIds.add(nodeId);
   return startMove(group, nodeId, true, random);
 }
 
@@ -166,12 +189,22 @@ export function startMove(
   const id = random.id();
   return volumes.map((volume) => {
     const fields = { id, kind: "move", nodeId, copyId: random.id(), isAutomatic } as const;
+    const baseCopyId = volume.fallback?.nodeId === nodeId ? volume.fallback.copyId : undefined;
+    const transfer = newTransfer({ ...fields, baseCopyId }, tasks);
     const standby = volume.standby && { ...volume.standby, runId: null };
-    return updateRow("volumes", volume, { transfer: newTransfer(fields, tasks), standby });
+    return updateRow("volumes", volume, { transfer, standby });
   });
 }
 
-/** Returns when an automatic move may try this target again. A failed last pass has stopped the tasks in vain. */
+/** Returns false for some time after a move has stopped the tasks in vain, because the next may do so too. */
+function hasRecovered(volume: ManagedVolume, context: TransferContext): boolean {
+  const pause = findPause(volume, volume.failures.at(-1)?.transferId ?? "");
+  if (pause === undefined) return true;
+  const delayMs = Math.min(downtimeBackOffMsMax, downtimeBackOffFactor * pause.durationMs);
+  return hasElapsed(pause.endedAt, delayMs, context);
+}
+
+/** Returns when an automatic move may try this target again. */
 function retryTime({ failures }: ManagedVolume, nodeId: string, now: InstantMs): InstantMs {
   const own = failures.filter((failure) => failure.nodeId === nodeId);
   const last = own.at(-1);

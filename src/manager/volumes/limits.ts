@@ -11,6 +11,24 @@ export const retryDelayMsMax: number = 10 * 60_000;
 export const failuresMax = 8;
 /** How long a move waits for another task of the same service to start before it stops its own. */
 export const siblingStartMsMax: number = 5 * 60_000;
+/** How long a finished copy may wait for its turn to stop the tasks. */
+export const turnMsMax: number = 30 * 60_000;
+/** After a longer wait for its turn, a move copies the changes again before it stops the tasks. */
+export const copyAgeMsMax = 30_000;
+/** How long a transfer or a standby run may make no progress. */
+export const stalledMsMax: number = 15 * 60_000;
+/** The same limit for a node of an earlier release, which reports only a part of its progress. */
+export const earlierReleaseStalledMsMax: number = 6 * 3_600_000;
+/** restic reports no progress while it verifies a restore, which is assumed to be at least this fast. */
+export const verifiedBytesPerSecondMin = 20_000_000;
+/** After a failed move has stopped tasks, no automatic one starts for this many times as long. */
+export const downtimeBackOffFactor = 10;
+export const downtimeBackOffMsMax: number = 3_600_000;
+/** The delay after a failed standby run, unless its interval is shorter. It doubles with every failure. */
+export const standbyRetryMs = 60_000;
+export const standbyRetryMsMax: number = 3_600_000;
+/** The number of pauses of each cause that a row keeps. */
+export const pausesPerCauseMax = 5;
 /** How often the leader looks again for a target when no node is suitable. */
 export const targetRecheckMs = 10_000;
 /** The maximum length of an error that a node reports, in characters. */

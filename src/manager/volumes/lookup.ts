@@ -1,7 +1,12 @@
 /** Relates tasks and services to the managed volumes that they mount. */
 import { failure } from "../../lib/errors.ts";
 import type { TemplateTask } from "../../model/expand.ts";
-import { isClosed, type ManagedVolume, type VolumeBinding } from "../../model/managed-volume.ts";
+import {
+  type ActivatingVolume,
+  isClosed,
+  type ManagedVolume,
+  type VolumeBinding,
+} from "../../model/managed-volume.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import type { Mount, Task } from "../../model/task.ts";
@@ -137,6 +142,14 @@ export function servicesUsing(name: string, view: View): readonly Service[] {
   return [...view.table("services").by("mounts-volumes", "yes")].filter((service) =>
     serviceVolumes(service, view).some((volume) => volume.name === name),
   );
+}
+
+/** Returns true if the copy that a transfer has replaced could become the valid one again. */
+export function canGoBack({ activation, oldCopies }: ActivatingVolume, view: View): boolean {
+  const { previous } = activation;
+  if (previous === null || !oldCopies.some(({ copyId }) => copyId === previous.copyId))
+    return false;
+  return view.table("nodes").get(previous.nodeId)?.state === "ready";
 }
 
 export function nodeName(view: View, nodeId: string): string {

@@ -8,7 +8,7 @@ import type { Action, View } from "../../store/types.ts";
 import { managerBelowLevel } from "../feature-levels.ts";
 import { managedVolumesMax } from "./limits.ts";
 import { findVolume, nodeName, taskVolumes } from "./lookup.ts";
-import { unavailableReason } from "./status.ts";
+import { describeActivation, unavailableReason } from "./status.ts";
 
 export type VolumePlacement =
   | { readonly kind: "wait"; readonly reason: string }
@@ -25,7 +25,7 @@ export function planVolumePlacement(task: Task, view: View): VolumePlacement | n
   const volumes = taskVolumes(task, view);
   if (volumes.length === 0) return null;
   for (const volume of volumes) {
-    const reason = unavailableReason(volume, view);
+    const reason = unavailableReason(volume, view) ?? describeActivation(volume, view);
     if (reason !== null) return { kind: "wait", reason };
   }
   const [first, ...others] = volumes.filter(({ nodeId }) => nodeId !== null);

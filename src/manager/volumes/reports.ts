@@ -1,13 +1,21 @@
 /** Converts the volume reports of nodes into row updates. A report about an outdated assignment is ignored. */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import { isInDoubt, type ManagedVolume } from "../../model/managed-volume.ts";
+import {
+  type ActivatingVolume,
+  isActivating,
+  isInDoubt,
+  type ManagedVolume,
+  type Transfer,
+} from "../../model/managed-volume.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type { AssignmentReport } from "../../wire/volumes.ts";
 import { storeBackupReport } from "../backups/jobs.ts";
 import { reportedErrorLengthMax } from "./limits.ts";
 import { servicesUsing } from "./lookup.ts";
+import { withPause } from "./outcomes.ts";
+import { failRun } from "./standby.ts";
 
 type Report<K extends AssignmentReport["kind"]> = Extract<AssignmentReport, { readonly kind: K }>;
 
@@ -28,9 +36,12 @@ export function storeReport(
       return isHolder(volume, nodeId, report.copyId) ? storeHolder(volume, report) : null;
     case "removed":
       return isHolder(volume, nodeId, report.copyId) ? storeRemoval(volume, view) : null;
+    case "pause":
+      return volume.nodeId === nodeId ? storePause(volume, report, now) : null;
     case "progress":
+      return storeProgress(volume, report, nodeId, now);
     case "target":
-      return storeTarget(volume, report, nodeId);
+      return storeTarget(volume, report, nodeId, now);
     case "standby":
       return storeStandby(volume, report, nodeId, now);
     case "backup":
@@ -63,6 +74,7 @@ function isHolder(volume: ManagedVolume, nodeId: string, copyId: string): boolea
 
 function storeHolder(volume: ManagedVolume, report: Report<"holder">): Action | null {
   const problem = toError(report.problem);
+  if (isActivating(volume)) return storeActivation(volume, problem);
   // A node keeps trying to create or activate a copy, so a problem there does not make it missing.
   const isRetried = volume.state === "creating" || volume.state === "activating";
   const state = problem === null ? "ready" : isRetried ? volume.state : "missing";
@@ -92,24 +104,65 @@ function storeRemoval(volume: ManagedVolume, view: View): Action | null {
     : updateRow("volumes", volume, { state: "missing", problem });
 }
 
+/** The controller makes the volumes of a transfer ready together. */
+function storeActivation(volume: ActivatingVolume, problem: string | null): Action | null {
+  const isPhaseDone = problem === null;
+  if (isPhaseDone === volume.activation.isPhaseDone && problem === volume.problem) return null;
+  return updateRow("volumes", volume, {
+    problem,
+    activation: { ...volume.activation, isPhaseDone },
+  });
+}
+
+function storePause(volume: ManagedVolume, report: Report<"pause">, now: InstantMs): Action | null {
+  const { cause } = report;
+  const durationMs = toCount(report.durationMs);
+  if (durationMs === null || (cause !== "standby" && cause !== "backup")) return null;
+  const jobId = (cause === "standby" ? volume.standby?.runId : volume.backup?.job?.id) ?? null;
+  const pauses = withPause(volume, { cause, jobId, endedAt: now, durationMs });
+  return updateRow("volumes", volume, { pauses });
+}
+
+function storeProgress(
+  volume: ManagedVolume,
+  report: Report<"progress">,
+  nodeId: string,
+  progressAt: InstantMs,
+): Action | null {
+  const { standby } = volume;
+  if (standby?.runId === report.transferId && standby.spare?.nodeId === nodeId) {
+    return updateRow("volumes", volume, { standby: { ...standby, progressAt } });
+  }
+  const transfer = findOpenTransfer(volume, report.transferId, nodeId);
+  const [pass, bytes] = [toCount(report.progress?.pass), toCount(report.progress?.bytes)];
+  if (transfer === null || pass === null || bytes === null) return null;
+  const progress = { pass, bytes, totalBytes: toCount(report.progress.totalBytes) ?? undefined };
+  return updateRow("volumes", volume, { transfer: { ...transfer, progress, progressAt } });
+}
+
 function storeTarget(
   volume: ManagedVolume,
-  report: Report<"progress" | "target">,
+  report: Report<"target">,
   nodeId: string,
+  now: InstantMs,
 ): Action | null {
-  const { transfer } = volume;
-  if (transfer?.id !== report.transferId || transfer.nodeId !== nodeId) return null;
-  if (transfer.isPhaseDone || transfer.error !== null) return null;
-  if (report.kind === "progress") {
-    const [pass, bytes] = [toCount(report.progress?.pass), toCount(report.progress?.bytes)];
-    if (pass === null || bytes === null || transfer.phase !== "copying") return null;
-    return updateRow("volumes", volume, { transfer: { ...transfer, progress: { pass, bytes } } });
-  }
-  if (transfer.phase !== (report.isFinal === true ? "last-pass" : "copying")) return null;
+  const transfer = findOpenTransfer(volume, report.transferId, nodeId);
+  if (transfer?.phase !== (report.isFinal === true ? "last-pass" : "copying")) return null;
   const error = toError(report.error);
+  const times = { progressAt: now, copiedAt: transfer.copiedAt ?? now };
   return updateRow("volumes", volume, {
-    transfer: { ...transfer, error, isPhaseDone: error === null },
+    transfer: { ...transfer, ...times, error, isPhaseDone: error === null },
   });
+}
+
+/** Returns the transfer if this node still has work to do for it. */
+function findOpenTransfer(
+  { transfer }: ManagedVolume,
+  id: string,
+  nodeId: string,
+): Transfer | null {
+  if (transfer === null || transfer.id !== id || transfer.nodeId !== nodeId) return null;
+  return transfer.isPhaseDone || transfer.error !== null ? null : transfer;
 }
 
 function storeStandby(
@@ -121,8 +174,9 @@ function storeStandby(
   const { standby } = volume;
   if (standby?.runId !== report.runId || standby.spare?.nodeId !== nodeId) return null;
   const error = toError(report.error);
-  const ended = { ...standby, runId: null, error };
-  if (error !== null) return updateRow("volumes", volume, { standby: ended });
+  if (error !== null)
+    return updateRow("volumes", volume, { standby: failRun(standby, error, now) });
+  const ended = { ...standby, runId: null, error, failed: undefined };
   const takenAt = (now - Math.min(now, toCount(report.ageMs) ?? 0)) as InstantMs;
   const previous = standby.complete;
   const spare = previous && { nodeId: previous.nodeId, copyId: previous.copyId };

@@ -6,7 +6,8 @@ import type { ManagedVolume, Standby, VolumeCopy } from "../../model/managed-vol
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { isInFuture } from "../orchestrator/slots.ts";
-import { retryDelayMs, targetRecheckMs } from "./limits.ts";
+import { findStall } from "./deadlines.ts";
+import { standbyRetryMs, standbyRetryMsMax, targetRecheckMs } from "./limits.ts";
 import { nodeName } from "./lookup.ts";
 import { chooseTarget, findGroup, nodeProblem } from "./targets.ts";
 import type { TransferContext } from "./transfers.ts";
@@ -39,8 +40,11 @@ export function stepStandby(
     const nodeId = standby.spare?.nodeId ?? "";
     const problem = nodeProblem(getNode(nodeId));
     if (!isHolderReady || nodeId === volume.nodeId) return update({ runId: null });
-    if (problem === null) return null;
-    return update({ runId: null, error: `copying to ${nodeName(view, nodeId)}: ${problem}` });
+    const error =
+      problem === null
+        ? findStall(nodeId, standby.progressAt ?? standby.startedAt ?? now, context)
+        : `copying to ${nodeName(view, nodeId)}: ${problem}`;
+    return error === null ? null : update(failRun(standby, error, now));
   }
   if (!isHolderReady) return null;
   const dueAt = nextRunTime(standby, volume, intervalMs, now);
@@ -49,22 +53,37 @@ export function stepStandby(
     return null;
   }
   const spare = chooseSpare(volume, standby, context, random);
-  if (spare !== null) return update({ spare, runId: random.id(), startedAt: now });
+  if (spare !== null) return update({ spare, runId: random.id(), startedAt: now, progressAt: now });
   requeueAt(after(now, targetRecheckMs));
   const error = "no other node can run the tasks of the volume";
   return standby.error === error ? null : update({ error });
 }
 
+/** Ends the run in progress with an error. */
+export function failRun(standby: Standby, error: string, at: InstantMs): Standby {
+  return {
+    ...standby,
+    runId: null,
+    error,
+    failed: { count: (standby.failed?.count ?? 0) + 1, at },
+  };
+}
+
 function nextRunTime(
-  { startedAt, error, complete }: Standby,
+  { startedAt, error, complete, failed }: Standby,
   { nodeId }: ManagedVolume,
   intervalMs: number,
   now: InstantMs,
 ): InstantMs {
   if (startedAt === null || isInFuture(startedAt, now)) return now;
+  const retryMs = Math.min(intervalMs, standbyRetryMs);
+  if (failed !== undefined && !isInFuture(failed.at, now)) {
+    // A failed run may have paused the containers for a long time.
+    return after(failed.at, Math.min(standbyRetryMsMax, retryMs * 2 ** (failed.count - 1)));
+  }
   // A copy on the volume's own node protects nothing, as after a move to the standby node.
   const isUrgent = error !== null || complete === null || complete.nodeId === nodeId;
-  return after(startedAt, isUrgent ? Math.min(intervalMs, 4 * retryDelayMs) : intervalMs);
+  return after(startedAt, isUrgent ? retryMs : intervalMs);
 }
 
 /** Prefers the existing spare copy, because only its differences are copied. */

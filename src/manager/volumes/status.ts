@@ -3,6 +3,7 @@
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import {
   findSpareCopy,
+  isActivating,
   isClosedForTransfer,
   isInDoubt,
   type ManagedVolume,
@@ -11,7 +12,8 @@ import { isStoppedForBackup } from "../../model/volume-backup.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
 import { backupNotices } from "../backups/status.ts";
-import { awaitsVolumeMove, nodeName, tasksOnVolume } from "./lookup.ts";
+import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
+import { awaitsVolumeMove, canGoBack, nodeName, tasksOnVolume } from "./lookup.ts";
 import { findSilentNodes } from "./node-lists.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
@@ -67,6 +69,8 @@ export function isDataAvailable(volume: ManagedVolume, view: View): boolean {
 /** Returns what an operator should know about the volume now, or null if all is well. */
 export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   if (volume.transfer !== null) return describeTransfer(volume, view);
+  if (isActivating(volume))
+    return unavailableReason(volume, view) ?? describeActivation(volume, view);
   const notices = [
     unavailableReason(volume, view),
     drainNotice(volume, view) ?? constraintNotice(volume, view),
@@ -120,7 +124,21 @@ function constraintNotice(volume: ManagedVolume, view: View): string | null {
   return `volume ${volume.name} waits to leave ${volume.nodeName}, which does not meet the constraints of service ${task.serviceName}, until another node can take it`;
 }
 
-function describeTransfer({ name, transfer, sizeBytes }: ManagedVolume, view: View): string {
+/** Returns why no task may start on a new copy yet, or null. */
+export function describeActivation(volume: ManagedVolume, view: View): string | null {
+  if (!isActivating(volume)) return null;
+  const { name, nodeName: holder, problem } = volume;
+  const step = `volume ${name} is being activated on ${holder}${problem === null ? "" : `: ${problem}`}`;
+  return canGoBack(volume, view) ? `${step}; ${describeWayOut(volume)}` : step;
+}
+
+function describeWayOut(volume: ManagedVolume): string {
+  const limit = formatLimit(downtimeLimitMs(volume));
+  return `the transfer is canceled if its tasks are down for more than ${limit}, or with "shoal volume cancel ${volume.name}"`;
+}
+
+function describeTransfer(volume: ManagedVolume, view: View): string {
+  const { name, transfer, sizeBytes } = volume;
   if (transfer === null) return "";
   const target = nodeName(view, transfer.nodeId);
   const subject = {
@@ -128,16 +146,20 @@ function describeTransfer({ name, transfer, sizeBytes }: ManagedVolume, view: Vi
     promote: `volume ${name} is switching to its standby copy on ${target}`,
     restore: `volume ${name} is being restored on ${target}`,
   }[transfer.kind];
-  if (transfer.phase === "stopping") return `${subject}: stopping its tasks`;
-  if (transfer.phase === "last-pass") return `${subject}: copying the last changes`;
+  if (transfer.phase === "stopping")
+    return `${subject}: stopping its tasks; ${describeWayOut(volume)}`;
+  if (transfer.phase === "last-pass")
+    return `${subject}: copying the last changes; ${describeWayOut(volume)}`;
   if (transfer.isPhaseDone) return `${subject}: waiting for other tasks of its services to start`;
-  if (transfer.progress === null) return `${subject}: preparing`;
-  const { pass, bytes } = transfer.progress;
+  if (transfer.progress === null || transfer.progress.pass === 0) return `${subject}: preparing`;
+  const { pass, bytes, totalBytes: expectedBytes = sizeBytes ?? 0 } = transfer.progress;
   if (transfer.restore !== undefined) {
     const { sizeBytes: totalBytes } = transfer.restore.snapshot;
     return `${subject}: ${formatMebibytes(bytes)} of ${formatMebibytes(totalBytes ?? bytes)}`;
   }
-  const total = pass === 1 && sizeBytes !== null ? ` of about ${formatMebibytes(sizeBytes)}` : "";
+  // The volume may have grown since it was measured.
+  const total =
+    pass === 1 && bytes <= expectedBytes ? ` of about ${formatMebibytes(expectedBytes)}` : "";
   return `${subject}: copying, pass ${pass}, ${formatMebibytes(bytes)}${total}`;
 }
 

@@ -1,15 +1,18 @@
 /** Finds the volumes that must move together, and the nodes that can take them with their tasks. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { activationOf, type ManagedVolume } from "../../model/managed-volume.ts";
 import type { Node } from "../../model/node.ts";
+import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { isPerSlot, localVolumes } from "../../model/task-volumes.ts";
 import { explainNodes } from "../../scheduler/explain.ts";
 import { schedule } from "../../scheduler/place.ts";
 import type { View } from "../../store/types.ts";
+import { meetsConstraints } from "../orchestrator/constraints.ts";
 import { nodeViews } from "../placement/node-views.ts";
-import { taskVolumes } from "./lookup.ts";
+import { nodeName, serviceVolumes, taskVolumes } from "./lookup.ts";
 
 /** The volumes of one node that tasks link to each other, and those tasks with their current spec. */
 export interface VolumeGroup {
@@ -59,23 +62,50 @@ export function nodeProblem(node: Node | undefined): string | null {
   return hasLevel(node, featureLevels.storage) ? null : "the node runs an earlier release";
 }
 
+/** Returns the reason why a transfer cannot count on a node, or null. */
+export function describeOutage(
+  nodeId: string,
+  areTasksStopped: boolean,
+  view: View,
+): string | null {
+  const state = view.table("nodes").get(nodeId)?.state;
+  if (state === undefined) return `node ${nodeId} was removed from the swarm`;
+  // A daemon may restart while the data is copied, but stopped tasks do not wait for one.
+  const hasFailed = state === "down" || (state === "disconnected" && areTasksStopped);
+  return hasFailed ? `node ${nodeName(view, nodeId)} is ${state}` : null;
+}
+
 /** Returns the reason why the tasks of a group could not run on a node, or null. */
 export function targetProblem(
-  { tasks }: VolumeGroup,
+  { volumes, tasks }: VolumeGroup,
   nodeId: string,
   view: View,
   now: InstantMs,
 ): string | null {
-  const problem = nodeProblem(view.table("nodes").get(nodeId));
-  if (problem !== null) return problem;
+  const node = view.table("nodes").get(nodeId);
+  const problem = nodeProblem(node);
+  if (node === undefined || problem !== null) return problem;
+  const excluding = findIdleServices(volumes, nodeId, view).find(
+    ({ spec }) => !meetsConstraints(spec.task.placement, node),
+  );
+  if (excluding !== undefined) {
+    return `the node does not meet the constraints of service ${excluding.spec.name}`;
+  }
   // A task that is already on the node has its resources there.
   const arriving = tasks.filter((task) => task.nodeId !== nodeId);
   if (arriving.length === 0) return null;
-  const pinned = arriving.map((task) => ({ ...task, nodeId }));
-  const [unplaced] = schedule(pinned, nodeViews(view, now)).unplaced;
-  if (unplaced === undefined) return null;
-  const task = arriving.find(({ id }) => id === unplaced.taskId);
-  return `a task of service ${task?.serviceName} does not fit there (${unplaced.reason})`;
+  const findUnplaced = (placed: readonly Task[]) =>
+    schedule(
+      placed.map((task) => ({ ...task, nodeId })),
+      nodeViews(view, now),
+    ).unplaced;
+  const expected = findExpectedTasks(volumes, nodeId, view);
+  const unplaced = findUnplaced([...expected, ...arriving]);
+  if (unplaced.length <= (expected.length === 0 ? 0 : findUnplaced(expected).length)) return null;
+  const task =
+    arriving.find(({ id }) => unplaced.some(({ taskId }) => taskId === id)) ?? arriving[0];
+  const beside = expected.length === 0 ? "" : " beside the tasks of other moves";
+  return `a task of service ${task?.serviceName} does not fit there${beside} (${unplaced[0]?.reason})`;
 }
 
 /** Returns the best node for a group among those that `isAllowed` accepts, or null. */
@@ -97,6 +127,53 @@ export function chooseTarget(
   const isSuitable = (id: string) =>
     id !== holderId && isAllowed(id) && targetProblem(group, id, view, now) === null;
   return ranked.find(isSuitable) ?? null;
+}
+
+/** Returns the services with no replicas that mount a volume that would have to move to the node. */
+function findIdleServices(
+  volumes: readonly ManagedVolume[],
+  nodeId: string,
+  view: View,
+): readonly Service[] {
+  const moving = volumes.filter((volume) => volume.nodeId !== nodeId);
+  return [...view.table("services").by("mounts-volumes", "yes")].filter((service) => {
+    const { mode, task } = service.spec;
+    if (mode.kind !== "replicated" || mode.replicas > 0) return false;
+    const names = serviceVolumes(service, view).map(({ name }) => name);
+    // A service without replicas has no slots whose volumes could be named.
+    const hasSlotVolumes = localVolumes(task.container).some(isPerSlot);
+    return moving.some(
+      ({ name, labelSource }) =>
+        names.includes(name) || (hasSlotVolumes && labelSource?.serviceId === service.id),
+    );
+  });
+}
+
+/**
+ * Returns the tasks that other transfers will bring to a node. A transfer that has begun yields only
+ * to those that have stopped their tasks, so that two of them never fail because of each other.
+ */
+function findExpectedTasks(
+  own: readonly ManagedVolume[],
+  nodeId: string,
+  view: View,
+): readonly Task[] {
+  const hasBegun = own.some(({ transfer }) => transfer !== null);
+  const tasks = new Map<string, Task>();
+  for (const volume of view.table("volumes").by("node", nodeId)) {
+    const { transfer } = volume;
+    const isIncoming = transfer?.nodeId === nodeId && !(hasBegun && transfer.phase === "copying");
+    const arrival = isIncoming ? transfer : volume.nodeId === nodeId ? activationOf(volume) : null;
+    if (arrival === null || own.some(({ id }) => id === volume.id)) continue;
+    for (const task of arrival.serviceIds.flatMap((id) => [
+      ...view.table("tasks").by("service", id),
+    ])) {
+      if (isTerminal(task.desired) || task.nodeId === nodeId) continue;
+      if (!taskVolumes(task, view).includes(volume)) continue;
+      tasks.set(`${task.serviceId}/${task.slot}`, withCurrentSpec(task, view));
+    }
+  }
+  return [...tasks.values()];
 }
 
 /** Returns the task as its replacement would be created. */

@@ -1,25 +1,37 @@
 /**
- * The state machine of a transfer. The switch is its only commit point: before it, any failure
- * leaves the old copy valid and lets the tasks start on it again.
+ * The state machine of a transfer up to its switch. Until then, any failure leaves the old copy valid
+ * and lets the tasks start on it again. activation.ts has the step after the switch.
  */
 import { after, type InstantMs } from "../../lib/clock.ts";
-import type { ManagedVolume, Transfer, TransferredVolume } from "../../model/managed-volume.ts";
+import type {
+  Downtime,
+  ManagedVolume,
+  Transfer,
+  TransferredVolume,
+} from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
-import { isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { failuresMax, siblingStartMsMax } from "./limits.ts";
-import { nodeName, tasksOnVolume, taskVolumes } from "./lookup.ts";
-import { switchCopies } from "./switch.ts";
-import { findGroup, targetProblem, type VolumeUsers } from "./targets.ts";
+import { stopGraceMs } from "../orchestrator/slots.ts";
+import { beginActivation } from "./activation.ts";
+import {
+  type DeadlineContext,
+  findExcessDowntime,
+  findStall,
+  formatLimit,
+  hasElapsed,
+} from "./deadlines.ts";
+import { copyAgeMsMax, turnMsMax, verifiedBytesPerSecondMin } from "./limits.ts";
+import { tasksOnVolume } from "./lookup.ts";
+import { withDowntime, withFailure } from "./outcomes.ts";
+import { mustWaitForSiblings } from "./siblings.ts";
+import { describeOutage, findGroup, targetProblem } from "./targets.ts";
 
-export interface TransferContext {
-  readonly view: View;
-  readonly now: InstantMs;
-  readonly users: VolumeUsers;
+export interface TransferContext extends DeadlineContext {
   /** The services that a transfer has stopped or is about to stop. `stepTransfer` adds to it. */
   readonly stoppedServiceIds: Set<string>;
-  readonly requeueAt: (at: InstantMs) => void;
+  /** The nodes whose room this decision has promised to tasks, which the view does not show yet. */
+  readonly promisedNodeIds: Set<string>;
 }
 
 export function isTransferred(volume: ManagedVolume): volume is TransferredVolume {
@@ -51,13 +63,12 @@ export function stepTransfer(
   const { view, now } = context;
   const error = volumes.map((volume) => findError(volume, view)).find((text) => text !== null);
   if (error !== undefined) return failTransfer(volumes, error, now);
-  const { phase, kind } = first.transfer;
-  if (phase === "stopping") {
-    if (!volumes.every((volume) => isReleased(volume, view))) return [];
-    return kind === "move" ? enterPhase(volumes, "last-pass") : switchCopies(volumes, view);
-  }
-  if (!volumes.every(({ transfer }) => transfer.isPhaseDone)) return [];
-  return phase === "last-pass" ? switchCopies(volumes, view) : beginStopping(volumes, context);
+  const { phase, startedAt, downtime } = first.transfer;
+  if (startedAt === undefined) return update(volumes, { startedAt: now, progressAt: now });
+  if (phase === "copying") return stepCopying(volumes, context);
+  // A leader of an earlier release has entered the phase.
+  if (downtime === undefined) return update(volumes, { downtime: newDowntime(volumes, context) });
+  return stepDowntime(volumes, first.transfer, downtime, context);
 }
 
 /** Ends a transfer without a switch, and records the reason. */
@@ -68,69 +79,120 @@ export function failTransfer(
 ): ActionGroup {
   return volumes.map((volume) => {
     const { id: transferId, nodeId } = volume.transfer;
-    const failures = [...volume.failures, { transferId, nodeId, reason, at }].slice(-failuresMax);
-    return updateRow("volumes", volume, { transfer: null, failures });
+    const failures = withFailure(volume, { transferId, nodeId, reason, at });
+    const pauses = withDowntime(volume, volume.transfer, at);
+    return updateRow("volumes", volume, { transfer: null, failures, pauses });
   });
 }
 
 function findError({ transfer, nodeId, state }: TransferredVolume, view: View): string | null {
   if (transfer.error !== null) return transfer.error;
-  const problem = describeOutage(transfer.nodeId, transfer, view);
+  const areTasksStopped = transfer.phase !== "copying";
+  const problem = describeOutage(transfer.nodeId, areTasksStopped, view);
   if (problem !== null || transfer.kind !== "move") return problem;
   if (state !== "ready") return `the volume is ${state}`;
-  return describeOutage(nodeId ?? "", transfer, view);
+  return describeOutage(nodeId ?? "", areTasksStopped, view);
 }
 
-function describeOutage(nodeId: string, { phase }: Transfer, view: View): string | null {
-  const state = view.table("nodes").get(nodeId)?.state;
-  if (state === undefined) return `node ${nodeId} was removed from the swarm`;
-  // A daemon may restart while the data is copied, but stopped tasks do not wait for one.
-  const hasFailed = state === "down" || (state === "disconnected" && phase !== "copying");
-  return hasFailed ? `node ${nodeName(view, nodeId)} is ${state}` : null;
-}
-
-/** Stops the tasks, unless they would not fit on the target or their services would lose a quorum. */
-function beginStopping(
-  volumes: readonly TransferredVolume[],
-  context: TransferContext,
-): ActionGroup {
-  const { view, now, users, stoppedServiceIds } = context;
-  const groups = volumes.map((volume) => findGroup(volume, users, view));
-  const tasks = [...new Map(groups.flatMap((group) => group.tasks).map(keyById)).values()];
-  const { nodeId, kind } = volumes[0]?.transfer ?? { nodeId: "", kind: "move" };
-  if (view.table("nodes").get(nodeId)?.state !== "ready") return [];
+/** Stops the tasks once the target has its copies, and it is their turn. */
+function stepCopying(volumes: readonly TransferredVolume[], context: TransferContext): ActionGroup {
+  const { view, now, stoppedServiceIds, promisedNodeIds } = context;
+  const [first] = volumes;
+  if (first === undefined || volumes.some(({ transfer }) => !transfer.isPhaseDone)) {
+    const stall = findStalledCopy(volumes, context);
+    return stall === null ? [] : failTransfer(volumes, stall, now);
+  }
+  const { nodeId, kind } = first.transfer;
+  const copiedAt = latest(volumes.map(({ transfer }) => transfer.copiedAt));
+  if (copiedAt === null) return update(volumes, { copiedAt: now, progressAt: now });
+  if (hasElapsed(copiedAt, turnMsMax, context)) {
+    const reason = `the other tasks of its services did not settle within ${formatLimit(turnMsMax)}`;
+    return failTransfer(volumes, reason, now);
+  }
+  if (view.table("nodes").get(nodeId)?.state !== "ready" || promisedNodeIds.has(nodeId)) return [];
+  const { tasks, problem } = checkTasks(volumes, first.transfer, context);
+  if (problem !== null) return failTransfer(volumes, problem, now);
   if (kind === "move") {
-    const linked = groups.flatMap((group) => group.volumes).find(({ transfer }) => !transfer);
-    const problem =
-      linked === undefined
-        ? targetProblem({ volumes, tasks }, nodeId, view, now)
-        : `a task has begun to use volume ${linked.name} together with it`;
-    if (problem !== null) return failTransfer(volumes, problem, now);
-    if (mustWaitForSiblings(tasks, context)) return [];
+    if (mustWaitForSiblings(tasks, copiedAt, context)) return [];
+    const updatedAt = latest(volumes.map(({ transfer }) => transfer.progressAt)) ?? now;
+    // The changes of a long wait would otherwise be copied while the tasks are stopped.
+    if (now - updatedAt > copyAgeMsMax) return enterPhase(volumes, "copying", now);
   }
   for (const { serviceId } of tasks) stoppedServiceIds.add(serviceId);
-  return enterPhase(volumes, "stopping");
+  promisedNodeIds.add(nodeId);
+  return enterPhase(volumes, "stopping", now, newDowntime(volumes, context));
 }
 
-/**
- * Returns true while another task of the same services is stopped for a transfer or is still
- * starting. A replicated database therefore loses only one member at a time.
- */
-function mustWaitForSiblings(tasks: readonly Task[], context: TransferContext): boolean {
-  const { view, now, stoppedServiceIds, requeueAt } = context;
-  const ownSlots = new Set(tasks.map(({ serviceId, slot }) => `${serviceId}/${slot}`));
-  for (const serviceId of new Set(tasks.map((task) => task.serviceId))) {
-    if (stoppedServiceIds.has(serviceId)) return true;
-    for (const other of view.table("tasks").by("service", serviceId)) {
-      const isStarting = !isTerminal(other.desired) && other.status.state !== "running";
-      if (!isStarting || ownSlots.has(`${serviceId}/${other.slot}`)) continue;
-      const deadline = after(other.meta.createdAt, siblingStartMsMax);
-      if (deadline <= now || taskVolumes(other, view).length === 0) continue;
-      requeueAt(deadline);
-      return true;
-    }
+function stepDowntime(
+  volumes: readonly TransferredVolume[],
+  transfer: Transfer,
+  downtime: Downtime,
+  context: TransferContext,
+): ActionGroup {
+  const { view, now } = context;
+  const isStopping = transfer.phase === "stopping";
+  const areReleased = isStopping && volumes.every((volume) => isReleased(volume, view));
+  const limitStartsAt = Math.min(now, downtime.limitStartsAt) as InstantMs;
+  if (areReleased && transfer.kind !== "move") {
+    return beginActivation(volumes, { ...downtime, limitStartsAt }, context);
   }
-  return false;
+  const excess = findExcessDowntime(volumes, downtime, context);
+  if (excess !== null) return failTransfer(volumes, excess, now);
+  if (areReleased) return enterPhase(volumes, "last-pass", now, { ...downtime, limitStartsAt });
+  if (isStopping) {
+    const graceMs = downtime.limitStartsAt - downtime.startedAt;
+    const stall = findStall(volumes[0]?.nodeId ?? "", downtime.startedAt, context, graceMs);
+    return stall === null ? [] : failTransfer(volumes, stall, now);
+  }
+  const isCopied = volumes.every((volume) => volume.transfer.isPhaseDone);
+  // Other tasks may have taken the room on the target meanwhile.
+  const problem = isCopied
+    ? checkTasks(volumes, transfer, context).problem
+    : findStalledCopy(volumes, context);
+  if (problem !== null) return failTransfer(volumes, problem, now);
+  return isCopied ? beginActivation(volumes, downtime, context) : [];
+}
+
+function findStalledCopy(
+  volumes: readonly TransferredVolume[],
+  context: TransferContext,
+): string | null {
+  for (const { transfer } of volumes) {
+    if (transfer.isPhaseDone) continue;
+    const restoredBytes = transfer.restore?.snapshot.sizeBytes ?? 0;
+    const verifyMs = 1_000 * Math.round(restoredBytes / verifiedBytesPerSecondMin);
+    const stall = findStall(transfer.nodeId, transfer.progressAt ?? context.now, context, verifyMs);
+    if (stall !== null) return stall;
+  }
+  return null;
+}
+
+/** Returns the tasks of the volumes, and the reason why a move could not start them on its target. */
+function checkTasks(
+  volumes: readonly TransferredVolume[],
+  { kind, nodeId }: Transfer,
+  { view, now, users }: TransferContext,
+): { readonly tasks: readonly Task[]; readonly problem: string | null } {
+  const groups = volumes.map((volume) => findGroup(volume, users, view));
+  const tasks = [...new Map(groups.flatMap((group) => group.tasks).map(keyById)).values()];
+  if (kind !== "move") return { tasks, problem: null };
+  const linked = groups.flatMap((group) => group.volumes).find(({ transfer }) => !transfer);
+  const problem =
+    linked === undefined
+      ? targetProblem({ volumes, tasks }, nodeId, view, now)
+      : `a task has begun to use volume ${linked.name} together with it`;
+  return { tasks, problem };
+}
+
+function newDowntime(
+  volumes: readonly TransferredVolume[],
+  { view, now }: TransferContext,
+): Downtime {
+  const tasks = volumes.flatMap((volume) =>
+    isReleased(volume, view) ? [] : tasksOnVolume(volume, view),
+  );
+  const graceMs = tasks.reduce((longest, task) => Math.max(longest, stopGraceMs(task)), 0);
+  return { startedAt: now, limitStartsAt: after(now, graceMs), hasStoppedTasks: tasks.length > 0 };
 }
 
 /**
@@ -142,10 +204,29 @@ function isReleased(volume: TransferredVolume, view: View): boolean {
   return node === undefined || node.state === "down" || tasksOnVolume(volume, view).length === 0;
 }
 
-function enterPhase(volumes: readonly TransferredVolume[], phase: Transfer["phase"]): ActionGroup {
+function enterPhase(
+  volumes: readonly TransferredVolume[],
+  phase: Transfer["phase"],
+  now: InstantMs,
+  downtime?: Downtime,
+): ActionGroup {
+  return update(volumes, {
+    phase,
+    isPhaseDone: false,
+    progressAt: now,
+    ...(downtime && { downtime }),
+  });
+}
+
+function update(volumes: readonly TransferredVolume[], changes: Partial<Transfer>): ActionGroup {
   return volumes.map((volume) =>
-    updateRow("volumes", volume, { transfer: { ...volume.transfer, phase, isPhaseDone: false } }),
+    updateRow("volumes", volume, { transfer: { ...volume.transfer, ...changes } }),
   );
+}
+
+function latest(times: readonly (InstantMs | undefined)[]): InstantMs | null {
+  const known = times.filter((time) => time !== undefined);
+  return known.length === 0 ? null : (Math.max(...known) as InstantMs);
 }
 
 function keyById(task: Task): [string, Task] {
