@@ -61,6 +61,19 @@ groups:
         annotations:
           summary: "The update of {{ $labels.service_name }} is paused after a failure"
           description: Roll it back, or correct the spec and update the service again.
+      - alert: VolumeStandbyStale
+        expr: shoal_volume_standby_age_seconds > 3 * shoal_volume_standby_interval_seconds and on (instance) swarm_manager_leader == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby copy of volume {{ $labels.volume_name }} is {{ $value | humanizeDuration }} old"
+          description: "For the reason, run shoal volume inspect {{ $labels.volume_name }}"
+      - alert: VolumeMoveStuck
+        expr: (shoal_volume_transfer_stalled_seconds > 600 or shoal_volume_transfer_failures >= 3) and on (instance) swarm_manager_leader == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The move or restore of volume {{ $labels.volume_name }} makes no progress, or fails repeatedly"
+          description: "For the reason, run shoal volume inspect {{ $labels.volume_name }}"
       - alert: VolumeBackupOverdue
         expr: shoal_volume_backup_overdue == 1 and on (instance) swarm_manager_leader == 1
         labels: { severity: critical }

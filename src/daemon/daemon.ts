@@ -45,6 +45,7 @@ import { createPluginBackend } from "./backend/plugins.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
+import { createVolumeEvents } from "./backend/volume-events.ts";
 import { type Config, version } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
@@ -208,6 +209,7 @@ async function openNode(
   openedSwarm = swarm;
   nodeEngine.plugins.onChange(worker.refreshDescription);
   swarm.onManager(createSwarmEvents(engine.events).follow);
+  swarm.onManager(createVolumeEvents(engine.events, log).follow);
   swarm.onManager((manager) => metrics?.follow(manager));
   const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });

@@ -14,6 +14,7 @@ import type { RaftStatus } from "../raft/types.ts";
 import type { Change, TableName, View } from "../store/types.ts";
 import { backupFamilies } from "./backups.ts";
 import { type Family, family, gauge, histograms, writeLabels } from "./text.ts";
+import { volumeFamilies } from "./volumes.ts";
 
 export interface ManagerMetrics {
   readonly view: View;
@@ -81,6 +82,7 @@ export function* managerFamilies(
     ...(yield* serviceFamilies(view, metrics.now)),
     yield* networkFamily(view),
     ...backupFamilies(view, metrics.now),
+    ...volumeFamilies(view, metrics.now),
     histograms(
       "swarm_dispatcher_scheduling_delay_seconds",
       "Time from a task's creation until it is running.",

@@ -27,6 +27,8 @@ export interface ManagedVolumeJson extends NodeReferenceJson {
   readonly Services: readonly string[];
   readonly Transfer: (NodeReferenceJson & { readonly ID: string; readonly Phase: string }) | null;
   readonly Failures: readonly { readonly TransferID: string; readonly Reason: string }[];
+  /** Absent in the response of an earlier release. */
+  readonly Pauses?: readonly { readonly Cause: string; readonly Seconds: number }[];
   readonly Standby: (NodeReferenceJson & { readonly TakenAt: string }) | null;
   readonly Backup: VolumeBackupJson | null;
 }

@@ -45,6 +45,11 @@ export function writeManagedVolume(described: ManagedVolumeView): object {
       Reason: reason,
       At: formatTime(at),
     })),
+    Pauses: (volume.pauses ?? []).map(({ cause, endedAt, durationMs }) => ({
+      Cause: cause,
+      EndedAt: formatTime(endedAt),
+      Seconds: durationMs / 1_000,
+    })),
     Backup: writeVolumeBackup(volume),
     Standby:
       standby?.complete == null

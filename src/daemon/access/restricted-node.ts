@@ -1,9 +1,11 @@
 /** Restricts a user's view of the objects that belong to this node instead of the swarm. */
+
 import type { Backend } from "../../backend/backend.ts";
 import type { SystemBackend } from "../../backend/system.ts";
 import type { VolumeBackend } from "../../backend/volumes.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { checkNewVolume, checkVolumeRemoval } from "../../manager/access/check.ts";
+import { redactVolumeEvent } from "../../manager/access/redact.ts";
 import { ownsLabels, restrictView } from "../../manager/access/visibility.ts";
 import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";
@@ -102,9 +104,8 @@ function restrictSystem(system: SystemBackend, user: UserSpec, view: () => View)
     if (event.type === "container") {
       return isLimitedEvent(event) && isOwnContainer(user, view(), event.attributes);
     }
-    if (event.scope !== "swarm" || !(isLimitedEvent(event) || hasRole(user, "operator"))) {
-      return false;
-    }
+    const isForViewers = isLimitedEvent(event) || event.type === "volume";
+    if (event.scope !== "swarm" || !(isForViewers || hasRole(user, "operator"))) return false;
     return event.type === "node" || ownsLabels(user, event.ownerLabels ?? {});
   };
   return {
@@ -131,7 +132,7 @@ function restrictSystem(system: SystemBackend, user: UserSpec, view: () => View)
     },
     async *events(query) {
       for await (const event of system.events(query)) {
-        if (isVisible(event)) yield event;
+        if (isVisible(event)) yield redactVolumeEvent(event);
       }
     },
   };

@@ -1,6 +1,7 @@
 /** Checks that canaries, managed volumes and task sockets respect a user's rights and quota. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { lookUp } from "../../manager/control/lookup.ts";
+import { failTransfer, newTransfer } from "../../manager/volumes/transfers.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { aMount } from "../../model/testing/rows.ts";
@@ -156,6 +157,24 @@ test.each(["volumes", "volumes/shop_a", "services/shop_a/explain"])(
     }
   },
 );
+
+test("users see the operations on their own volumes, and only admins see the errors", async () => {
+  const names = [...fixture.store.view().table("volumes").all()].map(({ name }) => name);
+  expect(names.length).toBeGreaterThan(1);
+  for (const name of names) {
+    const transfer = newTransfer({ id: "t", kind: "move", nodeId: "w1", copyId: "incoming" }, []);
+    fixture.proposer.commit([updateRow("volumes", find("volumes", name), { transfer })]);
+    const failed = { ...find("volumes", name), transfer };
+    fixture.proposer.commit(failTransfer([failed], marker, fixture.clock.now()));
+  }
+  const read = async (user: string) => {
+    const { text } = await fixture.call(user, "GET", "/events?since=0&until=1");
+    const lines = text.split("\n").filter((line) => line.includes("move_fail"));
+    return lines.map((line) => [JSON.parse(line).Actor.ID, line.includes(marker)]);
+  };
+  expect(await read("admin")).toEqual(names.map((name) => [name, true]));
+  expect(await read("viewer")).toEqual([["shop_a", false]]);
+});
 
 test("a backup secret that the user cannot see is not reported as missing", async () => {
   await backUpVolume("RESTIC_REPOSITORY=/a\nRESTIC_PASSWORD=b");

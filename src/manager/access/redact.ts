@@ -1,5 +1,6 @@
 /** Removes the names of other stacks' objects from the messages that a user receives. */
 import { readBackupPolicy } from "../../model/backup-policy.ts";
+import type { EngineEvent } from "../../model/event.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
 import type { UserSpec } from "../../model/user.ts";
@@ -75,6 +76,12 @@ export function hideVolumeErrors(
     .filter((error) => error !== "")
     .sort((a, b) => b.length - a.length)
     .reduce((rest, error) => rest.replaceAll(error, hiddenVolumeError), text);
+}
+
+/** The error of a transfer or a backup can name paths and repositories. */
+export function redactVolumeEvent(event: EngineEvent): EngineEvent {
+  if (event.type !== "volume" || event.attributes["error"] === undefined) return event;
+  return { ...event, attributes: { ...event.attributes, error: hiddenVolumeError } };
 }
 
 /** Returns the volume and its notice for a user. `view` must contain all rows. */

@@ -32,6 +32,7 @@ import { createStore } from "../../../store/store.ts";
 import type { Store } from "../../../store/types.ts";
 import { type ClusterBackendOptions, createClusterBackend } from "../../backend/cluster.ts";
 import { createSwarmEvents } from "../../backend/swarm-events.ts";
+import { createVolumeEvents } from "../../backend/volume-events.ts";
 import { AccessControl } from "../access-backend.ts";
 
 /** The text in every value that a viewer must not read, and that the audit log must not contain. */
@@ -156,7 +157,7 @@ function createBackend(
   const linearize = async () => void (await proposer.propose([]));
   const raft = { propose: proposer.propose, linearize, status: () => raftStatus };
   const raftStatus = { progress: [], membership: { voters: [] } };
-  const manager = { store, raft } as unknown as Manager;
+  const manager = { store, raft, dispatcher: () => null } as unknown as Manager;
   const swarm = {
     manager: () => manager,
     managerOrNull: () => manager,
@@ -168,6 +169,7 @@ function createBackend(
     publish: (event) => void state.events.push({ ...event, timeNs: 1n }),
   } as EventLog;
   createSwarmEvents(events).follow(manager);
+  createVolumeEvents(events, silentLog).follow(manager);
   const readLogs = (_manager: unknown, id: string, query: Parameters<typeof fake.tasks.logs>[1]) =>
     fake.tasks.logs(id, query);
   const options: ClusterBackendOptions = {
