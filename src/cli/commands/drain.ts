@@ -21,22 +21,30 @@ const terminalStates = new Set([
 ]);
 
 /**
- * Waits until no task is left on the node, and throws after `timeoutMs`. Ctrl-C stops the wait but
- * does not cancel the drain.
+ * Waits until no task is left on the node, and the tasks of its volumes run elsewhere. Throws after
+ * `timeoutMs`. Ctrl-C stops the wait but does not cancel the drain.
  */
 export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: number): Promise<void> {
   const name = escapeLine(node.Description?.Hostname ?? node.ID);
   const deadline = cli.now() + timeoutMs;
   let lastReport: readonly string[] = [];
+  const seenVolumeIds = new Set<string>();
   for (;;) {
     const remaining = (await listTasks(cli, { node: { [node.ID]: true } })).filter(
       ({ Status: status }) => !terminalStates.has(status.State),
     );
     // A pinned volume holds the drain up only through its tasks.
-    const volumes = (await listVolumes(cli)).filter(({ NodeID }) => NodeID === node.ID);
+    const allVolumes = await listVolumes(cli);
+    const volumes = allVolumes.filter(({ NodeID }) => NodeID === node.ID);
+    for (const { ID } of volumes) seenVolumeIds.add(ID);
     const leaving = volumes.filter(({ Mode, State }) => Mode === "follow" && State !== "missing");
     const notices = volumes.flatMap(({ Notice }) => (Notice ? `  ${escapeLine(Notice)}` : []));
-    if (remaining.length === 0 && leaving.length === 0) {
+    const isEmpty = remaining.length === 0 && leaving.length === 0;
+    const moved = allVolumes.filter(
+      ({ ID, NodeID }) => seenVolumeIds.has(ID) && NodeID !== node.ID,
+    );
+    const starting = isEmpty ? await describeStarts(cli, moved) : [];
+    if (isEmpty && starting.length === 0) {
       printLine(cli, `${name} is drained`);
       for (const { Name } of volumes)
         printLine(cli, `volume ${escapeLine(Name)} remains on ${name}`);
@@ -44,7 +52,7 @@ export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: numb
     }
     const pending = remaining.length > 0 ? await pendingReasons(cli, remaining) : [];
     const isCovered = (line: string) => notices.some((notice) => line.endsWith(notice.trim()));
-    const reasons = [...notices, ...pending.filter((line) => !isCovered(line))];
+    const reasons = [...notices, ...starting, ...pending.filter((line) => !isCovered(line))];
     const report = [`${formatTaskCount(remaining.length)} left on ${name}`, ...reasons];
     if (report.join() !== lastReport.join()) {
       // While volumes are moving, only the lines that have changed are printed.
@@ -53,6 +61,12 @@ export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: numb
       for (const line of lines) printLine(cli, line);
     }
     lastReport = report;
+    if (cli.now() >= deadline && isEmpty) {
+      throw failure(
+        "unavailable",
+        `node drain: the volumes have left ${name}, but their tasks do not run after ${timeoutMs / 1000} s; the node remains in drain mode`,
+      );
+    }
     if (cli.now() >= deadline && volumes.length > 0) {
       const names = volumes.map(({ Name }) => escapeLine(Name)).join(", ");
       throw failure(
@@ -73,6 +87,35 @@ export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: numb
 /** Formats a task count with its verb, such as "1 task is" or "2 tasks are". */
 export function formatTaskCount(count: number): string {
   return count === 1 ? "1 task is" : `${count} tasks are`;
+}
+
+/** Returns a line for each moved volume that is not ready, and for each of its services that is still starting. */
+async function describeStarts(
+  cli: Cli,
+  volumes: readonly ManagedVolumeJson[],
+): Promise<readonly string[]> {
+  const lines = new Set<string>();
+  for (const { State, Notice, NodeID, Node, Services } of volumes) {
+    if (State === "activating") lines.add(Notice);
+    for (const service of Services) {
+      const tasks = await listTasks(cli, { service: { [service]: true } }).catch(
+        (error: unknown) => {
+          // The service has been removed meanwhile.
+          if (error instanceof DaemonError && error.status === 404) return [];
+          throw error;
+        },
+      );
+      const isStarting = tasks.some(
+        (task) =>
+          (task.NodeID || NodeID) === NodeID &&
+          !terminalStates.has(task.DesiredState) &&
+          !terminalStates.has(task.Status.State) &&
+          task.Status.State !== "running",
+      );
+      if (isStarting) lines.add(`waiting for service ${service} to start on ${Node}`);
+    }
+  }
+  return [...lines].map((line) => `  ${escapeLine(line)}`);
 }
 
 /** Returns the reasons why the replacements for these tasks are still pending. */
