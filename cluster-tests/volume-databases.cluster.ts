@@ -1,11 +1,12 @@
 /**
  * Drains the node of a database under load. `script/test --long` gives PostgreSQL 1 GB of data, and
- * prints the downtime, the duration of the move and the daemons' memory.
+ * prints the downtime, the duration of the move, the daemons' memory and the pauses of standby updates.
  */
 import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import type { ManagedVolumeJson } from "../src/specs/volume-types.ts";
 import { isLong, must, until } from "./lib/command.ts";
 import { pidsOf } from "./lib/kill.ts";
 import { ManagedVolumes, managedMount } from "./lib/managed-volumes.ts";
@@ -25,6 +26,11 @@ services:
     image: postgres:15
     environment: { POSTGRES_PASSWORD_FILE: /etc/group }
     volumes: [data:/var/lib/postgresql/data]
+    healthcheck:
+      test: [CMD, pg_isready, --host=127.0.0.1]
+      interval: 2s
+      start_period: 5m
+      start_interval: 200ms
     stop_signal: SIGINT
     stop_grace_period: 1m
     deploy: { placement: { constraints: [node.role==worker] } }
@@ -40,6 +46,12 @@ const load = `
   stopped=$(cut -d ' ' -f 1 /proc/uptime)
   until PGCONNECT_TIMEOUT=2 psql -c 'select 1' >/dev/null 2>&1; do sleep 0.1; done
   echo "away from $stopped to $(cut -d ' ' -f 1 /proc/uptime)"`;
+
+async function deploy(text: string): Promise<void> {
+  const path = join(swarm.storage, "stack.yml");
+  await writeFile(path, text);
+  await services.docker("stack", "deploy", "-d", "--resolve-image=never", "-c", path, "shop");
+}
 
 /** Drains the node of a volume and activates it again. Returns the volume's new node. */
 async function drainNodeOf(name: string): Promise<string> {
@@ -61,16 +73,7 @@ async function peakMemory(): Promise<string> {
 
 test.skipIf(!hasPostgres)("PostgreSQL keeps every acknowledged row", { timeout }, async () => {
   await loadPostgres(swarm);
-  await writeFile(join(swarm.storage, "stack.yml"), stack);
-  await services.docker(
-    "stack",
-    "deploy",
-    "-d",
-    "--resolve-image=never",
-    "-c",
-    join(swarm.storage, "stack.yml"),
-    "shop",
-  );
+  await deploy(stack);
   await services.settled("shop_db", 1);
   const login = ["-e", "PGHOST=shop_db", "-e", "PGPASSWORD=root:x:0:", "--network", "shop_default"];
   await services.docker("run", "-d", "--name", "client", ...login, "postgres:15", "sleep", "1d");
@@ -99,11 +102,41 @@ test.skipIf(!hasPostgres)("PostgreSQL keeps every acknowledged row", { timeout }
   const sums = "(select sum(abalance) from pgbench_accounts) = sum(delta)";
   expect(await query(`select ${sums} from pgbench_history`)).toBe("t");
   expect(await exec("pg_amcheck --install-missing --heapallindexed postgres")).toBe("");
+  const { Pauses: movePauses } = await volumes.get("shop_data");
+  expect(movePauses?.map(({ Cause }) => Cause)).toEqual(["move"]);
   if (isLong) {
+    process.stdout.write(`the move stopped the task for ${movePauses?.[0]?.Seconds} s\n`);
     const size = await must("du", ["-sm", volumes.dataDirectory(target, "shop_data")]);
     const memory = `peak memory ${memoryBefore} before, ${await peakMemory()} after`;
     process.stdout.write(`${report}\ndrained in ${moveMs} ms; ${memory}; MiB: ${size}\n`);
   }
+
+  // The standby copy of the busy database is complete, and has what was acknowledged before it.
+  const runCount = isLong ? 5 : 1;
+  const [rowsBefore, loadedAt] = [await countRows(), Date.now()];
+  void exec(load).catch(() => {});
+  await deploy(stack.replace("follow }", "follow, shoal.volume.standby: 30s }"));
+  const isTaken = ({ Standby, Pauses = [] }: ManagedVolumeJson) =>
+    Pauses.length > runCount && Date.parse(Standby?.TakenAt ?? "") > loadedAt;
+  const { Pauses: pauses = [], Standby: standby } = await volumes.until(
+    "shop_data",
+    isTaken,
+    timeout,
+  );
+  if (isLong)
+    process.stdout.write(`standby pauses in s: ${pauses.slice(1).map(({ Seconds }) => Seconds)}\n`);
+  expect(await countRows()).toBeGreaterThan(rowsBefore);
+  await swarm.machine("kill", target);
+  await swarm.nodeIs(manager, target, "down");
+  await volumes.shoal("volume", "promote", "shop_data");
+  await services.placedOn("shop_db", [standby?.Node ?? ""]);
+  expect(await until("PostgreSQL to recover", countRows, timeout)).toBeGreaterThanOrEqual(
+    rowsBefore,
+  );
+  expect(await query(`select ${sums} from pgbench_history`)).toBe("t");
+  expect(await exec("pg_amcheck --heapallindexed postgres")).toBe("");
+  await swarm.machine("start", target);
+  await swarm.allReady(manager);
   await services.remove("shop_db");
 });
 

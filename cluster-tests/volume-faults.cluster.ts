@@ -1,37 +1,57 @@
 /**
- * Kills the source, the target or the leader, or fills a disk, in each phase of a move. Afterward,
- * exactly one copy is writable, and it has every acknowledged write. `script/test --long` runs all
- * combinations.
+ * Breaks a node, a daemon, a copy program, a disk or the link in each phase of a move and of a
+ * standby update. Afterward, the service runs again without an operator, exactly one copy is writable,
+ * and it has every acknowledged write. `script/test --long` runs all combinations.
  */
 import { existsSync } from "node:fs";
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { isLong, must, run, until } from "./lib/command.ts";
+import { kill, pidsOf } from "./lib/kill.ts";
 import { ManagedVolumes, managedMount } from "./lib/managed-volumes.ts";
+import { buildPassGate, PassGate } from "./lib/pass-gate.ts";
 import { Services } from "./lib/services.ts";
 import { Swarm } from "./lib/swarm.ts";
 
-const phases = ["copying", "stopping", "last-pass", "activating"] as const;
-const faults = ["source dies", "target dies", "leader dies", "target is full", "source is full"];
-const shortForm = ["last-pass/target dies", "stopping/leader dies", "last-pass/target is full"];
-type Phase = (typeof phases)[number];
+const programFaults = ["source program is killed", "target program is killed"];
+const linkFaults = ["link is cut", "source daemon restarts", "target daemon restarts"];
+const nodeFaults = [
+  "source dies",
+  "target dies",
+  "leader dies",
+  "target is full",
+  "source is full",
+];
+const moveFaults = {
+  copying: [...nodeFaults, ...linkFaults, ...programFaults],
+  stopping: [...nodeFaults, ...linkFaults],
+  "last-pass": [...nodeFaults, ...linkFaults, ...programFaults],
+  activating: [...nodeFaults, ...linkFaults, "operator cancels"],
+};
+const standbyFaults = {
+  live: [...linkFaults, ...programFaults],
+  paused: [...linkFaults, ...programFaults],
+};
+const shortForm = [
+  ...["last-pass/target dies", "stopping/leader dies", "last-pass/target is full"],
+  ...["last-pass/link is cut", "activating/operator cancels", "paused/source program is killed"],
+];
+type Phase = keyof typeof moveFaults;
+type Roles = Awaited<ReturnType<typeof findRoles>>;
+
+/** The downtime limit, in seconds. A silent link is noticed before it, and a blocked activation is not. */
+const limitOf = (phase: Phase) => (phase === "activating" ? 15 : 40);
 
 const swarm = new Swarm("vflt", 3, 0);
 const volumes = new ManagedVolumes(swarm);
 const shared = join(swarm.storage, "shared");
-/** Each pass sorts a listing on the target, so a wrapper of sort can hold a move in its phase. */
-const gates = { pass: join(shared, "hold-pass"), stop: join(shared, "hold-stop") };
-const passReached = join(shared, "pass-reached");
-const originalPath = process.env["PATH"];
+const stopGate = join(shared, "hold-stop");
 let caseCount = 0;
 
 beforeAll(async () => {
   await mkdir(shared, { recursive: true });
-  const sort = await must("sh", ["-c", "command -v sort"]);
-  const wait = `while [ -e ${gates.pass} ]; do : > ${passReached}; sleep 0.05; done`;
-  await writeFile(join(shared, "sort"), `#!/bin/sh\n${wait}\nexec ${sort} "$@"\n`, { mode: 0o755 });
-  process.env["PATH"] = `${shared}:${originalPath}`;
+  await buildPassGate(swarm.storage);
   await swarm.make();
   await swarm.loadBusybox();
   // A machine sees only the mounts that exist when it starts.
@@ -43,7 +63,6 @@ beforeAll(async () => {
 }, 180_000);
 
 afterAll(async () => {
-  process.env["PATH"] = originalPath;
   for (const machine of swarm.machines) await run("umount", ["--lazy", volumes.directory(machine)]);
   await swarm.destroy();
 }, 180_000);
@@ -67,71 +86,83 @@ async function findRoles() {
   return { leader, source, target };
 }
 
-async function holdMoveIn(phase: Phase, name: string, target: string): Promise<void> {
-  const reachPass = () => until("a pass to begin", async () => existsSync(passReached) || null);
-  await rm(passReached, { force: true });
-  await writeFile(phase === "copying" ? gates.pass : gates.stop, "");
+/** Starts a writer on the source, and a gate in its volume. */
+async function startWriter(roles: Roles, fault: string, ...labels: readonly string[]) {
+  const name = `data${++caseCount}`;
+  volumes.manager = fault === "leader dies" ? roles.source : roles.leader;
+  const services = new Services(swarm, volumes.manager);
+  await swarm.docker(roles.source, "volume", "create", "--label", "shoal.volume=follow", name);
+  await volumes.until(name, ({ State }) => State === "ready");
+  const gate = await PassGate.open(swarm.storage, volumes.dataDirectory(roles.source, name));
+  const flags = [
+    ...["--mount", `type=bind,source=${shared},target=/shared`],
+    ...managedMount(name, "shoal.volume=follow", ...labels),
+    ...["--stop-grace-period", "60s", "--restart-delay", "100ms"],
+    ...["--constraint", `node.hostname!=${roles.leader}`],
+  ];
+  await services.create(name, flags, "sh", "-c", writerScript(name));
+  await services.placedOn(name, [roles.source]);
+  return { name, services, gate };
+}
+
+async function holdMoveIn(
+  phase: Phase,
+  name: string,
+  target: string,
+  gate: PassGate,
+): Promise<void> {
+  const stateIs = (state: string) => async () => (await volumes.get(name)).State === state;
+  if (phase === "stopping") await writeFile(stopGate, "");
+  const isHeld = gate.holdWhen(stateIs(phase === "copying" ? phase : "last-pass"));
   await volumes.shoal("volume", "move", "--detach", name, target);
-  if (phase === "copying") return void (await reachPass());
-  await volumes.until(name, ({ State }) => State === "stopping");
-  if (phase === "stopping") return;
-  await writeFile(gates.pass, "");
-  await rm(gates.stop);
-  await reachPass();
-  if (phase === "last-pass") return;
+  if (phase === "stopping") return void (await volumes.until(name, ({ State }) => State === phase));
+  await isHeld;
+  if (phase !== "activating") return;
   // The new copy cannot take the name of a volume that a container is using.
   const blocker = ["--name", `${name}-blocker`, "-v", `${name}:/data`, "busybox", "sleep", "1d"];
   await swarm.docker(target, "run", "-d", ...blocker);
-  await rm(gates.pass);
+  await gate.close();
   await volumes.until(name, ({ State }) => State === "activating");
+}
+
+/** Causes a fault, and returns the function that repairs it. */
+async function inject(fault: string, roles: Roles, name: string): Promise<() => Promise<unknown>> {
+  const victim = roles[fault.split(" ")[0] as keyof Roles];
+  if (fault === "link is cut") {
+    await swarm.machine("fault", "--between", `${roles.source},${roles.target}`, "partition");
+    return () => swarm.machine("heal");
+  }
+  if (fault.endsWith("dies")) {
+    await swarm.machine("kill", victim);
+    await swarm.nodeIs(volumes.manager, victim, "down");
+    return () => swarm.machine("start", victim);
+  }
+  if (fault.endsWith("full")) {
+    const filler = join(volumes.directory(victim), ".filler");
+    expect((await run("dd", ["if=/dev/zero", `of=${filler}`])).err).toContain("No space");
+    return () => rm(filler);
+  }
+  if (fault === "operator cancels") {
+    const advice = `more than 15s, or with "shoal volume cancel ${name}"`;
+    await until(
+      "the advice",
+      async () => (await volumes.shoal("service", "explain", name)).includes(advice) || null,
+    );
+    await volumes.shoal("volume", "cancel", name);
+    return async () => {};
+  }
+  const pids = await pidsOf(swarm.storage, victim, fault.endsWith("restarts") ? "shoald" : "copy");
+  expect(pids).toHaveLength(1);
+  kill(pids);
+  return () => swarm.answers(victim);
 }
 
 async function readLines(path: string): Promise<readonly string[]> {
   return (await readFile(path, "utf8")).split("\n").slice(0, -1);
 }
 
-const cases = phases
-  .flatMap((phase) => faults.map((fault) => ({ phase, fault })))
-  .filter(({ phase, fault }) => isLong || shortForm.includes(`${phase}/${fault}`));
-
-test.for(cases)("$fault in the phase $phase", { timeout: 180_000 }, async ({ phase, fault }) => {
-  const name = `data${++caseCount}`;
-  const roles = await findRoles();
-  const { leader, source, target } = roles;
-  const victim = roles[fault.split(" ")[0] as keyof typeof roles];
-  volumes.manager = victim === leader ? source : leader;
-  const services = new Services(swarm, volumes.manager);
-  await swarm.docker(source, "volume", "create", "--label", "shoal.volume=follow", name);
-  await volumes.until(name, ({ State }) => State === "ready");
-  const flags = [
-    ...["--mount", `type=bind,source=${shared},target=/shared`, ...managedMount(name)],
-    ...["--stop-grace-period", "60s", "--restart-delay", "100ms"],
-  ];
-  await services.create(name, flags, "sh", "-c", writerScript(name));
-  await services.placedOn(name, [source]);
-
-  await holdMoveIn(phase, name, target);
-  const filler = join(volumes.directory(victim), ".filler");
-  if (fault.endsWith("dies")) await swarm.machine("kill", victim);
-  else expect((await run("dd", ["if=/dev/zero", `of=${filler}`])).err).toContain("No space");
-  if (fault.endsWith("dies")) await swarm.nodeIs(volumes.manager, victim, "down");
-  await Promise.all(Object.values(gates).map((gate) => rm(gate, { force: true })));
-  if (phase === "activating" && fault !== "target dies") {
-    await swarm.docker(target, "rm", "-f", `${name}-blocker`);
-  }
-  const ended = await volumes.until(name, ({ Transfer }) => Transfer === null);
-  // After the switch there is no way back. Before it, a move survives only these faults.
-  const isHarmless = fault === "leader dies" || fault === "source is full";
-  const holder = phase === "activating" || isHarmless ? target : source;
-  expect(ended.Node, ended.Notice).toBe(holder);
-  if (holder === source) {
-    const reason = fault.endsWith("full") ? /no space left/i : /is down|connect/;
-    expect(await volumes.shoal("service", "explain", name)).toMatch(reason);
-  }
-  if (fault.endsWith("dies")) await swarm.machine("start", victim);
-  else await rm(filler);
-
-  await services.placedOn(name, [holder], 60_000);
+/** Waits until the writer acknowledges a new row, and checks that the node has all of them. */
+async function checkRows(name: string, holder: string): Promise<void> {
   const countBefore = (await readLines(join(shared, name))).length;
   const acknowledged = await until("new rows", async () => {
     const rows = await readLines(join(shared, name));
@@ -141,9 +172,112 @@ test.for(cases)("$fault in the phase $phase", { timeout: 180_000 }, async ({ pha
   // A task on an old copy would have acknowledged a row number twice.
   expect(new Set(acknowledged).size).toBe(acknowledged.length);
   expect(stored).toEqual(expect.arrayContaining([...acknowledged]));
-  await until("the other copy to be gone", async () => {
-    const other = holder === source ? target : source;
-    return existsSync(volumes.dataDirectory(other, name)) ? null : true;
-  });
-  await services.remove(name);
-});
+}
+
+function listCases<P extends string>(faults: Record<P, readonly string[]>) {
+  return (Object.keys(faults) as P[])
+    .flatMap((phase) => faults[phase].map((fault) => ({ phase, fault })))
+    .filter(({ phase, fault }) => isLong || shortForm.includes(`${phase}/${fault}`));
+}
+
+/** Returns the pattern of the reason for which the move fails, or null if it must succeed. */
+function expectFailure(phase: Phase, fault: string): RegExp | null {
+  if (fault === "leader dies" || fault === "source is full") return null;
+  if (phase === "activating") {
+    if (fault === "source dies" || fault === "target is full") return null;
+    return /is down|is disconnected|was canceled|was not activated: container/;
+  }
+  if (fault === "target is full") return /no space left/i;
+  // The live passes begin again after an interruption.
+  if (phase === "copying" && /restarts|source program/.test(fault)) return null;
+  return /is down|connect|has not responded for 20s|it was killed/;
+}
+
+test.for(listCases(moveFaults))(
+  "$fault in the phase $phase",
+  { timeout: 180_000 },
+  async ({ phase, fault }) => {
+    const roles = await findRoles();
+    const { source, target } = roles;
+    const limit = `shoal.volume.max-downtime=${limitOf(phase)}s`;
+    const { name, services, gate } = await startWriter(roles, fault, limit);
+    await holdMoveIn(phase, name, target, gate);
+    const repair = await inject(fault, roles, name);
+    await Promise.all([gate.close(), rm(stopGate, { force: true })]);
+    const reason = expectFailure(phase, fault);
+    const unblock = () => swarm.docker(target, "rm", "-f", `${name}-blocker`);
+    if (phase === "activating" && reason === null) await unblock();
+
+    const ended = await volumes.until(
+      name,
+      ({ Transfer, State }) => Transfer === null && State !== "activating",
+      120_000,
+    );
+    // A daemon may be back before the leader has missed it.
+    const mayEitherHappen = fault.endsWith("restarts") && phase !== "activating";
+    if (!mayEitherHappen) expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
+    if (ended.Node === source)
+      expect(await volumes.shoal("service", "explain", name)).toMatch(reason ?? /connect/);
+    for (const { Seconds } of ended.Pauses ?? []) expect(Seconds).toBeLessThan(limitOf(phase) + 10);
+    const needsRepair = fault === "source dies" ? ended.Node === source : fault.endsWith("full");
+    if (needsRepair) await repair();
+    await services.placedOn(name, [ended.Node], 60_000);
+    await checkRows(name, ended.Node);
+    if (!needsRepair) await repair();
+
+    if (phase === "activating" && reason !== null) {
+      await unblock();
+      await swarm.docker(target, "volume", "rm", name);
+    }
+    const other = ended.Node === source ? target : source;
+    await until(
+      "the other copy to be gone",
+      async () => !existsSync(volumes.dataDirectory(other, name)) || null,
+    );
+    await services.remove(name);
+  },
+);
+
+test.for(listCases(standbyFaults))(
+  "$fault while a standby update is $phase",
+  { timeout: 180_000 },
+  async ({ phase, fault }) => {
+    const roles = await findRoles();
+    const { source, target } = roles;
+    const { name, services, gate } = await startWriter(roles, fault, "shoal.volume.standby=5s");
+    const [task] = await services.settled(name, 1);
+    const isPaused = async () =>
+      (await services.containers(source)).some(({ State }) => State === "paused");
+    await gate.holdWhen(async () => (await isPaused()) === (phase === "paused"));
+    const repair = await inject(fault, roles, name);
+    // A cut link must end the pause even if the pass hangs too.
+    if (phase === "live") await gate.close();
+    await until("the task to be resumed", async () => !(await isPaused()) || null, 35_000);
+    await gate.close();
+    await checkRows(name, source);
+    if (!fault.endsWith("restarts")) {
+      await volumes.until(name, ({ Notice }) =>
+        /was not updated: .*(connect|responded|killed)/.test(Notice),
+      );
+    }
+    await repair();
+
+    const acknowledged = await readLines(join(shared, name));
+    const repairedAt = Date.now();
+    const updated = await volumes.until(
+      name,
+      ({ Standby }) => Date.parse(Standby?.TakenAt ?? "") > repairedAt,
+      90_000,
+    );
+    expect(updated.Pauses?.at(-1)?.Cause).toBe("standby");
+    // Earlier cases have left copies too, so the directories are selected by their records.
+    const records = `grep -lw ${name} ${volumes.directory(target)}/.copies/*/volume.json`;
+    const copies = `for record in $(${records}); do cat $(dirname $record)/_data/rows; done`;
+    expect((await must("sh", ["-c", copies])).split("\n")).toEqual(
+      expect.arrayContaining([...acknowledged]),
+    );
+    expect((await services.settled(name, 1))[0]?.ID).toBe(task?.ID);
+    await services.remove(name);
+    await volumes.shoal("volume", "forget", name);
+  },
+);

@@ -1,10 +1,10 @@
 /** Finds and kills the processes of one machine: its daemon and its native core. */
 import { readdir, readFile } from "node:fs/promises";
 
-export type Program = "shoald" | "core";
+export type Program = "shoald" | "core" | "copy";
 
 /**
- * Returns the host PIDs of a machine's daemon or core. `storage` is the provisioner's directory.
+ * Returns the host PIDs of a machine's daemon, core or copy programs. `storage` is the provisioner's directory.
  */
 export async function pidsOf(
   storage: string,
@@ -18,7 +18,9 @@ export async function pidsOf(
     const comm = (await textOf(name, "comm")).trim();
     const isDaemon = comm === "node" && line.includes("bin/shoald") && line.includes(folder);
     const isCore = comm === "shoal-core" && line.includes(" serve ") && (await isOf(name, machine));
-    if (program === "shoald" ? isDaemon : isCore) found.push(Number(name));
+    const isCopy =
+      comm === "shoal-core" && / volume (send|receive) /.test(line) && line.includes(folder);
+    if ({ shoald: isDaemon, core: isCore, copy: isCopy }[program]) found.push(Number(name));
   }
   return found;
 }

@@ -28,8 +28,8 @@ const assemble = `
 programs=$(echo ${programDirectory}/{postgres,initdb,psql,pgbench,pg_isready,pg_amcheck} /usr/sbin/chroot)
 libraries=$(ldd $programs | grep -o '/lib[^ :]*\\.so[^ :]*' | sort -u)
 mkdir -p bin etc tmp var/lib/postgresql/data var/run/postgresql
-cp -L --parents $programs $libraries /bin/busybox /usr/lib/postgresql/15/lib/{plpgsql,dict_snowball,amcheck}.so .
-cp -rL --parents /usr/share/postgresql/15/{*.*,extension,timezonesets,tsearch_data} /usr/share/zoneinfo/UTC .
+/bin/cp -L --parents $programs $libraries /bin/busybox /usr/lib/postgresql/15/lib/{plpgsql,dict_snowball,amcheck}.so .
+/bin/cp -rL --parents /usr/share/postgresql/15/{*.*,extension,timezonesets,tsearch_data} /usr/share/zoneinfo/UTC .
 for applet in $(/bin/busybox --list); do [ -e bin/$applet ] || ln -s busybox bin/$applet; done
 printf 'root:x:0:0::/:/bin/sh\\npostgres:x:999:999::/:/bin/sh\\n' >etc/passwd
 printf 'root:x:0:\\npostgres:x:999:\\n' >etc/group
