@@ -58,6 +58,8 @@ export interface Backend {
   readonly dashboard: DashboardBackend;
   readonly users: UserBackend;
   readonly quotas: QuotaBackend;
+  /** Returns the IDs of this node's images that services use and could not pull again. */
+  listRetainedImages(): Promise<ReadonlySet<string>>;
   readonly registryLogins: RegistryLoginBackend;
   readonly audit: AuditBackend;
   readonly access: AccessBackend<Backend>;

@@ -43,12 +43,16 @@ export interface ImageBackend {
       /** Whether to also remove untagged parent images. */
       readonly prune: boolean;
       readonly platform?: string | null;
+      /** The IDs of parent images that must not be removed. */
+      readonly retained?: ReadonlySet<string>;
     },
   ): Promise<readonly RemovedImage[]>;
   /** Removes the images that match the filter and are not used by a container or another image. */
   prune(options: {
     readonly danglingOnly: boolean;
     readonly fits: (image: Image) => boolean;
+    /** The IDs of images that must not be removed or untagged. */
+    readonly retained?: ReadonlySet<string>;
   }): Promise<{ readonly removed: readonly RemovedImage[]; readonly reclaimedBytes: number }>;
   /** Returns the usage of each image, keyed by image ID. */
   usage(): Promise<ReadonlyMap<string, ImageUsage>>;

@@ -44,8 +44,6 @@ export interface StackBackend {
   history(name: string): Promise<readonly RevisionJson[]>;
   /** Returns the file of the last deployment, or an export if there is none or `isExport` is true. */
   file(name: string, isExport: boolean): Promise<StackFileJson>;
-  /** Returns the digests of the images that revisions use. It is empty unless this node is a manager. */
-  listImageDigests(): Promise<ReadonlySet<string>>;
   planService(reference: string, spec: ServiceSpec, options: PlanOptions): Promise<PlanJson>;
   serviceHistory(reference: string): Promise<readonly RevisionJson[]>;
   /** Restores a revision of a service, and returns warnings. The service keeps its scale. */

@@ -56,6 +56,7 @@ import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
+import { serveUsedImages } from "./retained-images.ts";
 
 export interface Daemon {
   stop(): Promise<void>;
@@ -201,6 +202,7 @@ async function openNode(
     volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     registryLogins: (body, { nodeId }) => serveRegistryLogins(swarm, body, nodeId),
+    usedImages: (body) => serveUsedImages(swarm, body),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
     volumes: (body) => worker.handleVolumeRequest(body as VolumeRequest),
     beforeLeave: () => networks.leaveCluster(),
@@ -280,6 +282,7 @@ async function createBackend(
   const backend: Backend = {
     dashboard,
     registry: sources.registry,
+    listRetainedImages: sources.listRetained,
     plugins: createPluginBackend({
       managed: nodeEngine.plugins.managed,
       store: nodeEngine.plugins.store,

@@ -16,6 +16,7 @@ import type { AgentOptions } from "../membership/agent-contract.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { fetchRegistryLogins } from "./access/registry-logins.ts";
 import { createRegistryBackend } from "./backend/registry.ts";
+import { listRetainedImages } from "./retained-images.ts";
 
 export interface ImageSources {
   readonly registry: RegistryBackend;
@@ -24,6 +25,8 @@ export interface ImageSources {
   readonly blobs: PeerBlobs;
   /** Searches all managers for an image name. Can be called only on a manager. */
   readonly findImage: FindImage;
+  /** Returns the IDs of the images that a prune must keep. */
+  listRetained(): Promise<ReadonlySet<string>>;
   /** Lets tasks look up image names over the agent's session. */
   withImageLookup(options: AgentOptions): AgentOptions;
 }
@@ -58,6 +61,12 @@ export function imageSources(
       peers: (digest, signal) => findPeers(peers, digest, signal),
       named: (name, signal) => names.find(name, platform, signal),
     }),
+    listRetained: () =>
+      listRetainedImages({
+        ...common,
+        swarm,
+        findOnManagers: (name, signal) => names.find(name, platform, signal),
+      }),
     withImageLookup: (options) => ({
       ...options,
       connect: async (...target) => names.wrapChannel(await options.connect(...target)),

@@ -27,6 +27,7 @@ export function createClusterHandlers(options: {
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
+  readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
   readonly volumes: ClusterHandlers["volumes"];
 }): Omit<ClusterHandlers, "access"> {
@@ -83,6 +84,7 @@ export function createClusterHandlers(options: {
     volumeCopy: options.volumeCopy,
     networkCheck: options.networkCheck,
     registryLogins: options.registryLogins,
+    usedImages: options.usedImages,
     snapshots: options.snapshots,
     volumes: options.volumes,
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {

@@ -82,6 +82,7 @@ function open(dataRoot: string): SwarmNode {
     volumeCopy: () => {},
     networkCheck: async () => ({}),
     registryLogins: async () => ({ logins: [] }),
+    usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],
     volumes: async () => ({}),
     engine: () => {},

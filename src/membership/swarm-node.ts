@@ -57,6 +57,7 @@ export interface SwarmNodeOptions
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
+  readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
   readonly volumes: ClusterHandlers["volumes"];
   /**
@@ -144,6 +145,7 @@ class DefaultSwarmNode implements SwarmNode {
         volumeCopy: options.volumeCopy,
         networkCheck: options.networkCheck,
         registryLogins: options.registryLogins,
+        usedImages: options.usedImages,
         snapshots: options.snapshots,
         volumes: options.volumes,
       }),

@@ -370,6 +370,11 @@ export const clusterPaths = {
    * a LoginsReply. Earlier releases return 404.
    */
   registryLogins: "/shoal/v1/registry-logins",
+  /**
+   * POST a UsedImagesRequest (see used-images.ts) to a manager, with any node's certificate. Returns
+   * a UsedImagesReply. Earlier releases return 404.
+   */
+  usedImages: "/shoal/v1/used-images",
 } as const;
 /** Asks a node to test its connectivity to other nodes. */
 export interface NetworkCheckRequest {

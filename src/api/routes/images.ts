@@ -1,7 +1,7 @@
 /** Routes for this node's images. */
 
 import type { FastifyReply, FastifyRequest } from "fastify";
-import type { RemovedImage } from "../../backend/images.ts";
+import type { ImageBackend, RemovedImage } from "../../backend/images.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
@@ -82,12 +82,8 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.post("/images/prune", { action: "prune", resource: "image" }, async (request, reply) => {
     const options = pruneOptions(context, getQuery(request).get("filters"));
-    // An image that is pinned by its ID is in no registry, so a rollback could not pull it again.
-    const retained = await backend.stacks.listImageDigests();
-    const { removed, reclaimedBytes } = await backend.images.prune({
-      ...options,
-      fits: (image) => options.fits(image) && !retained.has(image.id),
-    });
+    const retained = await backend.listRetainedImages();
+    const { removed, reclaimedBytes } = await backend.images.prune({ ...options, retained });
     return sendJson(reply, {
       ImagesDeleted: removed.length === 0 ? null : removed.map(writeRemoved),
       SpaceReclaimed: reclaimedBytes,
@@ -127,13 +123,23 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.delete("/images/*", { action: "delete", resource: "image" }, async (request, reply) => {
     const query = getQuery(request);
-    const removed = await backend.images.remove(pathParameter(request, "*"), {
+    const reference = pathParameter(request, "*");
+    const platform = getPlatform(query);
+    const prune = !query.flag("noprune");
+    const mayRemoveParents = prune && (await hasUntaggedParent(backend.images, reference));
+    const removed = await backend.images.remove(reference, {
       force: query.flag("force"),
-      prune: !query.flag("noprune"),
-      platform: getPlatform(query),
+      prune,
+      platform,
+      ...(mayRemoveParents && { retained: await backend.listRetainedImages() }),
     });
     return sendJson(reply, removed.map(writeRemoved));
   });
+}
+
+async function hasUntaggedParent(images: ImageBackend, reference: string): Promise<boolean> {
+  const { parentId } = await images.get(reference);
+  return parentId !== undefined && (await images.get(parentId)).tags.length === 0;
 }
 
 /** Streams the archive for `docker save`. */

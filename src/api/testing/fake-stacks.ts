@@ -13,7 +13,6 @@ export const fakeStacks: StackBackend = {
   rollBack: notFound,
   history: notFound,
   file: notFound,
-  listImageDigests: async () => new Set(),
   planService: notFound,
   serviceHistory: notFound,
   rollBackService: notFound,

@@ -193,7 +193,7 @@ export function createClusterBackend(
     nodes,
     services,
     placement,
-    stacks: createStackBackend({ store, clock, random, localNetworks, networks }, swarm),
+    stacks: createStackBackend({ store, clock, random, localNetworks, networks }),
     managedVolumes: {
       ...createManagedVolumeBackend({ clock, random, change, read }),
       ...createVolumeDataBackend({ swarm, store, random }),

@@ -2,8 +2,6 @@
 import { formatTime } from "../../api/convert/time.ts";
 import type { StackBackend } from "../../backend/stacks.ts";
 import { failure } from "../../lib/errors.ts";
-import { eachInSteps, type Steps } from "../../lib/steps.ts";
-import { runInSlices } from "../../lib/time-slices.ts";
 import { restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { decideStep, listSteps } from "../../manager/stacks/deployment-steps.ts";
@@ -20,21 +18,15 @@ import {
   listStackRevisions,
   planStackRollback,
 } from "../../manager/stacks/stack-revisions.ts";
-import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { RevisionOutcome, ServiceRevision, StackRevision } from "../../model/revision.ts";
-import type { ServiceSpec } from "../../model/service.ts";
 import { withScale } from "../../model/spec-comparison.ts";
 import type { RevisionJson } from "../../model/stack-plan.ts";
 import { notFoundError, ownsStack } from "../../model/user.ts";
-import { readPinned } from "../../store/pinned-reads.ts";
 import type { View } from "../../store/types.ts";
 import { exportStack } from "../stack-export.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
 
-export function createStackBackend(
-  options: StackDeployerOptions,
-  swarm: Pick<SwarmNode, "managerOrNull">,
-): StackBackend {
+export function createStackBackend(options: StackDeployerOptions): StackBackend {
   const { store } = options;
   const user = store.restrictedUser;
   const deployer = new StackDeployer(options);
@@ -100,13 +92,6 @@ export function createStackBackend(
         };
       });
     },
-    async listImageDigests() {
-      // The local store suffices, so that pruning also works without a quorum.
-      const local = swarm.managerOrNull()?.store;
-      return local === undefined
-        ? new Set()
-        : await runInSlices(readPinned(local, listImageDigests));
-    },
     planService: (reference, spec, planOptions) =>
       deployer.plan(
         null,
@@ -144,17 +129,6 @@ export function createStackBackend(
       return warnings;
     },
   };
-}
-
-function* listImageDigests(view: View): Steps<ReadonlySet<string>> {
-  const digests = new Set<string>();
-  const add = ({ task }: ServiceSpec) => digests.add(task.container.image.split("@").at(-1) ?? "");
-  yield* eachInSteps(view.table("serviceRevisions").all(), ({ spec }) => add(spec));
-  for (const { services } of view.table("stackRevisions").all()) {
-    for (const spec of services ?? []) add(spec);
-    yield;
-  }
-  return digests;
 }
 
 function requireServices(view: View, stack: string): void {

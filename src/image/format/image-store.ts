@@ -120,11 +120,15 @@ export interface RemovalOptions {
   readonly prune: boolean;
   /** If set, an image for another platform is treated as not found. */
   readonly platform?: string | null;
+  /** The IDs of parent images that must not be removed. */
+  readonly retained?: ReadonlySet<string>;
 }
 export interface PruneOptions {
   /** Removes only untagged images. */
   readonly danglingOnly: boolean;
   readonly fits: (image: Image) => boolean;
+  /** The IDs of images that must not be removed or untagged. */
+  readonly retained?: ReadonlySet<string>;
 }
 export type RemovedImage = { readonly untagged: string } | { readonly deleted: string };
 

@@ -25,6 +25,8 @@ export interface RemovalRequest {
   readonly force: boolean;
   /** Also removes untagged parent images. */
   readonly prune: boolean;
+  /** The IDs of parent images that must not be removed. */
+  readonly retained?: ReadonlySet<string>;
 }
 /** One step of a removal. Steps are applied in order. */
 export type RemovalStep =
@@ -34,7 +36,7 @@ export type RemovalStep =
 /** Returns the steps of a removal. Throws ShoalError("conflict") with Docker's wording. */
 export function planRemoval(
   images: ImageRelations,
-  { id, name, reference, force, prune }: RemovalRequest,
+  { id, name, reference, force, prune, retained }: RemovalRequest,
 ): readonly RemovalStep[] {
   const names = images.names(id);
   if (name === null) {
@@ -64,7 +66,7 @@ export function planRemoval(
   let child = id;
   for (;;) {
     const parent = prune ? images.parent(child) : null;
-    if (parent === null) return steps;
+    if (parent === null || retained?.has(parent)) return steps;
     const hasOtherChildren = images.children(parent).some((entry) => entry !== child);
     const isUnused =
       !hasOtherChildren && images.names(parent).length + images.uses(parent).length === 0;

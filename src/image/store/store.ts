@@ -499,7 +499,7 @@ class DiskImageStore implements ImageStore {
     });
   }
 
-  async prune({ danglingOnly, fits }: PruneOptions) {
+  async prune({ danglingOnly, fits, retained = new Set() }: PruneOptions) {
     if (this.#pruning) throw failure("conflict", "a prune operation is already running");
     this.#pruning = true;
     try {
@@ -507,12 +507,12 @@ class DiskImageStore implements ImageStore {
       const removed: RemovedImage[] = [];
       for (const image of this.#catalog.list()) {
         const { id, tags } = image;
-        if ((danglingOnly && tags.length > 0) || !fits(image)) continue;
+        if ((danglingOnly && tags.length > 0) || !fits(image) || retained.has(id)) continue;
         for (const name of prunedReferences(this.#catalog.relations, id)) {
           // Removing the previous name may have removed this one too.
           if (this.#catalog.find(name)?.id !== id) continue;
           try {
-            removed.push(...(await this.remove(name, { force: false, prune: true })));
+            removed.push(...(await this.remove(name, { force: false, prune: true, retained })));
           } catch (error) {
             if (!(error instanceof ShoalError && error.code === "conflict")) throw error;
           }

@@ -33,6 +33,7 @@ import {
   type ToAgent,
   type ToManager,
 } from "../../wire/session.ts";
+import type { UsedImagesReply, UsedImagesRequest } from "../../wire/used-images.ts";
 import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
 import { raftSocketOptions } from "../raft-transport/raft-transport.ts";
 import { identityFromSubject, rootDigest } from "./certificates.ts";
@@ -188,6 +189,25 @@ export async function requestRegistryLogins(
     // A swarm has no logins while one of its managers runs an earlier release.
     if (error instanceof ShoalError && error.code === "not-found") return { logins: [] };
     throw error;
+  }
+}
+
+/**
+ * Asks the manager at `address` which images the swarm uses. Every failure is "unavailable", so that
+ * the caller tries the next manager, which may run a later release.
+ */
+export async function requestUsedImages(
+  address: string,
+  identity: TlsIdentity,
+  request: UsedImagesRequest,
+): Promise<UsedImagesReply> {
+  const { host, port } = splitAddress(address);
+  const path = clusterPaths.usedImages;
+  const options = { ...clientOptions(identity, "manager"), host, port, path, method: "POST" };
+  try {
+    return (await requestJson(options, request, `asking ${address}`)) as UsedImagesReply;
+  } catch (error) {
+    throw failure("unavailable", errorMessage(error), error);
   }
 }
 

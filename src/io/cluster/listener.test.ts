@@ -94,6 +94,7 @@ beforeAll(async () => {
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
+      usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
       volumes: async () => ({}),
       engine: () => {},

@@ -47,6 +47,8 @@ export interface ClusterHandlers {
   attachments(body: unknown, peer: Identity): Promise<unknown>;
   /** Returns the registry logins for an image that the peer has to pull. */
   registryLogins(body: unknown, peer: Identity): Promise<unknown>;
+  /** Returns which of the peer's images the swarm's services use. */
+  usedImages(body: unknown): Promise<unknown>;
   /** Tests this node's connectivity to other nodes on behalf of a manager. */
   networkCheck(body: unknown): Promise<unknown>;
   /** Lists the snapshots in a backup repository on behalf of a manager. */
@@ -97,6 +99,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.renew]: "node",
   [clusterPaths.attachments]: "node",
   [clusterPaths.registryLogins]: "node",
+  [clusterPaths.usedImages]: "node",
   [clusterPaths.networkCheck]: "manager",
   [clusterPaths.snapshots]: "manager",
   [clusterPaths.volumes]: "manager",
@@ -326,6 +329,9 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.registryLogins && peer !== null) {
       return reply(response, 200, await handlers.registryLogins(await readBody(request), peer));
+    }
+    if (path === clusterPaths.usedImages) {
+      return reply(response, 200, await handlers.usedImages(await readBody(request)));
     }
     if (path === clusterPaths.networkCheck) {
       return reply(response, 200, await handlers.networkCheck(await readBody(request)));

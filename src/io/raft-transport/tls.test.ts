@@ -188,6 +188,7 @@ async function open(
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
+      usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
       volumes: async () => ({}),
       engine: () => {},

@@ -99,6 +99,7 @@ export class LoopbackNodes {
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
+      usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],
       volumes: async () => ({}),
       engine: () => {},

@@ -104,6 +104,7 @@ async function listen(store: PeerStore): Promise<string> {
     volumeCopy: () => {},
     networkCheck: async () => ({}),
     registryLogins: async () => ({ logins: [] }),
+    usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],
     volumes: async () => ({}),
     engine: () => {},

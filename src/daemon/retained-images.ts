@@ -1,0 +1,114 @@
+/** Finds the images that a prune must keep, because the swarm uses them and cannot get them again. */
+import type { ImageStore } from "../image/format/image-store.ts";
+import { isImageId, isOnlyPulled, listLocalKeys, matchKeys } from "../image/format/retention.ts";
+import { requestUsedImages } from "../io/cluster/client.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
+import type { Log } from "../lib/log.ts";
+import { eachInSteps, type Steps } from "../lib/steps.ts";
+import { runInSlices } from "../lib/time-slices.ts";
+import { listUsedImages } from "../manager/control/used-images.ts";
+import type { SwarmNode } from "../membership/swarm-node.ts";
+import { readPinned } from "../store/pinned-reads.ts";
+import type { Store } from "../store/types.ts";
+import type { NamedImage } from "../wire/session.ts";
+import { imageKeysMax, type UsedImagesReply } from "../wire/used-images.ts";
+
+/** The time in which a worker looks for the managers' copies. It keeps the images that remain. */
+const lookupsMsMax = 20_000;
+
+export interface RetentionOptions {
+  readonly images: Pick<ImageStore, "list">;
+  readonly swarm: () => Pick<SwarmNode, "managerOrNull" | "askManagers">;
+  readonly findOnManagers: (reference: string, signal: AbortSignal) => Promise<NamedImage | null>;
+  readonly log: Log;
+}
+
+/**
+ * Returns image IDs. A manager reads its own store, so that pruning works without a quorum. A worker
+ * asks a manager, and does not keep an image that it can fetch from one.
+ */
+export async function listRetainedImages(options: RetentionOptions): Promise<ReadonlySet<string>> {
+  const swarm = options.swarm();
+  const images = await options.images.list();
+  const ids = new Map<string, string>();
+  await runInSlices(
+    eachInSteps(images, (image) => {
+      for (const key of listLocalKeys(image)) ids.set(key, image.id);
+    }),
+  );
+  const store = swarm.managerOrNull()?.store;
+  // The store of a newly promoted manager is empty until the leader has sent the log.
+  if (store !== undefined && store.view().table("clusters").size > 0) {
+    const { uses } = await findUses(store, new Set(ids.keys()));
+    return new Set(uses.flatMap(({ key }) => ids.get(key) ?? []));
+  }
+  try {
+    return await listOnlyCopies(options, ids, await askForUses(swarm, [...ids.keys()]));
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    options.log.warn(
+      { error: errorMessage(error) },
+      "no manager reported which images the services use; keeping the images that were not pulled from a registry",
+    );
+    return new Set(images.filter((image) => !isOnlyPulled(image)).map(({ id }) => id));
+  }
+}
+
+/** Handles a worker's request on a manager. */
+export async function serveUsedImages(
+  swarm: Pick<SwarmNode, "manager">,
+  body: unknown,
+): Promise<UsedImagesReply> {
+  const { keys } = (body ?? {}) as { readonly keys?: unknown };
+  if (!Array.isArray(keys) || keys.length > imageKeysMax || keys.some((k) => typeof k !== "string"))
+    throw failure("invalid", `a request for used images needs at most ${imageKeysMax} keys`);
+  const { raft, store } = swarm.manager();
+  await raft.linearize();
+  return await findUses(store, new Set(keys));
+}
+
+function findUses(store: Store, keys: ReadonlySet<string>): Promise<UsedImagesReply> {
+  return runInSlices(
+    readPinned(store, function* (view): Steps<UsedImagesReply> {
+      const uses: UsedImagesReply["uses"][number][] = [];
+      yield* eachInSteps(yield* listUsedImages(view), (reference) => {
+        for (const key of matchKeys(reference, keys)) uses.push({ key, reference });
+      });
+      return { uses };
+    }),
+  );
+}
+
+/** Returns no uses outside a swarm. */
+async function askForUses(
+  swarm: Pick<SwarmNode, "askManagers">,
+  allKeys: readonly string[],
+): Promise<UsedImagesReply["uses"]> {
+  const replies: UsedImagesReply["uses"][] = [];
+  for (let start = 0; start < allKeys.length; start += imageKeysMax) {
+    const keys = allKeys.slice(start, start + imageKeysMax);
+    const reply = await swarm.askManagers((address, identity) =>
+      requestUsedImages(address, identity, { keys }),
+    );
+    replies.push(reply?.uses ?? []);
+  }
+  return replies.flat();
+}
+
+async function listOnlyCopies(
+  { findOnManagers }: RetentionOptions,
+  ids: ReadonlyMap<string, string>,
+  uses: UsedImagesReply["uses"],
+): Promise<ReadonlySet<string>> {
+  const deadline = AbortSignal.timeout(lookupsMsMax);
+  const retained = new Set<string>();
+  for (const { key, reference } of uses) {
+    const id = ids.get(key);
+    if (id === undefined || retained.has(id)) continue;
+    // A task does not fetch an image that its spec names by ID alone.
+    const canFetch = !isImageId(reference) && !deadline.aborted;
+    const copy = canFetch ? await findOnManagers(reference, deadline).catch(() => null) : null;
+    if (copy?.id !== id) retained.add(id);
+  }
+  return retained;
+}
