@@ -5,6 +5,8 @@ import { dirname, join, resolve } from "node:path";
 import { findProgramPaths } from "../daemon/program-paths.ts";
 import { failure } from "../lib/errors.ts";
 
+const buildTimeoutMs = 1_800_000;
+
 /**
  * Returns `explicitPath` if it is set. Otherwise builds a package from this checkout in `cache`,
  * unless the cached package is newer than the sources. Throws if Shoal is not running from a
@@ -40,10 +42,12 @@ export function packageFile(
     env: { ...process.env, SHOAL_CORE: core },
     stdio: ["ignore", "pipe", "pipe"],
     encoding: "utf8",
+    timeout: buildTimeoutMs,
+    killSignal: "SIGKILL",
   });
   const file = findNewestDeb(directory);
   if (build.status !== 0 || file === null) {
-    const output = `${build.stderr ?? ""}${build.stdout ?? ""}`.trim();
+    const output = `${build.stderr ?? ""}${build.stdout ?? ""}`.trim() || build.error?.message;
     throw failure("internal", `building Shoal's package with ${script}: ${output}`);
   }
   return file;

@@ -77,6 +77,7 @@ function runCredentialHelper(
     env,
     encoding: "utf8",
     timeout: helperTimeoutMs,
+    killSignal: "SIGKILL",
     stdio: ["pipe", "pipe", "inherit"],
   });
   const helperError = (problem: string) =>

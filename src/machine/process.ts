@@ -1,6 +1,11 @@
 /** Runs child processes and waits for them to exit. */
-import { type ChildProcess, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
+import { execute } from "../io/programs/execute.ts";
 import { failure } from "../lib/errors.ts";
+
+/** The time limit of a command. The longest ones install Debian packages or build a disk image. */
+const commandTimeoutMs = 1_800_000;
+const outputBytesMax: number = 64 * 1024 * 1024;
 
 export interface ProcessResult {
   /**
@@ -12,15 +17,13 @@ export interface ProcessResult {
   readonly stderr: string;
 }
 
-/** Runs `argv` to completion with `input` as its stdin. Throws only if it cannot be started. */
-export function run(argv: readonly string[], input: string = ""): Promise<ProcessResult> {
+/** Runs `argv` with `input` as its stdin. Throws only if it cannot be started or exceeds a limit. */
+export async function run(argv: readonly string[], input: string = ""): Promise<ProcessResult> {
   const [program = "", ...rest] = argv;
-  const child = spawn(program, rest, { stdio: ["pipe", "pipe", "pipe"] });
-  const output = [collect(child.stdout), collect(child.stderr)] as const;
-  // Ignore EPIPE from a process that does not read its input. Its exit code reports any failure.
-  child.stdin.on("error", () => child.stdin.destroy());
-  child.stdin.end(input);
-  return exitCode(child).then((code) => ({ code, stdout: output[0](), stderr: output[1]() }));
+  const options = { input, timeoutMs: commandTimeoutMs, outputBytesMax, usesTerminal: true };
+  const { exitCode: code, problem, stdout, stderr } = await execute(program, rest, options);
+  if (code === null) throw failure("internal", `running ${program}: ${problem}`);
+  return { code, stdout, stderr };
 }
 
 /**
@@ -71,9 +74,3 @@ const signalNumbers: Readonly<Record<string, number>> = {
   SIGPIPE: 13,
   SIGTERM: 15,
 };
-
-function collect(stream: NodeJS.ReadableStream): () => string {
-  const chunks: Buffer[] = [];
-  stream.on("data", (chunk: Buffer) => chunks.push(chunk));
-  return () => Buffer.concat(chunks).toString("utf8");
-}

@@ -1,18 +1,20 @@
 /** Fetches Git repositories for build contexts and ADD sources, using the node's `git` binary. */
 
-import { execFile } from "node:child_process";
 import { lstat, mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import { resolveWithin } from "../../io/files/link-free-path.ts";
 import { removeRecursively } from "../../io/files/remove-tree.ts";
+import { execute } from "../../io/programs/execute.ts";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import type { Downloader } from "../registry-client/http/download.ts";
 
-const run = promisify(execFile);
 /** Maximum size of the output read from `git`, in bytes. */
 const outputBytesMax: number = 1024 * 1024;
+/** The time limit of each `git` command. */
+const gitTimeoutMs = 3_600_000;
+/** How long an HTTP server may send nothing, in seconds. */
+const stallSecondsMax = 180;
 
 interface GitAddress {
   readonly repository: string;
@@ -58,23 +60,23 @@ export async function fetchRepository(
     HOME: destination,
     GIT_ALLOW_PROTOCOL: "https:http:git",
     GIT_CONFIG_NOSYSTEM: "1",
+    GIT_HTTP_LOW_SPEED_LIMIT: "1",
+    GIT_HTTP_LOW_SPEED_TIME: String(stallSecondsMax),
     GIT_TERMINAL_PROMPT: "0",
   };
   const git = async (...args: readonly string[]) => {
-    await run("git", ["-C", destination, ...args], { env, signal, maxBuffer: outputBytesMax });
+    const options = { env, signal, timeoutMs: gitTimeoutMs, outputBytesMax };
+    const { outcome, problem } = await execute("git", ["-C", destination, ...args], options);
+    if (problem === null) return;
+    signal.throwIfAborted();
+    const reason = outcome === "missing" ? "git is not installed on this node" : problem;
+    throw failure("invalid", `fetching ${maskCredentials(address)}: ${reason}`);
   };
   await mkdir(destination, { mode: 0o755 });
-  try {
-    await git("init", "--quiet", "--template=");
-    await git("fetch", "--quiet", "--depth", "1", "--", repository, reference);
-    await git("checkout", "--quiet", "FETCH_HEAD");
-    await git("submodule", "--quiet", "update", "--init", "--recursive", "--depth", "1");
-  } catch (error) {
-    if (signal.aborted) throw error;
-    const { code, stderr } = error as { readonly code?: unknown; readonly stderr?: string };
-    const reason = code === "ENOENT" ? "git is not installed on this node" : stderr?.trim();
-    throw failure("invalid", `fetching ${maskCredentials(address)}: ${reason}`, error);
-  }
+  await git("init", "--quiet", "--template=");
+  await git("fetch", "--quiet", "--depth", "1", "--", repository, reference);
+  await git("checkout", "--quiet", "FETCH_HEAD");
+  await git("submodule", "--quiet", "update", "--init", "--recursive", "--depth", "1");
   if (!keepsHistory) await removeRecursively(join(destination, ".git"));
   const subdirectory = await resolveWithin(destination, directory);
   if (subdirectory !== null && (await lstat(subdirectory)).isDirectory()) return subdirectory;

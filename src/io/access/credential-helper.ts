@@ -1,8 +1,9 @@
 /** Runs a Docker credential helper on this node. */
-import { execFile } from "node:child_process";
+
 import { failure } from "../../lib/errors.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { readCredentials } from "../../model/registry-auth.ts";
+import { execute, type ProgramResult } from "../programs/execute.ts";
 
 const helperTimeoutMs = 30_000;
 const outputBytesMax: number = 64 * 1024;
@@ -16,27 +17,26 @@ export async function runCredentialHelper(
   signal: AbortSignal,
 ): Promise<RegistryCredentials> {
   const name = `docker-credential-${program}`;
-  const output = await new Promise<string>((resolve, reject) => {
-    const limits = { timeout: helperTimeoutMs, maxBuffer: outputBytesMax };
-    const options = { ...limits, killSignal: "SIGKILL", signal } as const;
-    const child = execFile(name, ["get"], options, (error, stdout, stderr) => {
-      if (error === null) return resolve(stdout);
-      // Helpers print their errors on standard output. JSON there could contain the secret.
-      const [line = ""] = (stderr.trim() || stdout.replace(/\{.*/s, "").trim()).split("\n");
-      const reason =
-        error.code === "ENOENT"
-          ? "is not installed in the daemon's PATH on this node"
-          : error.killed
-            ? `did not finish within ${helperTimeoutMs / 1000} s`
-            : `failed: ${line.slice(0, 200) || `exit status ${error.code}`}`;
-      reject(failure("invalid", `${name} ${reason}`));
-    });
-    // A helper can exit without reading its input.
-    child.stdin?.on("error", () => {}).end(host === "docker.io" ? hubAddress : host);
+  const input = host === "docker.io" ? hubAddress : host;
+  const result = await execute(name, ["get"], {
+    input,
+    timeoutMs: helperTimeoutMs,
+    outputBytesMax,
+    signal,
   });
-  const credentials = parseOutput(output, host);
+  if (result.problem !== null) throw failure("invalid", `${name} ${describeFailure(result)}`);
+  const credentials = parseOutput(result.stdout, host);
   if (credentials !== null) return credentials;
   throw failure("invalid", `${name} did not print JSON with Username and Secret`);
+}
+
+function describeFailure({ outcome, problem, stdout, stderr }: ProgramResult): string {
+  if (outcome === "missing") return "is not installed in the daemon's PATH on this node";
+  if (outcome === "timed-out") return `did not finish within ${helperTimeoutMs / 1000} s`;
+  if (outcome !== "exited") return `failed: ${problem}`;
+  // Helpers print their errors on standard output. JSON there could contain the secret.
+  const [line = ""] = (stderr.trim() || stdout.replace(/\{.*/s, "").trim()).split("\n");
+  return `failed: ${line.slice(0, 200) || problem}`;
 }
 
 function parseOutput(output: string, serverAddress: string): RegistryCredentials | null {

@@ -1,9 +1,10 @@
 /** Checks which AppArmor profiles the host has loaded, and loads the default profile. */
-import { execFile } from "node:child_process";
+
 import { existsSync, readFileSync } from "node:fs";
-import { errorMessage, failure } from "../../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { defaultAppArmorProfile, unconfinedProfile } from "../../model/apparmor.ts";
+import { execute } from "../programs/execute.ts";
 import { defaultProfileText } from "./default-profile.ts";
 
 const parserTimeoutMs = 60_000;
@@ -92,22 +93,17 @@ export class AppArmor {
     return this.#loadedProfiles()?.includes(defaultAppArmorProfile) ? null : problem;
   }
 
-  #runParser(profile: string): Promise<string | null> {
+  async #runParser(profile: string): Promise<string | null> {
     const env = { PATH: `${process.env["PATH"] ?? "/usr/bin"}:/usr/sbin:/sbin` };
-    const options = { env, timeout: parserTimeoutMs };
-    return new Promise((resolve) => {
-      const args = ["--add", "--skip-cache"];
-      const parser = execFile(this.#paths.parser, args, options, (error, _, stderr) => {
-        if (error === null) return resolve(null);
-        resolve(
-          error.code === "ENOENT"
-            ? "apparmor_parser is not installed. Install the apparmor package."
-            : `apparmor_parser failed: ${stderr.trim() || errorMessage(error)}`,
-        );
-      });
-      // If the parser exits early, the callback reports the error.
-      parser.stdin?.on("error", () => {}).end(profile);
-    });
+    const options = { env, input: profile, timeoutMs: parserTimeoutMs };
+    const { outcome, problem } = await execute(
+      this.#paths.parser,
+      ["--add", "--skip-cache"],
+      options,
+    );
+    if (outcome === "missing")
+      return "apparmor_parser is not installed. Install the apparmor package.";
+    return problem === null ? null : `apparmor_parser failed: ${problem}`;
   }
 
   /**

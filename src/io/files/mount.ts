@@ -1,11 +1,10 @@
 /** Mounts and unmounts file systems on the host with the standard `mount` and `umount` programs. */
-import { execFile } from "node:child_process";
+
 import { readFile, realpath } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { promisify } from "node:util";
 import { failure } from "../../lib/errors.ts";
+import { execute } from "../programs/execute.ts";
 
-const execFileAsync = promisify(execFile);
 /** The timeout for a mount, which can hang if a file server is unreachable. */
 const mountTimeoutMs = 30_000;
 /** The timeout for flushing a file system to disk. */
@@ -133,20 +132,7 @@ export async function runProgram(
   timeoutMs: number,
   directory = "/",
 ): Promise<string> {
-  try {
-    const { stdout } = await execFileAsync(program, [...args], {
-      timeout: timeoutMs,
-      cwd: directory,
-    });
-    return stdout;
-  } catch (error) {
-    const { stderr, code, killed } = error as { stderr?: string; code?: unknown; killed?: boolean };
-    const reason =
-      code === "ENOENT"
-        ? "it is not installed (packages mount and coreutils)"
-        : killed === true
-          ? `timed out after ${timeoutMs} ms`
-          : (stderr ?? "").trim() || String(error);
-    throw failure("invalid", `${program}: ${reason.replace(`${program}: `, "")}`, error);
-  }
+  const { problem, stdout } = await execute(program, args, { timeoutMs, directory });
+  if (problem === null) return stdout;
+  throw failure("invalid", `${program}: ${problem.replace(`${program}: `, "")}`);
 }

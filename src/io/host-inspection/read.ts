@@ -1,6 +1,7 @@
 /** Reads files and runs tools that may be missing on a host. */
-import { execFile } from "node:child_process";
+
 import { readdirSync, readFileSync } from "node:fs";
+import { execute, toolEnvironment } from "../programs/execute.ts";
 
 const toolTimeoutMs = 10_000;
 const toolOutputBytesMax = 64 * 1024 * 1024;
@@ -29,11 +30,11 @@ export function readTable(path: string): readonly (readonly string[])[] {
 }
 
 /** Returns the tool's output, or null if it is not installed or fails. */
-export function toolOutput(tool: string, ...args: string[]): Promise<string | null> {
-  const PATH = `${process.env["PATH"] ?? "/usr/bin:/bin"}:/usr/sbin:/sbin`;
-  const env = { ...process.env, PATH, LC_ALL: "C" };
-  return new Promise((resolve) => {
-    const options = { env, timeout: toolTimeoutMs, maxBuffer: toolOutputBytesMax };
-    execFile(tool, args, options, (error, output) => resolve(error ? null : output));
+export async function toolOutput(tool: string, ...args: string[]): Promise<string | null> {
+  const { problem, stdout } = await execute(tool, args, {
+    env: toolEnvironment(),
+    timeoutMs: toolTimeoutMs,
+    outputBytesMax: toolOutputBytesMax,
   });
+  return problem === null ? stdout : null;
 }

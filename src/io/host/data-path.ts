@@ -1,7 +1,8 @@
 /** Inspects the host's data path, which carries VXLAN packets to the other nodes. */
-import { execFile } from "node:child_process";
+
 import { isIPv4 } from "node:net";
 import { networkInterfaces } from "node:os";
+import { execute } from "../programs/execute.ts";
 import { findSourceAddress } from "./info.ts";
 
 const ipTimeoutMs = 2_000;
@@ -51,11 +52,9 @@ export async function inspectDataPath(
  * detected.
  */
 async function readAddresses(): Promise<ReadonlyMap<string, number>> {
-  const text = await new Promise<string>((resolve) => {
-    const args = ["-j", "-4", "address", "show"];
-    execFile("ip", args, { timeout: ipTimeoutMs }, (error, out) => resolve(error ? "" : out));
-  });
-  if (text === "") {
+  const args = ["-j", "-4", "address", "show"];
+  const { problem, stdout: text } = await execute("ip", args, { timeoutMs: ipTimeoutMs });
+  if (problem !== null || text === "") {
     const entries = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
     return new Map(entries.map(({ address }) => [address, defaultMtu]));
   }

@@ -3,15 +3,14 @@
  * processes.
  */
 
-import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { access, readdir, readFile, realpath } from "node:fs/promises";
 import { hostname } from "node:os";
-import { promisify } from "node:util";
 import { parseResolvConf } from "../../engine/containers/etc-files.ts";
 import type { HostFacts } from "../../engine/containers/records.ts";
 import { failure } from "../../lib/errors.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
+import { execute } from "../programs/execute.ts";
 import { createBindSource, type EnginePaths, resolveBindSource } from "./bind-sources.ts";
 import { deviceFiles } from "./device-files.ts";
 import { devicesAt } from "./devices.ts";
@@ -29,8 +28,6 @@ const openFilesUnlimited = 1_048_576;
 
 /** The directory in which the kernel has a subdirectory for each CPU. */
 const cpuDirectory = "/sys/devices/system/cpu";
-
-const execFileAsync = promisify(execFile);
 
 type StaticFacts = Omit<HostFacts, "appArmorProfile">;
 
@@ -81,18 +78,11 @@ export const hostFacts: StaticFacts = {
   realPath: (path) => realpath(path),
   mountInfo: () => readFile("/proc/self/mountinfo", "utf8"),
   async ps(args) {
-    try {
-      const { stdout } = await execFileAsync("ps", [...args], {
-        timeout: psTimeoutMs,
-        maxBuffer: psBytesMax,
-      });
-      return stdout;
-    } catch (error) {
-      const { stderr = "", code } = error as { stderr?: string; code?: unknown };
-      const [reason = ""] = stderr.trim().split("\n");
-      const detail = code === "ENOENT" ? "it is not installed (package procps)" : reason;
-      throw failure("invalid", `ps: ${detail || `exit status ${String(code)}`}`, error);
-    }
+    const options = { timeoutMs: psTimeoutMs, outputBytesMax: psBytesMax };
+    const { outcome, problem, stdout } = await execute("ps", args, options);
+    if (problem === null) return stdout;
+    const hint = outcome === "missing" ? " (package procps)" : "";
+    throw failure("invalid", `ps: ${problem.split("\n")[0]}${hint}`);
   },
 };
 

@@ -1,6 +1,5 @@
 /** Reads information about the host from the kernel, for `docker info` and for task placement. */
 
-import { execFile } from "node:child_process";
 import { createSocket } from "node:dgram";
 import { readFileSync } from "node:fs";
 import { readFile, statfs } from "node:fs/promises";
@@ -8,6 +7,7 @@ import { availableParallelism, machine, networkInterfaces, release, totalmem } f
 import type { CgroupSupport } from "../../model/cgroup-support.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
 import { checkStorage, type StorageCheck } from "../native/storage-check.ts";
+import { execute } from "../programs/execute.ts";
 
 /** The timeout for `ip`. */
 const ipTimeoutMs = 2_000;
@@ -158,10 +158,9 @@ function currentLinks(): Links {
  * if `ip` fails.
  */
 async function readLinks(): Links {
-  const output = await new Promise<string>((resolve) => {
-    const args = ["-j", "-d", "link", "show"];
-    execFile("ip", args, { timeout: ipTimeoutMs }, (error, text) => resolve(error ? "" : text));
-  });
+  const args = ["-j", "-d", "link", "show"];
+  const { problem, stdout } = await execute("ip", args, { timeoutMs: ipTimeoutMs });
+  const output = problem === null ? stdout : "";
   const links = (output === "" ? [] : JSON.parse(output)) as readonly {
     readonly ifname?: string;
     readonly group?: string;

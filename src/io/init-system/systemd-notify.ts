@@ -1,6 +1,9 @@
 /** Readiness notification for a systemd unit with Type=notify. */
-import { execFile } from "node:child_process";
-import { promisify } from "node:util";
+
+import { failure } from "../../lib/errors.ts";
+import { execute } from "../programs/execute.ts";
+
+const notifyTimeoutMs = 30_000;
 
 /**
  * Returns a function that reports readiness, or does nothing if systemd expects no notification. NOTIFY_SOCKET is removed
@@ -16,6 +19,10 @@ export function takeReadyNotifier(environment: NodeJS.ProcessEnv): () => Promise
       NOTIFY_SOCKET: socket,
       PATH: `${environment["PATH"] ?? ""}:/usr/bin:/bin`.replace(/^:/, ""),
     };
-    await promisify(execFile)("systemd-notify", ["--ready"], { env });
+    const { problem } = await execute("systemd-notify", ["--ready"], {
+      env,
+      timeoutMs: notifyTimeoutMs,
+    });
+    if (problem !== null) throw failure("internal", `running systemd-notify: ${problem}`);
   };
 }

@@ -2,7 +2,7 @@
  * Keeps `shoal-core serve` running. The core is detached so that it outlives the daemon, and it is
  * restarted when it exits.
  */
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import {
   closeSync,
   fstatSync,
@@ -14,10 +14,10 @@ import {
 } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { dirname, join } from "node:path";
-import { promisify } from "node:util";
 import type { NativeCore } from "../../engine/native-core.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { execute } from "../programs/execute.ts";
 import { connectNative } from "./client.ts";
 
 /**
@@ -33,6 +33,7 @@ const backoffResetMs = 1_000;
  * minute.
  */
 const startTimeoutMs = 120_000;
+const holdLookupsTimeoutMs = 30_000;
 /**
  * How long to keep waiting after the new core exits. It may have exited because a core from the
  * previous daemon is still starting.
@@ -181,7 +182,10 @@ class ProcessSupervisor implements CoreSupervisor {
     try {
       const { containers } = await native.call("list", {});
       const paths = containers.filter(({ pid }) => pid > 0).map(({ pid }) => `/proc/${pid}/ns/net`);
-      if (paths.length > 0) await promisify(execFile)(binary, ["hold-lookups", ...paths]);
+      if (paths.length === 0) return;
+      const args = ["hold-lookups", ...paths];
+      const { problem } = await execute(binary, args, { timeoutMs: holdLookupsTimeoutMs });
+      if (problem !== null) throw failure("internal", `${binary} hold-lookups: ${problem}`);
     } catch (error) {
       log.warn({ error: errorMessage(error) }, "name lookups may fail until the new core runs");
     }

@@ -1,7 +1,5 @@
 /** Asks the container core whether the data root's file system can hold the root file systems of containers. */
-import { execFile } from "node:child_process";
-import { promisify } from "node:util";
-import { errorMessage } from "../../lib/errors.ts";
+import { execute } from "../programs/execute.ts";
 
 const checkTimeoutMs = 30_000;
 
@@ -13,12 +11,13 @@ export interface StorageCheck {
 }
 
 export async function checkStorage(coreBinary: string, dataRoot: string): Promise<StorageCheck> {
+  const args = ["check-storage", dataRoot];
+  const { problem, stdout } = await execute(coreBinary, args, { timeoutMs: checkTimeoutMs });
   try {
-    const { stdout } = await promisify(execFile)(coreBinary, ["check-storage", dataRoot], {
-      timeout: checkTimeoutMs,
-    });
-    return JSON.parse(stdout) as StorageCheck;
+    if (problem === null) return JSON.parse(stdout) as StorageCheck;
   } catch (error) {
-    return { supportsDType: null, overlayProblem: errorMessage(error).trim() };
+    if (!(error instanceof SyntaxError)) throw error;
   }
+  const reason = problem ?? "its output is not JSON";
+  return { supportsDType: null, overlayProblem: `${coreBinary} check-storage: ${reason}` };
 }

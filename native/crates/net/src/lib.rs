@@ -26,6 +26,7 @@ mod port_run;
 pub mod ports;
 pub mod ports_ipv6;
 pub mod probe;
+pub mod program;
 pub mod reservation;
 pub mod resolver;
 pub mod route;

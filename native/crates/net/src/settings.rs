@@ -1,15 +1,18 @@
 //! Sets sysctls under /proc/sys/net in the calling thread's network namespace.
 
+use crate::program::output_within;
 use shoal_protocol::describe;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
+use std::time::Duration;
 
 const DIRECTORY: &str = "/proc/sys/net";
 /// Passes bridged packets through the packet filter.
 const BRIDGE_FILTER_SYSCTL: &str = "bridge/bridge-nf-call-iptables";
 const BRIDGE_FILTER_SYSCTL_IPV6: &str = "bridge/bridge-nf-call-ip6tables";
+const MODPROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sets a sysctl unless it already has the value. Returns false if the kernel does not have it.
 pub fn set(name: &str, value: &str) -> io::Result<bool> {
@@ -105,11 +108,9 @@ pub fn load_bridge_filter() -> bool {
     if is_loaded() {
         return true;
     }
-    let loaded = Command::new("modprobe")
-        .arg("br_netfilter")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
-    loaded.is_ok_and(|status| status.success()) && is_loaded()
+    let loaded = output_within(
+        Command::new("modprobe").arg("br_netfilter"),
+        MODPROBE_TIMEOUT,
+    );
+    loaded.is_ok_and(|output| output.status.success()) && is_loaded()
 }

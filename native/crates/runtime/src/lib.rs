@@ -38,4 +38,5 @@ pub mod systemd;
 pub mod user;
 pub mod userns;
 
+pub use shoal_net::program::output_within;
 pub use shoal_seccomp::Program as Filter;

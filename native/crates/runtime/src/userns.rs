@@ -11,6 +11,10 @@ use std::fs;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::process::Command;
+use std::time::Duration;
+
+/// The time limit of newuidmap and newgidmap.
+const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum number of ranges in an ID mapping (user_namespaces(7), Linux 4.15).
 pub const MAPPINGS_MAX: usize = 340;
@@ -78,10 +82,12 @@ fn write_map(pid: i32, kind: &str, helper: &str, mappings: &[IdMapping]) -> Resu
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => describe(&error),
         other => return other.context(&operation),
     };
-    let helper_result = Command::new(helper)
-        .arg(pid.to_string())
-        .args(lines(mappings).split_whitespace())
-        .output();
+    let helper_result = crate::output_within(
+        Command::new(helper)
+            .arg(pid.to_string())
+            .args(lines(mappings).split_whitespace()),
+        HELPER_TIMEOUT,
+    );
     let helper_error = match helper_result {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr)

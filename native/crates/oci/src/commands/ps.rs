@@ -7,7 +7,11 @@ use crate::context::Context;
 use crate::error::CliError;
 use serde_json::json;
 use shoal_protocol::describe;
+use shoal_runtime::output_within;
 use std::process::Command;
+use std::time::Duration;
+
+const PS_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
     let json = is_json(parsed)?;
@@ -21,9 +25,7 @@ pub fn run(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
         [] => &["-ef".to_owned()][..],
         options => options,
     };
-    let output = Command::new("ps")
-        .args(options)
-        .output()
+    let output = output_within(Command::new("ps").args(options), PS_TIMEOUT)
         .map_err(|error| format!("running ps: {}", describe(&error)))?;
     if !output.status.success() {
         let message = String::from_utf8_lossy(&output.stderr);

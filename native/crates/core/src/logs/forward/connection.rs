@@ -2,12 +2,13 @@
 
 use super::tls::{self, TlsStream};
 use shoal_protocol::log_forward::Receiver;
+use shoal_runtime::output_within;
 use shoal_runtime::sys::process;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::os::unix::net::{UnixDatagram, UnixStream};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt::{self, Timeout};
@@ -15,6 +16,8 @@ use rustix::net::sockopt::{self, Timeout};
 /// The time limit for each of a name lookup, a connection attempt and a TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The idle time after which a TCP connection is probed, as in Docker.
+/// The time limit of getent. Name services other than DNS have no limit of their own.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 const KEEPALIVE: Duration = Duration::from_secs(15);
 const LOCAL_SYSLOG_PATHS: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
@@ -170,12 +173,12 @@ fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
     if let Ok(ip) = host.parse() {
         return Ok(vec![ip]);
     }
-    let output = Command::new("getent")
+    let mut getent = Command::new("getent");
+    getent
         .args(["ahosts", "--", host])
         .env("PATH", "/usr/bin:/bin")
-        .env("RES_OPTIONS", "timeout:2 attempts:1")
-        .stdin(Stdio::null())
-        .output()
+        .env("RES_OPTIONS", "timeout:2 attempts:1");
+    let output = output_within(&mut getent, LOOKUP_TIMEOUT)
         .map_err(|error| io::Error::other(format!("lookup {host}: running getent: {error}")))?;
     let mut addresses: Vec<IpAddr> = String::from_utf8_lossy(&output.stdout)
         .lines()
