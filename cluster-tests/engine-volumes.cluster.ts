@@ -19,6 +19,7 @@ import {
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { taskContainerId } from "../src/engine/containers/task-container-id.ts";
+import { fillVolume } from "../src/io/containers/volume-fill.ts";
 import { createVolumeStore } from "../src/io/containers/volume-store.ts";
 import type { InstantMs } from "../src/lib/clock.ts";
 import type { Mount, VolumeOptions } from "../src/model/task.ts";
@@ -244,6 +245,25 @@ describe.skipIf(process.getuid?.() !== 0)("populating a volume (needs: root)", (
         "v6",
         "v9",
       ]);
+    } finally {
+      await rm(root, { recursive: true, force: true });
+    }
+  });
+
+  test("keeps links, holes and attributes, and leaves the target of a symlink unchanged", async () => {
+    const root = await mkdtemp("/tmp/shoal-fill-");
+    const shell = (script: string) =>
+      execFileSync("sh", ["-ec", script], { cwd: root, encoding: "utf8" });
+    try {
+      shell(`mkdir -p layer/data volume; touch outside; chmod 600 outside; cd layer/data
+        ln -s ${root}/outside link; echo a >file; ln file hard; mkfifo pipe; truncate -s 64M holes
+        chown 5:6 file; chmod 4750 file; setfattr -n user.a -v 1 file`);
+      const [directory, layers] = [join(root, "volume"), [join(root, "layer")]];
+      await fillVolume(root, "v", { directory, layers, path: "/data", copyMode: "empty" });
+      const describeTree = (path: string) =>
+        shell(`cd ${path}; find . -printf '%p %y %m %U:%G %n %T@ %b\\n' | sort; getfattr -d file`);
+      expect(describeTree("volume")).toBe(describeTree("layer/data"));
+      expect((await stat(join(root, "outside"))).mode).toBe(0o100600);
     } finally {
       await rm(root, { recursive: true, force: true });
     }

@@ -2,10 +2,12 @@
 import { mkdir, mkdtemp, readdir, stat, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import type { PopulateRequest } from "../../engine/volumes/volume-store.ts";
+import { failure } from "../../lib/errors.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
-import { mountFileSystem, runProgram, unmountAllBelow } from "../files/mount.ts";
+import { mountFileSystem, unmountAllBelow } from "../files/mount.ts";
 import { pathExists } from "../files/own-files.ts";
 import { removeIfEmpty, removeTree } from "../files/remove-tree.ts";
+import { execute } from "../programs/execute.ts";
 
 /** The timeout for the copy. */
 const copyTimeoutMs = 600_000;
@@ -15,36 +17,15 @@ const copyTimeoutMs = 600_000;
  */
 export const imageMountName: RegExp = /^\.image-[A-Za-z0-9]{6}$/;
 
-/** Copies the content of `source` into `target`. `workDirectory` is available for temporary files. */
-type Copy = (source: string, target: string, workDirectory: string) => Promise<unknown>;
-
-const copyWithCp: Copy = (source, target) =>
-  runProgram("cp", ["-a", "--", `${source}/.`, `${target}/`], copyTimeoutMs);
-
 /**
- * Copies through an archive. `cp -a` sets modes as ACLs, and fails on FUSE file systems that return
- * an I/O error for them, such as rclone.
+ * Populates a volume from an image. `root` is the directory that contains all volumes. `keepsHoles`
+ * must be false for a file system that may support only sequential writes.
  */
-export const copyWithTar: Copy = async (source, target, workDirectory) => {
-  const archive = join(workDirectory, "content.tar");
-  const options = [
-    "--numeric-owner",
-    "--xattrs",
-    "--xattrs-include=*",
-    "--force-local",
-    "-f",
-    archive,
-  ];
-  await runProgram("tar", ["-c", ...options, "-C", source, "."], copyTimeoutMs);
-  await runProgram("tar", ["-xp", ...options, "-C", target], copyTimeoutMs);
-};
-
-/** Populates a volume from an image. `root` is the directory that contains all volumes. */
 export async function fillVolume(
   root: string,
   name: string,
   request: PopulateRequest,
-  copy: Copy = copyWithCp,
+  { keepsHoles }: { readonly keepsHoles: boolean } = { keepsHoles: true },
 ): Promise<void> {
   const { directory, layers, path, copyMode } = request;
   const destination = await stat(directory);
@@ -63,13 +44,26 @@ export async function fillVolume(
     const source = await resolveWithin(await mountImage(layers, workDirectory), path);
     if (source !== null && (await stat(source)).isDirectory()) {
       await mkdir(marker, { recursive: true });
-      await copy(source, directory, workDirectory);
+      await copyTree(source, directory, keepsHoles);
     }
     await removeIfEmpty(marker);
   } finally {
     await unmountAllBelow(workDirectory);
     await removeTree(workDirectory);
   }
+}
+
+/**
+ * Copies with tar. The `cp -a` of the Rust coreutils changes the mode of a symlink's target, which
+ * can be a file of the host. GNU's sets modes as ACLs, which fails on FUSE file systems such as rclone.
+ */
+async function copyTree(source: string, target: string, keepsHoles: boolean): Promise<void> {
+  const tar = "tar --numeric-owner --xattrs --xattrs-include='*' -f -";
+  const script = `${tar} -c ${keepsHoles ? "--sparse" : ""} -C "$1" . | ${tar} -xp -C "$2"`;
+  const args = ["--norc", "-o", "pipefail", "-c", script, "bash", source, target];
+  const { problem } = await execute("bash", args, { timeoutMs: copyTimeoutMs });
+  if (problem === null) return;
+  throw failure("invalid", `copying the image's files to ${target}: ${problem}`);
 }
 
 /**
