@@ -4,7 +4,7 @@
  */
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
-import { mkdir, readFile, symlink, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { must, programs, until } from "./lib/command.ts";
@@ -153,8 +153,8 @@ describe.skipIf(![...rclonePrograms, "/dev/fuse"].every(existsSync))(
     });
 
     /** Writes the directory for `docker plugin create`, with rclone and its libraries. */
-    async function writePluginDirectory(): Promise<string> {
-      const directory = join(node.folder, "rclone-plugin");
+    async function writePluginDirectory(overrides: object = {}): Promise<string> {
+      const directory = await mkdtemp(join(node.folder, "rclone-plugin-"));
       const rootfs = join(directory, "rootfs");
       await mkdir(join(rootfs, "tmp"), { recursive: true });
       const libraries = (await must("ldd", rclonePrograms)).match(/\/\S+\.so\S*/g) ?? [];
@@ -175,6 +175,7 @@ describe.skipIf(![...rclonePrograms, "/dev/fuse"].every(existsSync))(
           },
         ],
         propagatedMount: "/mnt",
+        ...overrides,
       };
       await writeFile(join(directory, "config.json"), JSON.stringify(config));
       return directory;
@@ -224,6 +225,50 @@ describe.skipIf(![...rclonePrograms, "/dev/fuse"].every(existsSync))(
       expect(await failureOf("plugin disable managed")).toContain(
         "plugin managed:latest is in use",
       );
+    });
+
+    const bind = (path: string, destination = path, options = ["rbind"]) => ({
+      name: destination.split("/").at(-1),
+      source: path,
+      destination,
+      type: "bind",
+      options,
+      settable: ["source"],
+    });
+
+    /** Enables rclone with other mounts, and reads a file through a volume of `directory`. */
+    async function readThroughPlugin(config: object, directory: string): Promise<string> {
+      const mountsBefore = await node.inside("findmnt", "-rno", "TARGET", "-R", "/dev");
+      await docker(`plugin create standin ${await writePluginDirectory(config)}`);
+      await docker("plugin enable standin");
+      await docker(`volume create -d standin -o remote=${directory} through`);
+      const script = "echo written > /data/note && cat /data/note";
+      const text = await node.docker(
+        ...`${run} --rm -v through:/data busybox sh -c`.split(" "),
+        script,
+      );
+      for (const command of ["volume rm through", "plugin disable standin", "plugin rm standin"])
+        await docker(command);
+      expect(await node.inside("findmnt", "-rno", "TARGET", "-R", "/dev")).toBe(mountsBefore);
+      return text;
+    }
+
+    test("it runs with the mounts of vieux/sshfs: Docker's plugin directory, and an empty source", async () => {
+      if (existsSync("/var/lib/docker"))
+        await node.inside("mount", "-t", "tmpfs", "hidden", "/var/lib/docker");
+      const mounts = [bind("/var/lib/docker/plugins/", "/state"), bind("", "/root/.ssh")];
+      const config = { mounts, network: { type: "host" } };
+      expect(await readThroughPlugin(config, "/state")).toBe("written");
+      expect(await readFile(join(node.dataRoot, "plugins/state/note"), "utf8")).toBe("written\n");
+    });
+
+    test("it runs with the mounts of block storage plugins: the host's /dev, /sys and /var/run", async () => {
+      const config = {
+        mounts: [bind("/dev", "/dev", ["rbind", "shared"]), bind("/sys"), bind("/var/run")],
+        linux: { capabilities: ["CAP_SYS_ADMIN"], allowAllDevices: true, devices: null },
+        network: { type: "host" },
+      };
+      expect(await readThroughPlugin(config, "/tmp")).toBe("written");
     });
 
     test("a managed plugin outlives the daemon, and its crash replaces the tasks that use it", async () => {

@@ -42,6 +42,14 @@ test("no code is deferred or hidden from the compiler and the linter", () => {
   expect(findLines(hidden)).toEqual([]);
 });
 
+test("the daemon and the CLI run programs through execute(), which enforces a deadline", () => {
+  // These stream data to a process, give it the terminal, or keep it running.
+  const exempt =
+    /\.test\.ts:|\/testing\/|^src\/(io\/(programs|volumes|backup)|docker-import|machine)\/|\/(readiness|core-supervisor|registry-auth|machine-package)\.ts:/;
+  const imports = findLines(/"node:child_process"/).filter((line) => line.startsWith("src/"));
+  expect(imports.filter((line) => !exempt.test(line))).toEqual([]);
+});
+
 test("fields are written out instead of being spread from an object literal", () => {
   expect(findLines(/\.\.\.\{\s*\w/)).toEqual([]);
 });

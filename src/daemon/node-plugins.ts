@@ -40,8 +40,8 @@ export class NodePlugins {
     this.#options = options;
     const { config, engine, clock } = options;
     const transport = createPluginTransport();
-    this.store = createPluginStore(config.dataRoot, config.execRoot);
-    this.volumeStore = createPluginVolumeStore(config.dataRoot, config.execRoot);
+    this.store = createPluginStore(config.dataRoot, config.execRoot, config.coreBinary);
+    this.volumeStore = createPluginVolumeStore(config.dataRoot, config.execRoot, config.coreBinary);
     this.managed = new ManagedPlugins({
       ...options,
       transport,

@@ -67,6 +67,11 @@ export interface PluginStore {
   install(plugin: Plugin): Promise<void>;
   save(plugin: Plugin): Promise<void>;
   remove(plugin: Plugin): Promise<void>;
+  /**
+   * Maps a path in dockerd's plugin directory to a directory for plugins' state, and creates that.
+   * Returns any other path unchanged.
+   */
+  prepareMountSource(source: string): Promise<string>;
   /** Creates the socket directory and the shared mount. Returns the mounts that an earlier run left. */
   prepareRun(plugin: Plugin): Promise<readonly string[]>;
   /** Detaches those of the mounts whose FUSE process has exited. */

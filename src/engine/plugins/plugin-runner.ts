@@ -89,7 +89,9 @@ export class PluginRunner {
   async #run(plugin: Plugin): Promise<readonly string[]> {
     const { native, store, host, baseLayer, cgroupParent } = this.#options;
     const paths = store.paths(plugin);
-    const spec = await buildPluginSpec(plugin, paths, host, cgroupParent);
+    const bindSource = async (path: string) =>
+      host.bindSource(await store.prepareMountSource(path));
+    const spec = await buildPluginSpec(plugin, paths, { ...host, bindSource }, cgroupParent);
     await this.#delete(plugin);
     const leftoverMounts = await store.prepareRun(plugin);
     await native.call("run", {

@@ -119,9 +119,11 @@ async function buildMounts(
   for (const { Name, Source, Destination, Type, Options } of requested) {
     const options = Options ?? [];
     const isBind = Type === "bind" || options.some((option) => /^r?bind$/.test(option));
-    if (Source === null || (isBind && Source === "")) {
+    if (Source === null) {
       throw failure("invalid", `mount source is not specified for "${Name || Destination}"`);
     }
+    // Plugins declare an optional mount with an empty source, which `docker plugin set` fills in.
+    if (isBind && Source === "") continue;
     const source = isBind ? await host.bindSource(Source) : Source;
     mounts.push({ destination: Destination, type: isBind ? "bind" : Type, source, options });
   }

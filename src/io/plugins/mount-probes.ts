@@ -1,60 +1,57 @@
 /**
- * Inspects paths on the file systems of plugins. It uses child processes, because a hung FUSE file
+ * Inspects paths on the file systems of plugins. It uses a child process, because a hung FUSE file
  * system would block a thread of the pool that Raft's writes also use.
  */
-import { execFile } from "node:child_process";
+import { constants } from "node:os";
 import { failure } from "../../lib/errors.ts";
+import { execute } from "../programs/execute.ts";
 
-const resolveTimeoutMs = 30_000;
+const probeTimeoutMs = 30_000;
 const outputBytesMax: number = 16 * 1024 * 1024;
 
-function run(program: string, args: readonly string[], timeoutMs: number) {
-  return new Promise<{ readonly stdout: string; readonly stderr: string }>((resolve) => {
-    const env = { ...process.env, LC_ALL: "C" };
-    const options = {
-      env,
-      timeout: timeoutMs,
-      killSignal: "SIGKILL",
-      maxBuffer: outputBytesMax,
-    } as const;
-    execFile(program, [...args], options, (_error, stdout, stderr) => resolve({ stdout, stderr }));
-  });
+/** A line of `shoal-core check-paths`. A path whose file system hangs has none. */
+interface PathReport {
+  readonly index: number;
+  readonly path?: string;
+  readonly errno?: number;
+  readonly error?: string;
 }
 
 /** Resolves the symlinks in `path`. Throws with the reason if the path is not accessible. */
-export async function resolvePath(path: string): Promise<string> {
-  let timer: NodeJS.Timeout | undefined;
-  // A process that waits for a FUSE response may not exit even after SIGKILL.
-  const timeout = new Promise<null>((resolve) => {
-    timer = setTimeout(resolve, resolveTimeoutMs, null);
-  });
-  const probe = async () => {
-    const { stderr } = await run("stat", ["-L", "--cached=never", "--", path], resolveTimeoutMs);
-    return stderr === ""
-      ? await run("realpath", ["-ez", "--", path], resolveTimeoutMs)
-      : { stdout: "", stderr };
-  };
-  const result = await Promise.race([probe(), timeout]).finally(() => clearTimeout(timer));
-  if (result?.stdout.endsWith("\0")) return result.stdout.slice(0, -1);
-  const reason = result?.stderr.trim().split(": ").at(-1) || "the file system is not responding";
-  throw failure(
-    "internal",
-    `the mount point "${path}", which is not accessible: ${reason.toLowerCase()}`,
-  );
+export async function resolvePath(corePath: string, path: string): Promise<string> {
+  const [report] = await checkPaths(corePath, "resolve", [path]);
+  if (report?.path !== undefined) return report.path;
+  const reason = report?.error?.toLowerCase() ?? "the file system is not responding";
+  throw failure("internal", `the mount point "${path}", which is not accessible: ${reason}`);
 }
 
 /** Returns the paths that are on a FUSE file system whose process has exited. */
-export async function findDisconnected(paths: readonly string[]): Promise<readonly string[]> {
-  const isDisconnected = async (batch: readonly string[]) => {
-    const { stderr } = await run(
-      "stat",
-      ["--cached=never", "-c", "%s", "--", ...batch],
-      resolveTimeoutMs,
-    );
-    return stderr.includes(": Transport endpoint is not connected");
-  };
-  if (paths.length === 0 || !(await isDisconnected(paths))) return [];
-  const disconnected: string[] = [];
-  for (const path of paths) if (await isDisconnected([path])) disconnected.push(path);
-  return disconnected;
+export async function findDisconnected(
+  corePath: string,
+  paths: readonly string[],
+): Promise<readonly string[]> {
+  if (paths.length === 0) return [];
+  const reports = await checkPaths(corePath, "nofollow", paths);
+  const failed = reports.filter(({ errno }) => errno === constants.errno.ENOTCONN);
+  const indexes = new Set(failed.map(({ index }) => index));
+  return paths.filter((_, index) => indexes.has(index));
+}
+
+async function checkPaths(
+  corePath: string,
+  mode: "resolve" | "nofollow",
+  paths: readonly string[],
+): Promise<readonly PathReport[]> {
+  const options = { timeoutMs: probeTimeoutMs, outputBytesMax };
+  const { outcome, stdout, problem } = await execute(
+    corePath,
+    ["check-paths", mode, ...paths],
+    options,
+  );
+  if (problem !== null && outcome !== "timed-out") {
+    const subject = `the mount point "${paths[0]}", which could not be checked`;
+    throw failure("internal", `${subject}: ${corePath}: ${problem}`);
+  }
+  const lines = stdout.split("\n").slice(0, -1);
+  return lines.map((line) => JSON.parse(line) as PathReport);
 }

@@ -4,15 +4,17 @@
  */
 import { randomBytes } from "node:crypto";
 import { mkdir, open, realpath, rename, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { join, relative, resolve } from "node:path";
 import type { PluginPaths, PluginStore } from "../../engine/plugins/plugin-host.ts";
 import type { Plugin } from "../../model/plugin.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { mountsBelow, runProgram, syncFileSystem } from "../files/mount.ts";
-import { listDirectory } from "../files/own-files.ts";
+import { listDirectory, pathExists } from "../files/own-files.ts";
 import { refuseIfMounted, removeIfEmpty, removeTree } from "../files/remove-tree.ts";
 import { findDisconnected } from "./mount-probes.ts";
 
+/** Many plugins keep their state in this directory, because every Docker host has it. */
+const dockerPluginRoot = "/var/lib/docker/plugins";
 const recordName = "plugin.json";
 const contentName = /^content-[0-9a-f]{16}$/;
 const mountTimeoutMs = 30_000;
@@ -24,7 +26,11 @@ export function layerDirectory(content: string, index: number): string {
   return join(content, `layer-${index}`);
 }
 
-export function createPluginStore(dataRoot: string, execRoot: string): PluginStore {
+export function createPluginStore(
+  dataRoot: string,
+  execRoot: string,
+  corePath: string,
+): PluginStore {
   const root = join(dataRoot, "plugins");
   const paths = ({ id, content: { directoryName, layers } }: Plugin): PluginPaths => {
     const content = join(root, id, directoryName);
@@ -77,6 +83,7 @@ export function createPluginStore(dataRoot: string, execRoot: string): PluginSto
       await rm(join(root, id, recordName), { force: true });
       await removeTree(join(root, id));
     },
+    prepareMountSource: (source) => prepareMountSource(join(root, "state"), source),
     async prepareRun(plugin) {
       const { socketDirectory, propagatedMount } = paths(plugin);
       await removeTree(socketDirectory);
@@ -85,7 +92,7 @@ export function createPluginStore(dataRoot: string, execRoot: string): PluginSto
       return await prepareSharedMount(propagatedMount);
     },
     async detachDisconnected(mountPoints) {
-      for (const point of await findDisconnected(mountPoints)) await detach(point);
+      for (const point of await findDisconnected(corePath, mountPoints)) await detach(point);
     },
     async cleanUpRun(plugin) {
       const { socketDirectory, propagatedMount } = paths(plugin);
@@ -98,6 +105,19 @@ export function createPluginStore(dataRoot: string, execRoot: string): PluginSto
     },
     readLogTail: (plugin) => readLogTail(paths(plugin).log).catch(() => ""),
   };
+}
+
+/**
+ * The host's own directory is used if it exists, because it has the state from an earlier dockerd.
+ * Once `stateRoot` exists it takes precedence, so that installing Docker does not hide the state.
+ */
+async function prepareMountSource(stateRoot: string, source: string): Promise<string> {
+  const path = resolve("/", source);
+  if (!`${path}/`.startsWith(`${dockerPluginRoot}/`)) return source;
+  if (!(await pathExists(stateRoot)) && (await pathExists(dockerPluginRoot))) return source;
+  const mapped = join(stateRoot, relative(dockerPluginRoot, path));
+  if (!(await pathExists(mapped))) await mkdir(mapped, { recursive: true, mode: 0o700 });
+  return mapped;
 }
 
 /** Removes the content directories that `plugin` does not use. A failure is retried at the next start. */

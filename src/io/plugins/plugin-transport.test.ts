@@ -84,7 +84,7 @@ test("a mount point cannot lead out of the plugin's directory through a symlink"
   await Promise.all([mkdir(dataRoot), mkdir(pluginRoot)]);
   const link = join(pluginRoot, "link");
   await symlink(dataRoot, link);
-  const store = createPluginVolumeStore(dataRoot, dataRoot);
+  const store = createPluginVolumeStore(dataRoot, dataRoot, "native/target/release/shoal-core");
   await expect(store.resolveMountpoint(link, pluginRoot)).rejects.toThrow(
     "outside its propagated mount",
   );

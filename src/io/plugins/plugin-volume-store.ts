@@ -4,7 +4,7 @@ import { mkdir, realpath, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { PluginVolumeRecord, PluginVolumeStore } from "../../engine/plugins/plugin-host.ts";
 import { failure } from "../../lib/errors.ts";
-import { copyWithTar, fillVolume, imageMountName } from "../containers/volume-fill.ts";
+import { fillVolume, imageMountName } from "../containers/volume-fill.ts";
 import { volumeSubpath } from "../containers/volume-store.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { followWithin } from "../files/link-free-path.ts";
@@ -18,7 +18,11 @@ const systemDirectories = ["/boot", "/etc", "/proc", "/sys", "/usr/bin", "/usr/l
 /** A volume may be inside these directories, but must not be one of them. */
 const sharedDirectories = ["/dev", "/home", "/root", "/run", "/var", "/var/lib"];
 
-export function createPluginVolumeStore(dataRoot: string, execRoot: string): PluginVolumeStore {
+export function createPluginVolumeStore(
+  dataRoot: string,
+  execRoot: string,
+  corePath: string,
+): PluginVolumeStore {
   const root = join(dataRoot, "plugins", "volumes");
   // Plugins accept names that are not valid file names.
   const toFileName = (name: string) => createHash("sha256").update(name).digest("hex");
@@ -48,7 +52,7 @@ export function createPluginVolumeStore(dataRoot: string, execRoot: string): Plu
       await rm(recordPath(name), { force: true });
     },
     async resolveMountpoint(path, pluginRoot) {
-      const resolved = await resolvePath(path);
+      const resolved = await resolvePath(corePath, path);
       if (pluginRoot !== null) {
         if (contains(await realpath(pluginRoot), resolved)) return resolved;
         throw failure(
@@ -75,8 +79,8 @@ export function createPluginVolumeStore(dataRoot: string, execRoot: string): Plu
       }
       return false;
     },
-    populate: (name, request) => fillVolume(root, toFileName(name), request, copyWithTar),
-    findDisconnected,
+    populate: (name, request) => fillVolume(root, toFileName(name), request, { keepsHoles: false }),
+    findDisconnected: (paths) => findDisconnected(corePath, paths),
   };
 }
 

@@ -1,6 +1,7 @@
 //! shoal-core: the native container core of a Shoal node. See native/README.md.
 
 mod backup_files;
+mod check_paths;
 mod cleanup;
 mod containers;
 mod event_bus;
@@ -30,6 +31,7 @@ const USAGE: &str = "usage:
   shoal-core init [--keep] [--restart] -- COMMAND [ARG...]
   shoal-core backup-files mark-changed|clone|inspect|sync DIR [ARG]
   shoal-core hold-lookups [NETNS...]
+  shoal-core check-paths resolve|nofollow PATH...
   shoal-core check-storage DIR
   shoal-core probe tcp|http|https PORT PATH TIMEOUT_MS [PID INTERVAL_MS]
   shoal-core volume measure|flush|send|receive DIR [MODE]
@@ -49,6 +51,7 @@ enum Mode {
     Zygote(Option<u64>),
     BackupFiles(backup_files::Command),
     HoldLookups(Vec<PathBuf>),
+    CheckPaths(check_paths::Options),
     CheckStorage(PathBuf),
     Probe(probe::Options),
 }
@@ -67,6 +70,7 @@ fn main() -> ExitCode {
             "zygote",
             "backup-files",
             "hold-lookups",
+            "check-paths",
             "check-storage",
             "probe",
         ]
@@ -86,6 +90,10 @@ fn main() -> ExitCode {
         Ok(Mode::Serve(options)) => exit_code(serve::run(&options)),
         Ok(Mode::HoldLookups(paths)) => {
             exit_code(paths.iter().try_for_each(|path| hold_lookups(path)))
+        }
+        Ok(Mode::CheckPaths(options)) => {
+            check_paths::run(&options);
+            ExitCode::SUCCESS
         }
         Ok(Mode::CheckStorage(directory)) => exit_code(check_storage(&directory)),
         Ok(Mode::Probe(options)) => match probe::run(&options) {
@@ -139,6 +147,9 @@ fn parse(args: &[String]) -> Result<Mode, String> {
         "zygote" => Ok(Mode::Zygote(
             rest.first().and_then(|text| text.parse().ok()),
         )),
+        "check-paths" => check_paths::parse(rest)
+            .map(Mode::CheckPaths)
+            .ok_or("check-paths needs the mode resolve or nofollow".into()),
         "check-storage" => match rest {
             [directory] => Ok(Mode::CheckStorage(directory.into())),
             _ => Err("check-storage needs exactly one directory".into()),
