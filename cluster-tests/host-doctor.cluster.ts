@@ -2,6 +2,7 @@
  * Verifies that `shoal doctor` finds real host problems and that its suggested commands fix them.
  * Runs on one node, before and after its daemon starts.
  */
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { programs } from "./lib/command.ts";
@@ -53,6 +54,16 @@ test("reports a firewall and an address clash without a daemon, and recognizes t
   expect(after(node.socket)?.Message).toBe("Shoal listens here.");
   expect(after("data root")?.Message).toContain(node.dataRoot);
 }, 60_000);
+
+test("warns about an old restic, and accepts the host's own programs", async () => {
+  const installed = await doctor();
+  for (const name of ["rsync", "restic", "util-linux"]) expect(installed(name)?.Status).toBe("ok");
+  const script = "#!/bin/sh\necho restic 0.12.1 compiled with go1.18.1\n";
+  await writeFile(join(node.folder, "restic"), script, { mode: 0o755 });
+  const path = `PATH=${node.folder}:${process.env["PATH"]}`;
+  const { out } = await node.tryInside("env", path, shoal, "doctor");
+  expect(out).toContain("restic 0.12.1 is older than 0.14.");
+});
 
 test.each([
   [["doctor", "--format", "yaml"], "the only supported format is json"],

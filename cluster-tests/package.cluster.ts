@@ -67,6 +67,20 @@ test("the Debian package creates a swarm and runs a service", async () => {
   });
 });
 
+test("the Debian package recommends the versions for backups, and exempts Shoal from needrestart", async () => {
+  const field = (name: string) => must("dpkg-deb", ["--field", fileOf(".deb"), name]);
+  expect(await field("Depends")).toMatch(/, restic$/);
+  expect(await field("Recommends")).toContain("restic (>= 0.14), mount (>= 2.38)");
+  // needrestart evaluates the file as Perl, and matches each key with the name of a service.
+  const check = `our %nrconf; eval join "", <STDIN>; die $@ if $@; my $rules = $nrconf{override_rc};
+    for my $name (@ARGV) { print "$name=$rules->{$_} " for grep { $name =~ /$_/ } keys %$rules }`;
+  const script = `dpkg-deb --fsys-tarfile "$0" | tar -xO ./etc/needrestart/conf.d/shoal.conf | perl -e "$@"`;
+  const names = ["shoal", "shoal.service", "shoal-containers.service", "shoaling.service"];
+  expect(await must("sh", ["-c", script, fileOf(".deb"), check, ...names])).toBe(
+    "shoal=0 shoal.service=0 shoal-containers.service=0",
+  );
+});
+
 test("the init script starts, restarts and stops the daemon, and containers keep running", async () => {
   const node = await LoneNode.create("init");
   try {

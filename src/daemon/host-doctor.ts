@@ -8,7 +8,13 @@ import { readChecked } from "../io/files/checked-json.ts";
 import { readFirewall } from "../io/host-inspection/firewall.ts";
 import { readNetwork } from "../io/host-inspection/network.ts";
 import { type Daemon, findDaemon, readSockets } from "../io/host-inspection/processes.ts";
-import { readCgroups, readClock, readKernel, readStorage } from "../io/host-inspection/system.ts";
+import {
+  readCgroups,
+  readClock,
+  readKernel,
+  readPrograms,
+  readStorage,
+} from "../io/host-inspection/system.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { SwarmState } from "../membership/swarm-state.ts";
 import { defaultDataPathPort, defaultDataRoot } from "../model/defaults.ts";
@@ -66,6 +72,7 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     firewall: await readFirewall(kernel, isRoot),
     sockets: readSockets(settings, api ?? [defaultSocket], daemonPid),
     clock: await readClock(),
+    programs: await readPrograms(),
     network: await readNetwork(config?.dns.nameservers ?? []),
   };
 }

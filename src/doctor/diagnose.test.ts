@@ -79,6 +79,7 @@ const healthy: HostFacts = {
   cgroups: fullCgroupSupport,
   firewall: [],
   clock: { synchronized: true },
+  programs: { rsync: "rsync version 3.2.7", restic: "restic 0.14.0", mount: "util-linux 2.38" },
   ...kernel({}),
   ...storage({}),
   ...sockets({}),

@@ -2,6 +2,7 @@
 import { addressFindings } from "./addresses.ts";
 import { firewallFindings } from "./firewall.ts";
 import { kernelFindings } from "./kernel.ts";
+import { programFindings } from "./programs.ts";
 import { socketFindings } from "./sockets.ts";
 import { type Finding, type HostFacts, type StorageFacts, skipped } from "./types.ts";
 
@@ -24,6 +25,7 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
     clockFinding(facts),
     mtuFinding(facts),
     ...addressFindings(facts),
+    ...programFindings(facts.programs),
   ];
 }
 

@@ -99,6 +99,9 @@ export interface Settings {
   readonly bridgePools: readonly { readonly base: string; readonly size: number }[];
 }
 
+/** What each program prints as its version, or null if it is not installed or fails. */
+export type ProgramFacts = Readonly<Record<"rsync" | "restic" | "mount", string | null>>;
+
 export interface HostFacts {
   readonly isRoot: boolean;
   /** The process ID of shoald, or null if it is not running. */
@@ -115,4 +118,5 @@ export interface HostFacts {
   readonly sockets: SocketFacts | Unavailable;
   readonly clock: { readonly synchronized: boolean } | Unavailable;
   readonly network: NetworkFacts;
+  readonly programs: ProgramFacts;
 }

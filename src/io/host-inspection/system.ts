@@ -1,9 +1,9 @@
-/** Reads the facts about the kernel, the cgroups, the data root and the clock. */
+/** Reads the facts about the kernel, the cgroups, the data root, the clock and installed programs. */
 import { existsSync, readFileSync, realpathSync, statfsSync } from "node:fs";
 import { release } from "node:os";
 import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
-import type { HostFacts, KernelFacts } from "../../doctor/types.ts";
+import type { HostFacts, KernelFacts, ProgramFacts } from "../../doctor/types.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
 import { readDirectoryNames, readText, toolOutput, tryRead } from "./read.ts";
 
@@ -73,4 +73,13 @@ export async function readClock(): Promise<HostFacts["clock"]> {
   const errorUs = /maxerror:\s*(\d+)/.exec((await toolOutput("busybox", "adjtimex")) ?? "")?.[1];
   if (errorUs !== undefined) return { synchronized: Number(errorUs) < unsynchronizedErrorUs };
   return { unavailable: "Reading the clock's state requires timedatectl or busybox." };
+}
+
+export async function readPrograms(): Promise<ProgramFacts> {
+  const [rsync, restic, mount] = await Promise.all([
+    toolOutput("rsync", "--version"),
+    toolOutput("restic", "version"),
+    toolOutput("mount", "--version"),
+  ]);
+  return { rsync, restic, mount };
 }
