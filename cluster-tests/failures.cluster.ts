@@ -39,6 +39,10 @@ test("a dead worker's tasks move as the simulation predicted, and the worker rej
   const names = new Map((await swarm.nodes(m1)).map((one) => [one.ID, one.Description.Hostname]));
   const moved = tasks.filter(({ ID }) => !before.has(ID));
   expect(moved.length).toBeGreaterThan(0);
+  for (const { Slot, Status } of moved) {
+    const hostname = await swarm.docker(m1, "exec", `web.${Slot}`, "hostname");
+    expect(hostname).toBe(Status.ContainerStatus?.ContainerID?.slice(0, 12));
+  }
   expect(
     [...foretold.matchAll(/^(web\.\d+) +\S+ +(\S+) /gm)]
       .map(([, task, to]) => `${task} ${to}`)

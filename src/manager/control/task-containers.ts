@@ -3,12 +3,12 @@
 import { failure } from "../../lib/errors.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { formatSlot, type Task, taskName } from "../../model/task.ts";
-import { isTerminal } from "../../model/task-state.ts";
+import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 
 /**
  * Finds a task by container ID, unique ID prefix, full name or `SERVICE.SLOT`. For a slot, it
- * returns the live task, or else the newest. Returns null if nothing matches, and throws
+ * returns the live task, or else the newest one with a node. Returns null if nothing matches, and throws
  * ShoalError("invalid") if the reference is ambiguous.
  */
 export function findTaskByContainer(view: View, reference: string): Task | null {
@@ -22,7 +22,7 @@ export function findTaskByContainer(view: View, reference: string): Task | null 
   const exact = tasks.find((task) => task.status.containerId === name || taskName(task) === name);
   if (exact !== undefined) return exact;
   const inSlot = tasks.filter((task) => `${task.serviceName}.${formatSlot(task)}` === name);
-  if (inSlot.length > 0) return currentTask(inSlot, name);
+  if (inSlot.length > 0) return currentTask(view, inSlot, name);
   if (!/^[0-9a-f]+$/.test(name)) return null;
   const [firstMatch, secondMatch] = tasks.filter((task) =>
     task.status.containerId?.startsWith(name),
@@ -33,16 +33,21 @@ export function findTaskByContainer(view: View, reference: string): Task | null 
   return firstMatch ?? null;
 }
 
-function currentTask(tasks: readonly Task[], name: string): Task | null {
+/** A task on a node that is down keeps its last reported state, so that state says nothing about it. */
+function currentTask(view: View, tasks: readonly Task[], name: string): Task | null {
+  const isReachable = ({ nodeId }: Task) => view.table("nodes").get(nodeId ?? "")?.state !== "down";
   const live = tasks.filter(
-    ({ status }) => status.containerId !== null && !isTerminal(status.state),
+    (task) =>
+      task.status.containerId !== null && !isTerminal(task.status.state) && isReachable(task),
   );
-  const [firstMatch, secondMatch] = live;
-  if (secondMatch !== undefined) {
+  const wanted = live.filter(({ desired }) => isBefore(desired, "shutdown"));
+  const matches = wanted.length > 0 ? wanted : live;
+  if (matches.length > 1) {
     throw failure(
       "invalid",
-      `${name} matches several containers; specify one of ${live.map(taskName).join(", ")}`,
+      `${name} matches several containers; specify one of ${matches.map(taskName).join(", ")}`,
     );
   }
-  return firstMatch ?? [...tasks].sort((a, b) => compareCreation(b, a))[0] ?? null;
+  const placed = tasks.filter(({ nodeId }) => nodeId !== null);
+  return matches[0] ?? placed.sort((a, b) => compareCreation(b, a))[0] ?? null;
 }
