@@ -1,9 +1,8 @@
 /** Runs examples/etcd with Debian's etcd through a drain, a power cut and the replacement of a member. */
-import { existsSync } from "node:fs";
-import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { checkout, isLong, must, until } from "./lib/command.ts";
+import { hasEtcd, importEtcd } from "./lib/example-images.ts";
 import { ManagedVolumes } from "./lib/managed-volumes.ts";
 import { Services } from "./lib/services.ts";
 import { testSwarm } from "./lib/test-swarm.ts";
@@ -12,18 +11,7 @@ const swarm = testSwarm("etcd", 1, 3);
 const services = new Services(swarm);
 const volumes = new ManagedVolumes(swarm);
 const [manager = ""] = swarm.managers;
-const hasEtcd = existsSync("/usr/bin/etcd") && existsSync("/usr/bin/etcdctl");
 const members = ["etcd-1", "etcd-2", "etcd-3"];
-
-async function importImage(): Promise<void> {
-  const root = join(swarm.storage, "etcd-root");
-  await mkdir(root);
-  const programs = "/usr/bin/etcd /usr/bin/etcdctl /bin/busybox";
-  const copy = `cp -L --parents ${programs} $(ldd /usr/bin/etcd | grep -o '/lib[^ ]*') .`;
-  await must("sh", ["-ec", `cd ${root}; ${copy}; tar -cf ../etcd.tar .`]);
-  const tar = join(swarm.storage, "etcd.tar");
-  await services.docker("import", "--change", 'CMD ["/usr/bin/etcd"]', tar, "etcd:test");
-}
 
 async function deploy(state: string): Promise<void> {
   const env = { ETCD_IMAGE: "etcd:test", ETCD_CLUSTER_STATE: state };
@@ -48,7 +36,7 @@ async function expectOnEveryMember(keys: readonly string[]): Promise<void> {
 }
 
 test.skipIf(!hasEtcd)("etcd keeps its keys", { timeout: 400_000 }, async () => {
-  await importImage();
+  await importEtcd(services);
   await services.docker("node", "update", "--availability", "pause", manager);
   await deploy("new");
   await services.settled("kv_etcd", 3, 60_000);
