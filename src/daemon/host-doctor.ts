@@ -3,11 +3,17 @@
  * that it would start with.
  */
 import { join, resolve } from "node:path";
+import { awaitsImport } from "../doctor/docker-swarm.ts";
 import type { HostFacts, Settings } from "../doctor/types.ts";
 import { readChecked } from "../io/files/checked-json.ts";
 import { readFirewall } from "../io/host-inspection/firewall.ts";
 import { readNetwork } from "../io/host-inspection/network.ts";
-import { type Daemon, findDaemon, readSockets } from "../io/host-inspection/processes.ts";
+import {
+  type Daemon,
+  findDaemon,
+  isDockerInSwarm,
+  readSockets,
+} from "../io/host-inspection/processes.ts";
 import {
   readCgroups,
   readClock,
@@ -17,7 +23,12 @@ import {
 } from "../io/host-inspection/system.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { SwarmState } from "../membership/swarm-state.ts";
-import { defaultDataPathPort, defaultDataRoot } from "../model/defaults.ts";
+import {
+  defaultDataPathPort,
+  defaultDataRoot,
+  importClusterPort,
+  importDataPathPort,
+} from "../model/defaults.ts";
 import { defaultBridgeSettings, defaultPools } from "../overlay-net/node/default-bridge.ts";
 import { type Config, parseConfig } from "./config/config.ts";
 
@@ -48,9 +59,12 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     | SwarmState
     | null
     | undefined;
+  const inSwarm = swarm === undefined ? null : swarm !== null;
+  const inDockerSwarm = isDockerInSwarm();
+  const isImport = awaitsImport({ inSwarm, inDockerSwarm });
   const settings: Settings = {
-    clusterPort: swarm?.listenPort ?? defaultClusterPort,
-    dataPathPort: swarm?.dataPathPort ?? defaultDataPathPort,
+    clusterPort: swarm?.listenPort ?? (isImport ? importClusterPort : defaultClusterPort),
+    dataPathPort: swarm?.dataPathPort ?? (isImport ? importDataPathPort : defaultDataPathPort),
     bridgeMtu: (config?.bridge ?? defaultBridgeSettings).mtu,
     iptables: config?.firewall.iptables ?? true,
     ipForward: config?.firewall.ipForward ?? true,
@@ -63,7 +77,8 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
   return {
     isRoot,
     daemonPid,
-    inSwarm: swarm === undefined ? null : swarm !== null,
+    inSwarm,
+    inDockerSwarm,
     configuration,
     settings,
     kernel,

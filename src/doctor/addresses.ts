@@ -3,6 +3,7 @@ import { type Cidr, formatCidr, overlaps, parseCidr } from "../lib/ipv4.ts";
 import { defaultAddressPool } from "../model/defaults.ts";
 import { firstFreeSubnet } from "../overlay-net/plan/addresses.ts";
 import { uplinkPrefix } from "../overlay-net/plan/plan.ts";
+import { awaitsImport } from "./docker-swarm.ts";
 import type { Finding, HostFacts } from "./types.ts";
 
 /** The ranges from which a replacement pool is proposed. They avoid the default pools of bridge networks. */
@@ -30,7 +31,7 @@ const formatBlocks = (blocks: readonly Cidr[]) =>
   blocks.map((block) => formatCidr(block).replace("/32", "")).join(", ");
 
 export function addressFindings(
-  facts: Pick<HostFacts, "inSwarm" | "network" | "settings">,
+  facts: Pick<HostFacts, "inSwarm" | "inDockerSwarm" | "network" | "settings">,
 ): readonly Finding[] {
   const { namedDevices, nameServers } = facts.network;
   const routeDestinations = (belongsToShoal: boolean) =>
@@ -49,8 +50,8 @@ export function addressFindings(
   const blocks = { own: routeDestinations(true), routes, servers };
   return [
     nameServerFinding(blocks),
-    // The pool is chosen when the swarm is created.
-    ...(facts.inSwarm ? [] : [swarmPoolFinding(blocks)]),
+    // The pool is chosen when the swarm is created, and an import keeps Docker's.
+    ...(facts.inSwarm || awaitsImport(facts) ? [] : [swarmPoolFinding(blocks)]),
     bridgePoolFinding(blocks, facts.settings.bridgePools),
   ];
 }

@@ -67,6 +67,7 @@ const healthy: HostFacts = {
   isRoot: true,
   daemonPid: null,
   inSwarm: false,
+  inDockerSwarm: false,
   configuration: { error: null },
   settings: {
     clusterPort: 2377,
@@ -157,7 +158,7 @@ test.each<[string, string, string, Partial<HostFacts>]>([
   ["free space", "failed", "0.5 GiB", storage({ freeBytes: 2 ** 29 })],
   ["free space", "failed", "12 free inodes", storage({ freeInodes: 12 })],
   ["firewall", "skipped", "root", { firewall: [{ unavailable: "It requires root." }] }],
-  ["tcp 2377", "failed", "docker swarm leave", sockets({ cluster: heldBy("dockerd") })],
+  ["tcp 2377", "failed", "Give Shoal another port", sockets({ cluster: heldBy("dockerd") })],
   ["tcp 2377", "skipped", "root", { isRoot: false, ...sockets({ cluster: { owner: null } }) }],
   ["udp 4789", "failed", "--data-path-port", sockets({ dataPath: { owner: null } })],
   [
@@ -189,6 +190,25 @@ test.each<[string, string, string, Partial<HostFacts>]>([
   expect(problems.flatMap((one) => [one.message, one.advice, one.commands]).join(" ")).toContain(
     text,
   );
+});
+
+test("points to the import beside a Docker swarm, and advises no other way to a swarm", () => {
+  const findings = diagnoseHost({
+    ...healthy,
+    inDockerSwarm: true,
+    ...routed(["eth0 10.0.5.0/24"]),
+  });
+  expect(findings.filter(({ status }) => status !== "ok")).toMatchObject([
+    { check: "docker swarm", status: "note", commands: ["shoal import docker check"] },
+  ]);
+});
+
+test("names the import's options if its ports are taken", () => {
+  const taken = sockets({ cluster: heldBy("dockerd"), dataPath: { owner: null } });
+  expect(problemsOf({ inDockerSwarm: true, ...taken }).slice(-2)).toMatchObject([
+    { advice: "Give Shoal another port with `shoal import docker prepare --listen-addr :PORT`." },
+    { advice: "Choose another port with `shoal import docker prepare --data-path-port PORT`." },
+  ]);
 });
 
 test("fails if a Shoal network overlaps the address of a name server", () => {

@@ -1,5 +1,6 @@
 /** Derives all findings of `shoal doctor` from the facts about a host. */
 import { addressFindings } from "./addresses.ts";
+import { dockerSwarmFindings } from "./docker-swarm.ts";
 import { firewallFindings } from "./firewall.ts";
 import { kernelFindings } from "./kernel.ts";
 import { programFindings } from "./programs.ts";
@@ -21,6 +22,7 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
       ? [skipped("data root", storage)]
       : [fileSystemFinding(storage), spaceFinding(storage)]),
     ...firewallFindings(facts),
+    ...dockerSwarmFindings(facts),
     ...socketFindings(facts),
     clockFinding(facts),
     mtuFinding(facts),

@@ -1,21 +1,26 @@
 /** Checks that no other program holds the swarm's ports or the API's addresses. */
+import { awaitsImport } from "./docker-swarm.ts";
 import { type Finding, type HostFacts, type Listener, skipped } from "./types.ts";
 
-type Facts = Pick<HostFacts, "daemonPid" | "inSwarm" | "isRoot" | "settings" | "sockets">;
+type Facts = Pick<
+  HostFacts,
+  "daemonPid" | "inSwarm" | "inDockerSwarm" | "isRoot" | "settings" | "sockets"
+>;
 
 export function socketFindings(facts: Facts): readonly Finding[] {
   const { settings, sockets } = facts;
   if ("unavailable" in sockets) return [skipped("ports", sockets)];
-  const remedy =
-    sockets.cluster?.owner?.name === "dockerd"
-      ? "Move dockerd's workloads elsewhere and take it out of its swarm with `docker swarm leave`"
-      : "Stop that program";
+  const options = awaitsImport(facts)
+    ? "`shoal import docker prepare --listen-addr :PORT`"
+    : "--listen-addr and --advertise-addr";
+  // Stopping dockerd would stop the workloads of its swarm.
+  const remedy = sockets.cluster?.owner?.name === "dockerd" ? "Give" : "Stop that program, or give";
   return [
     listenerFinding(
       facts,
       `tcp ${settings.clusterPort}`,
       sockets.cluster,
-      `${remedy}, or give Shoal another port with --listen-addr and --advertise-addr.`,
+      `${remedy} Shoal another port with ${options}.`,
     ),
     dataPathFinding(facts, sockets.dataPath),
     ...sockets.api.map(({ address, listener }) =>
@@ -53,9 +58,11 @@ function listenerFinding(
 
 function dataPathFinding(facts: Facts, listener: Listener | null): Finding {
   const check = `udp ${facts.settings.dataPathPort}`;
-  const advice = "or create the swarm with another --data-path-port.";
+  const advice = awaitsImport(facts)
+    ? "another port with `shoal import docker prepare --data-path-port PORT`."
+    : "another port with --data-path-port when you create the swarm.";
   if (listener === null || listener.owner !== null || !facts.isRoot) {
-    return listenerFinding(facts, check, listener, `Stop that program, ${advice}`);
+    return listenerFinding(facts, check, listener, `Stop that program, or choose ${advice}`);
   }
   // The socket of a VXLAN device belongs to the kernel, so it has no owning process to identify.
   if (facts.inSwarm === true) {
@@ -65,7 +72,7 @@ function dataPathFinding(facts: Facts, listener: Listener | null): Finding {
     check,
     status: "failed",
     message: "A tunnel in the kernel, such as an overlay network of dockerd, uses the port.",
-    advice: `Remove that tunnel, ${advice}`,
+    advice: facts.inDockerSwarm ? `Choose ${advice}` : `Remove that tunnel, or choose ${advice}`,
   };
 }
 

@@ -108,6 +108,8 @@ export interface HostFacts {
   readonly daemonPid: number | null;
   /** Null if the node's swarm state is unreadable. */
   readonly inSwarm: boolean | null;
+  /** Whether dockerd on this host is a member of a swarm. */
+  readonly inDockerSwarm: boolean;
   /** The reason why the daemon would refuse its configuration, or null. */
   readonly configuration: { readonly error: string | null } | Unavailable;
   readonly settings: Settings;

@@ -35,6 +35,9 @@ export const defaultClusterSpec: ClusterSpec = {
 export const defaultAddressPool = "10.0.0.0/8";
 export const defaultSubnetSize = 24;
 export const defaultDataPathPort = 4789;
+/** The ports of a swarm that `shoal import docker` creates while Docker's uses the default ones. */
+export const importClusterPort = 2477;
+export const importDataPathPort = 4791;
 
 /** Where a node keeps its persistent state. */
 export const defaultDataRoot = "/var/lib/shoal";

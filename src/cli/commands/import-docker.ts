@@ -9,12 +9,12 @@ import { saveImage } from "../../docker-import/node/operations.ts";
 import type { GroupPlan, Plan } from "../../docker-import/plan/types.ts";
 import { findLogDriverError } from "../../docker-import/plan/validate.ts";
 import { removeSecretReader } from "../../docker-import/prepare/secret-reader.ts";
-import { defaultClusterPort, defaultDataPathPort } from "../../docker-import/prepare/swarm.ts";
 import { Session, type Settings } from "../../docker-import/session.ts";
 import * as steps from "../../docker-import/steps.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { withLock } from "../../machine/lock.ts";
+import { importClusterPort, importDataPathPort } from "../../model/defaults.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandContext, CommandSpec, GroupSpec } from "../command.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
@@ -101,13 +101,13 @@ const prepare: CommandSpec = {
       name: "listen-addr",
       kind: "string",
       help: "Cluster port of Shoal's swarm, as :PORT",
-      default: `:${defaultClusterPort}`,
+      default: `:${importClusterPort}`,
     },
     {
       name: "data-path-port",
       kind: "uint",
       help: "UDP port of Shoal's overlay networks",
-      default: String(defaultDataPathPort),
+      default: String(importDataPathPort),
     },
   ]),
   run: (context) =>

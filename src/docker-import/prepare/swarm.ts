@@ -2,6 +2,7 @@
 import { isIPv6 } from "node:net";
 import { isDeepStrictEqual } from "node:util";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { importClusterPort, importDataPathPort } from "../../model/defaults.ts";
 import type { NetworkCheckJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import type { Engine } from "../engine.ts";
 import type { HostInventory, Inventory } from "../inventory.ts";
@@ -15,8 +16,6 @@ export interface SwarmPorts {
   readonly cluster: number | null;
   readonly dataPath: number | null;
 }
-export const defaultClusterPort = 2477;
-export const defaultDataPathPort = 4791;
 
 export async function formSwarm(
   session: Session,
@@ -83,13 +82,13 @@ async function initSwarm(session: Session, inventory: Inventory, ports: SwarmPor
   const host = inventory.hosts.find(({ name }) => session.getNode(name).isLocal);
   const cluster = inventory.local.Swarm?.Cluster;
   if (host === undefined) throw failure("internal", "this node is not in Docker's list of nodes");
-  const dataPathPort = ports.dataPath ?? defaultDataPathPort;
+  const dataPathPort = ports.dataPath ?? importDataPathPort;
   if (dataPathPort === getDockerDataPathPort(inventory)) {
     throw failure("invalid", `Docker uses UDP port ${dataPathPort}; set another --data-path-port`);
   }
   session.print(`Creating Shoal's swarm on ${host.name}`);
   const request = {
-    ...buildAddresses(session, host, ports.cluster ?? defaultClusterPort),
+    ...buildAddresses(session, host, ports.cluster ?? importClusterPort),
     DataPathPort: dataPathPort,
     DefaultAddrPool: cluster?.DefaultAddrPool,
     SubnetSize: cluster?.SubnetSize,

@@ -1,6 +1,7 @@
 /** Finds the daemon and the owners of listening sockets in /proc, without connecting to any of them. */
 import { readlinkSync, realpathSync, statSync } from "node:fs";
 import { basename } from "node:path";
+import { dockerSwarmPorts } from "../../doctor/docker-swarm.ts";
 import type { HostFacts, Listener, Settings } from "../../doctor/types.ts";
 import { readDirectoryNames, readTable, readText, tryRead } from "./read.ts";
 
@@ -39,12 +40,20 @@ export function findDaemon(): Daemon | null {
   return null;
 }
 
+/** Returns true if dockerd listens on a port that it opens only in a swarm. */
+export function isDockerInSwarm(): boolean {
+  const sockets = readSockets({ clusterPort: 0, dataPathPort: 0 }, dockerSwarmPorts, null);
+  return (
+    "api" in sockets && sockets.api.some(({ listener }) => listener?.owner?.name === "dockerd")
+  );
+}
+
 /**
  * Finds the listeners on the swarm's ports and the API's addresses. `api` lists the API's socket
  * paths and TCP ports.
  */
 export function readSockets(
-  { clusterPort, dataPathPort }: Settings,
+  { clusterPort, dataPathPort }: Pick<Settings, "clusterPort" | "dataPathPort">,
   api: readonly (string | number)[],
   daemonPid: number | null,
 ): HostFacts["sockets"] {
