@@ -135,7 +135,14 @@ function listVolumesInUse(view: View, nodeId: string): ReadonlySet<string> {
 
 /** Reports settings of an existing network that a deployment does not apply, as in Docker. */
 export function findIgnoredNetworkChanges(existing: NetworkSpec, desired: NetworkSpec): string[] {
-  const paths = findChangedPaths(existing, desired);
+  // A file that leaves an address to the allocator accepts the one that the network has.
+  const addresses: Readonly<Record<string, string | null | undefined>> = {
+    subnet: desired.subnet,
+    gateway: desired.gateway,
+    "ipv6.subnet": desired.ipv6?.subnet,
+    "ipv6.gateway": desired.ipv6?.gateway,
+  };
+  const paths = findChangedPaths(existing, desired).filter((path) => addresses[path] !== null);
   if (paths.length === 0) return [];
   return [
     `network ${existing.name} already exists with different settings (${paths.join(", ")}) and is not changed; remove it first to apply them`,
