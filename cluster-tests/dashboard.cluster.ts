@@ -4,7 +4,7 @@
  * directory to save screenshots.
  */
 import { spawnSync } from "node:child_process";
-import { readFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Browser } from "./lib/browser.ts";
@@ -123,6 +123,7 @@ describe.skipIf(!hasBrowser)(
     test("previews scaling and draining with the scheduler", previewsChanges);
     test("promotes a held canary", promotesCanary);
     test("deploys uploaded files, and refuses a changed secret", deploysUploads);
+    test("keeps the tasks of an unpinned stack, and asks before it discards edits", keepsEdits);
     test("charts the usage of tasks on another node", showsUsage);
     test("fails over to another manager, and then reports the lost quorum", losesQuorum);
   },
@@ -220,6 +221,43 @@ async function editsStack(): Promise<void> {
   await browser.click("Cancel");
   await openService("shop_web");
   await expect.poll(() => readText(".verdict"), poll).toMatch(/healthy 2 of 2/);
+}
+
+async function keepsEdits(): Promise<void> {
+  const file = "services:\n  db:\n    image: busybox\n    deploy: { replicas: 0 }\n";
+  const path = join(swarm.storage, "plain.yml");
+  await writeFile(path, file);
+  const deploy = ["stack", "deploy", "--resolve-image", "never", "-c", path, "plain"];
+  await must(join(programs, "shoal"), deploy, { env: swarm.dockerEnvironment(first) });
+  await browser.evaluate(`location.hash = "#/stacks/plain/file"`);
+  await browser.untilShown("This file was deployed as revision 1.");
+  await browser.click("Show plan");
+  await browser.untilShown("Nothing changes.");
+  await browser.click("Cancel");
+
+  const edited = file.replace("0 }", "0, resources: { limits: { cpus: '64', memory: 1G } } }");
+  await browser.fill("text", edited);
+  await browser.click("History");
+  await browser.untilShown("Discard your edits?");
+  await browser.click("Cancel");
+  expect(
+    await browser.evaluate(`[location.hash, document.querySelector("textarea").value]`),
+  ).toEqual(["#/stacks/plain/file", edited]);
+  expect(await readText(".editor pre")).toBe("1\n2\n3\n4\n5");
+  await browser.click("Show plan");
+  await browser.untilShown("No tasks are replaced.");
+  expect(await readText(".differences")).toMatch(
+    /^Resources.Limits.Memory\s+\(not set\) → 1 GiB\s+Resources.Limits.CPUs\s+\(not set\) → 64$/,
+  );
+  await browser.click("Cancel");
+  await browser.evaluate(`document.querySelector("[name=pin]").click()`);
+  await browser.click("Show plan");
+  await browser.untilShown("busybox:latest@sha256:");
+  await browser.click("Cancel");
+  await browser.click("History");
+  await browser.click("Discard", "dialog");
+  await browser.until(`location.hash.endsWith("history") && !document.querySelector("textarea")`);
+  await docker("stack", "rm", "plain");
 }
 
 async function showsLogs(): Promise<void> {

@@ -31,8 +31,8 @@ const empty: ClusterState = {
   images: new Map(),
 };
 
-function aService(name: string): ServiceJson {
-  const TaskTemplate = { ContainerSpec: { Image: "nginx:latest@sha256:old" }, ForceUpdate: 3 };
+function aService(name: string, Image = "nginx:latest@sha256:old"): ServiceJson {
+  const TaskTemplate = { ContainerSpec: { Image }, ForceUpdate: 3 };
   const Labels = { "com.docker.stack.image": "nginx" };
   return { ID: name, Version: { Index: 5 }, Spec: { Name: name, Labels, Mode: {}, TaskTemplate } };
 }
@@ -59,6 +59,7 @@ test.each([
 
 test.each([
   ["always", ["nginx:latest"], "nginx:latest@sha256:new"],
+  ["unless-unpinned", ["nginx:latest"], "nginx:latest@sha256:new"],
   ["changed", [], "nginx:latest@sha256:old"],
   ["never", [], "nginx:latest@sha256:old"],
 ] as const)("an update with --resolve-image %s looks up %j", (resolveImage, lookups, Image) => {
@@ -71,6 +72,22 @@ test.each([
     },
   });
 });
+
+test.each([
+  ["nginx:latest", [], "nginx:latest"],
+  ["nginx", [], "nginx"],
+  ["nginx:1", ["nginx:latest"], "nginx:latest@sha256:new"],
+])(
+  "a service that runs %s stays unpinned only if the file has that tag",
+  (image, lookups, Image) => {
+    const options = { ...defaults, resolveImage: "unless-unpinned" } as const;
+    const state = { ...deployed, services: [aService("shop_web", image)] };
+    expect(listImagesToResolve(stack, state.services, options)).toEqual(lookups);
+    expect(planDeploy(stack, state, options).steps.at(-1)).toMatchObject({
+      spec: { TaskTemplate: { ContainerSpec: { Image } } },
+    });
+  },
+);
 
 test("missing external objects are all reported, and nothing is planned", () => {
   const external = parse(`

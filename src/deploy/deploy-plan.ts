@@ -11,7 +11,11 @@ export const resolveModes = ["always", "changed", "never"] as const;
 export interface DeployOptions {
   /** Removes the stack's services that the file no longer defines. */
   readonly prune: boolean;
-  readonly resolveImage: (typeof resolveModes)[number];
+  /**
+   * `unless-unpinned` is like `always`, except that a service which runs the file's tag without a
+   * digest keeps doing so, because adding the digest would replace its tasks.
+   */
+  readonly resolveImage: (typeof resolveModes)[number] | "unless-unpinned";
 }
 
 export type SecretOrConfig = "secret" | "config";
@@ -202,7 +206,7 @@ function completeSpec(
 }
 
 /**
- * Returns true if the service keeps its pinned image because the image in the stack file has not
+ * Returns true if the service keeps its image reference because the image in the stack file has not
  * changed.
  */
 function keepsPinnedImage(
@@ -211,6 +215,10 @@ function keepsPinnedImage(
   { resolveImage }: DeployOptions,
 ): boolean {
   if (existing === null || resolveImage === "always") return false;
+  if (resolveImage === "unless-unpinned") {
+    const image = getImage(existing.Spec);
+    return !image.includes("@") && [image, `${image}:latest`].includes(getImage(spec));
+  }
   return existing.Spec.Labels?.[imageLabel] === spec.Labels?.[imageLabel];
 }
 

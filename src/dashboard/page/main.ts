@@ -16,6 +16,7 @@ import { route } from "./router.ts";
 import { onSessionChange, signIn, signOut } from "./session.ts";
 import { ClusterState } from "./state.ts";
 import { type Connection, subscribe } from "./stream.ts";
+import { findUnsavedText, proposeDiscard } from "./unsaved-edits.ts";
 
 const tabs = [
   ["#/", "Cluster"],
@@ -49,12 +50,17 @@ class Page extends Component<object, State> {
     proposal: null,
   };
   readonly #cluster = new ClusterState();
+  /** The edits that were in the editor when the session ended. */
+  #unsavedText: string | null = null;
 
   override componentDidMount(): void {
     addEventListener("hashchange", () => {
       // Reload if a sign-in link was opened in this tab.
       if (!/^#?(\/|$)/.test(location.hash)) location.reload();
-      else this.setState({ path: currentPath() });
+      else this.#navigate(currentPath());
+    });
+    addEventListener("beforeunload", (event) => {
+      if (findUnsavedText() !== null) event.preventDefault();
     });
     onSessionChange(() => location.reload());
     setInterval(() => this.forceUpdate(), ageRefreshIntervalMs);
@@ -72,6 +78,21 @@ class Page extends Component<object, State> {
     );
   }
 
+  #navigate(path: string): void {
+    if (path === this.state.path) return;
+    // The URL has already changed. It shows the current view until the user has decided.
+    if (findUnsavedText() !== null) history.replaceState(null, "", `#${this.state.path}`);
+    this.#leave(() => {
+      history.replaceState(null, "", `#${path}`);
+      this.setState({ path });
+    });
+  }
+
+  #leave(leave: () => void): void {
+    if (findUnsavedText() === null) leave();
+    else this.setState({ proposal: proposeDiscard(leave) });
+  }
+
   #onMessage(message: FeedMessage): void {
     this.#cluster.apply(message);
     if (message.kind !== "outage") {
@@ -84,7 +105,10 @@ class Page extends Component<object, State> {
 
   override render(_: object, state: State): ComponentChild {
     const { connection, outage, staleSince, signOutError, proposal, path } = state;
-    if (connection === "signed-out") return signedOutView();
+    if (connection === "signed-out") {
+      this.#unsavedText ??= findUnsavedText();
+      return signedOutView(this.#unsavedText);
+    }
     const { overview } = this.#cluster;
     const isStale = staleSince !== null;
     const view =
@@ -100,7 +124,11 @@ class Page extends Component<object, State> {
         h("nav", { "aria-label": "Views" }, links),
         h("p", { class: "summary" }, isStale ? "state unknown" : overview && summarize(overview)),
         identity !== null && h("span", { class: "chip" }, `${identity.Name} (${identity.Role})`),
-        h("button", { class: "sign-out", onClick: () => this.#signOut() }, "Sign out"),
+        h(
+          "button",
+          { class: "sign-out", onClick: () => this.#leave(() => this.#signOut()) },
+          "Sign out",
+        ),
       ]),
       isStale && outageBanner(outage, overview === null ? null : staleSince),
       signOutError !== "" && h("p", { class: "banner", role: "alert" }, signOutError),
@@ -112,7 +140,12 @@ class Page extends Component<object, State> {
           : // A disabled fieldset disables all forms and buttons in it.
             h("fieldset", { class: "view", disabled: isStale }, view.content),
       ),
-      proposal !== null && h(Dialog, { proposal, close: () => this.setState({ proposal: null }) }),
+      proposal !== null &&
+        h(Dialog, {
+          key: proposal.title,
+          proposal,
+          close: () => this.setState({ proposal: null }),
+        }),
     ];
   }
 
@@ -133,7 +166,7 @@ function summarize(overview: Overview): string {
   return `${ready}/${plural(nodes.length, "node")} · ${sum("running")}/${plural(sum("wanted"), "task")}`;
 }
 
-function signedOutView(): ComponentChild {
+function signedOutView(unsavedText: string | null): ComponentChild {
   return h("main", { class: "signed-out" }, [
     h("h1", null, "Not signed in"),
     h("p", null, [
@@ -141,6 +174,11 @@ function signedOutView(): ComponentChild {
       h("code", null, "shoal dashboard"),
       " on a manager and open the link that it prints. Each link can be used once and expires after ten minutes.",
     ]),
+    unsavedText !== null &&
+      h("details", null, [
+        h("summary", null, "Your edits were not deployed. Copy them before you sign in again."),
+        h("pre", { class: "file" }, unsavedText),
+      ]),
   ]);
 }
 

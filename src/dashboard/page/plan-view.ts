@@ -7,7 +7,7 @@ import type {
   PlannedTaskJson,
   ServicePlanJson,
 } from "../../model/stack-plan.ts";
-import { plural } from "./format.ts";
+import { formatBytes, plural } from "./format.ts";
 
 /** The maximum number of tasks that are listed for one service. */
 const tasksShownMax = 20;
@@ -82,14 +82,24 @@ function serviceSection(service: ServicePlanJson): ComponentChild {
 }
 
 function fieldChange({ Field, Old, New }: FieldChangeJson): ComponentChild {
+  const label = Field.replace(/^TaskTemplate\.(ContainerSpec\.)?/, "")
+    .replace(/^(Resources\.\w+)\.NanoCPUs$/, "$1.CPUs")
+    .replace(/^(Resources\.\w+)\.MemoryBytes$/, "$1.Memory");
   return [
-    h("dt", null, Field.replace(/^TaskTemplate\.(ContainerSpec\.)?/, "")),
+    h("dt", null, label),
     h("dd", null, [
-      Old === null ? "(not set)" : h("del", null, Old),
+      Old === null ? "(not set)" : h("del", null, formatValue(Field, Old)),
       " → ",
-      New === null ? "(not set)" : h("ins", null, New),
+      New === null ? "(not set)" : h("ins", null, formatValue(Field, New)),
     ]),
   ];
+}
+
+/** Shows resources in the units of a stack file. */
+function formatValue(field: string, value: string): string {
+  const unit = /^TaskTemplate\.Resources\.\w+\.(\w+)$/.exec(field)?.[1];
+  if (unit === "NanoCPUs") return String(Number(value) / 1e9);
+  return unit === "MemoryBytes" ? formatBytes(Number(value)) : value;
 }
 
 function describeTask({ Action, Name, Node, NewNode }: PlannedTaskJson): string {

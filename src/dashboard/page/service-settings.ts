@@ -2,6 +2,7 @@
 import { Component, type ComponentChild, h } from "preact";
 import type { ServiceJson } from "../../specs/engine-types.ts";
 import type { Propose } from "./dialog.ts";
+import { Editor } from "./editor.ts";
 import { getService } from "./engine.ts";
 import { hasRole } from "./identity.ts";
 import { loader } from "./loader.ts";
@@ -55,13 +56,11 @@ class Settings extends Component<Props, State> {
     return h("form", { class: "new wide", onSubmit: submit }, [
       hasChanged &&
         h("p", { class: "warning" }, "The settings have changed since the editor was opened."),
-      h("textarea", {
+      h(Editor, {
         name: "spec",
-        "aria-label": "Service spec",
+        label: "Service spec",
         rows: 24,
-        wrap: "off",
-        spellcheck: false,
-        defaultValue: JSON.stringify(edited.Spec, null, 2),
+        text: JSON.stringify(edited.Spec, null, 2),
       }),
       h("p", { class: "controls" }, [
         h("button", { class: "main" }, "Show plan"),

@@ -2,6 +2,7 @@
 import { type ComponentChild, h } from "preact";
 import type { StackSource } from "../stack-plan.ts";
 import type { Propose } from "./dialog.ts";
+import { Editor } from "./editor.ts";
 import { proposeDeployment } from "./stack-proposals.ts";
 
 interface Props {
@@ -23,6 +24,7 @@ export function StackForm({ name, text, propose }: Props): ComponentChild {
         name: stackName,
         message: String(values.get("message")).trim(),
         prune: values.has("prune"),
+        pinsImages: values.has("pin"),
         readSource: () => readSource(stackName, values),
       }),
     );
@@ -34,12 +36,11 @@ export function StackForm({ name, text, propose }: Props): ComponentChild {
     ],
     field(
       "Stack file",
-      h("textarea", {
+      h(Editor, {
         name: "text",
+        label: "Stack file",
         rows: 18,
-        wrap: "off",
-        spellcheck: false,
-        defaultValue: text,
+        text,
         placeholder: "services:\n  web:\n    image: nginx",
       }),
     ),
@@ -51,6 +52,10 @@ export function StackForm({ name, text, propose }: Props): ComponentChild {
     h("label", { class: "check" }, [
       h("input", { type: "checkbox", name: "prune" }),
       "Remove services that are not in the file",
+    ]),
+    h("label", { class: "check" }, [
+      h("input", { type: "checkbox", name: "pin" }),
+      "Pin services that run a tag without a digest, which replaces their tasks",
     ]),
     h("button", { class: "main" }, "Show plan"),
   ]);

@@ -8,12 +8,15 @@ import type { Proposal } from "./dialog.ts";
 import { ApiError, apiRequest, jsonRequest } from "./engine.ts";
 import { findNewWarnings, planView, warningList } from "./plan-view.ts";
 import { dataRollbackNotice } from "./service-proposals.ts";
+import { releaseEdits } from "./unsaved-edits.ts";
 
 export interface DeploymentInput {
   readonly name: string;
   readonly message: string;
   /** Whether services that are missing from the file are removed. */
   readonly prune: boolean;
+  /** Whether services that run a tag without a digest get one. */
+  readonly pinsImages: boolean;
   readSource(): Promise<StackSource>;
 }
 
@@ -25,7 +28,9 @@ export function stackLink(name: string): string {
   return `#/stacks/${encodeURIComponent(name)}`;
 }
 
-export function proposeDeployment({ name, message, prune, readSource }: DeploymentInput): Proposal {
+export function proposeDeployment(input: DeploymentInput): Proposal {
+  const { name, message, prune, readSource } = input;
+  const resolveImage = input.pinsImages ? "always" : "unless-unpinned";
   return {
     title: `Deploy ${name}`,
     async prepare() {
@@ -35,7 +40,7 @@ export function proposeDeployment({ name, message, prune, readSource }: Deployme
         warnings.push(`Ignoring unsupported options: ${parsed.ignored.join(", ")}`);
       }
       const client = createClient((warning) => warnings.push(warning));
-      const deployment = new Deployment(client, parsed.stack, { prune, resolveImage: "always" });
+      const deployment = new Deployment(client, parsed.stack, { prune, resolveImage });
       const body = toStackRequest(parsed.stack, (await deployment.prepare()).steps, prune);
       const plan = await apiRequest<PlanJson>("POST", `${stackApiPath(name)}/plan?values=1`, body);
       return {
@@ -46,6 +51,7 @@ export function proposeDeployment({ name, message, prune, readSource }: Deployme
           const request = { ...body, IfUnchanged: plan.Token, Message: message, File: parsed.text };
           const path = `${stackApiPath(name)}/deploy`;
           const { Warnings } = await apiRequest<DeploymentJson>("POST", path, request);
+          releaseEdits();
           location.hash = stackLink(name);
           return findNewWarnings(plan, Warnings);
         },
