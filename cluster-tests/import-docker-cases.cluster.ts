@@ -12,17 +12,9 @@ import { busyboxTar } from "./lib/swarm.ts";
 const skipped = hasDockerd ? "" : " (SKIPPED: dockerd is not installed)";
 const words = (text: string) => text.split(" ");
 
-async function runImport(host: DockerHost, command: string): Promise<string> {
-  const { code, out, err } = await host.import(words(command));
-  expect(code, `${command}:\n${out}${err}`).toBe(0);
-  return out;
-}
-
-async function getRefusal(host: DockerHost, command: string): Promise<string> {
-  const { code, out, err } = await host.import(words(command));
-  expect(code, `${command}:\n${out}${err}`).toBe(1);
-  return `${out}${err}`;
-}
+const runImport = (host: DockerHost, command: string) => host.expectImport(0, command);
+const getRefusal = (host: DockerHost, command: string) => host.expectImport(1, command);
+const mac = "02:11:22:33:44:55";
 
 describe.skipIf(!hasDockerd)(`a host without a swarm${skipped}`, () => {
   let host: DockerHost;
@@ -48,9 +40,37 @@ describe.skipIf(!hasDockerd)(`a host without a swarm${skipped}`, () => {
     await host.docker(
       ...words(`${run} --name=app-1 -p 8080:80 busybox nc -ll -p 80 -e nc store 80`),
     );
-    await runImport(host, "prepare");
+    // The Docker CLI cannot give dockerd 20.10 a MAC address together with a network.
+    await host.post("/containers/create?name=licensed", {
+      Image: "busybox",
+      Cmd: ["sleep", "1d"],
+      StopSignal: "KILL",
+      MacAddress: mac,
+      HostConfig: { NetworkMode: "wiki_default" },
+    });
+    await host.docker("start", "licensed");
   });
   afterAll(() => host.node.destroy());
+
+  test("check names what cannot be copied, and prepare skips only those groups", async () => {
+    const run = "docker run -d --stop-signal=KILL";
+    await host.shell(`
+      docker network create --internal -o com.docker.network.bridge.gateway_mode_ipv4=isolated iso
+      ${run} --name=isolated --network=iso busybox sleep 1d
+      docker commit isolated old:1 && ${run} --name=outdated old:1 sleep 1d`);
+    await host.loseImage("old:1");
+    for (const command of ["check", "prepare"]) {
+      const output = await getRefusal(host, command);
+      expect(output.split("\n").filter((line) => line.includes("Obstacle:"))).toEqual([
+        expect.stringMatching(/network iso on import-host: .*gateway_mode_ipv4/),
+        expect.stringContaining(
+          "container outdated on import-host: dockerd no longer has its image",
+        ),
+      ]);
+    }
+    expect(await host.node.docker(...words("network ls -qf name=wiki_default"))).not.toBe("");
+    await host.docker("rm", "-f", "isolated", "outdated");
+  });
 
   test("a switch that fails goes back automatically", async () => {
     const onlyInDocker = "[ -e /.first ] || exit 3; exec sleep 1d";
@@ -66,24 +86,62 @@ describe.skipIf(!hasDockerd)(`a host without a swarm${skipped}`, () => {
     await host.docker("rm", "-f", "fragile");
   });
 
-  test("a project switches and goes back, and finish moves its volume while it runs", async () => {
-    expect(await getRefusal(host, "finish")).toContain("group wiki: it is still in Docker");
-    await runImport(host, "switch wiki");
+  test("a project switches with its data and MAC address, and goes back", async () => {
+    await host.follow(await getRefusal(host, "finish"), "shoal import docker switch wiki");
     expect(await countStarts()).toBe(2);
+    expect(await host.node.docker(...words("exec licensed cat /sys/class/net/eth0/address"))).toBe(
+      mac,
+    );
     await runImport(host, "back wiki");
     expect(await countStarts()).toBe(3);
     const policy = words("inspect -f {{.HostConfig.RestartPolicy.Name}} store-1");
     expect(await host.docker(...policy)).toBe("always");
-    await runImport(host, "switch store-1");
+  });
+
+  test("the watchdog completes a switch that was killed", async () => {
+    const killed = await host.import(words("switch store-1 --timeout=2s"), (line, kill) => {
+      if (line.startsWith("Waiting for the containers")) kill();
+    });
+    expect(killed.code).toBe(137);
+    const readLog = () => readFile(join(host.stateDirectory, "watchdog.log"), "utf8");
+    await expect.poll(readLog, { timeout: 60_000 }).toContain("Group wiki is now in Shoal");
+    const policy = words("inspect -f {{.HostConfig.RestartPolicy.Name}} store-1");
     expect([await host.docker(...policy), await host.node.docker(...policy)]).toEqual([
       "no",
       "always",
     ]);
-    await runImport(host, "finish");
     expect(await countStarts()).toBe(4);
+  });
+
+  test("check reports a group that runs in both engines, and switch stops it in Docker", async () => {
+    await host.docker("start", "store-1");
+    const output = await getRefusal(host, "check");
+    expect(output).toContain("Group wiki (in Shoal and in Docker)");
+    await host.follow(output, "shoal import docker switch");
+    expect(await host.docker("ps", "-q")).toBe("");
+    expect(await countStarts()).toBe(5);
+  });
+
+  test("finish moves a volume while it runs, and names what stays in Docker", async () => {
+    await host.docker(...words("run -d --name=cron --stop-signal=KILL busybox sleep 1d"));
+    await runImport(host, "prepare --exclude cron");
+    expect(await getRefusal(host, "switch cron")).toMatch(
+      /earlier command: --exclude cron\n.*it is excluded; import it with --exclude ''/,
+    );
+    expect(await host.shell("shoal import docker check --exclude ''")).toContain(
+      "Group cron (in Docker)",
+    );
+    const output = await runImport(host, "finish");
+    expect(output).toMatch(/Keep dockerd running on import-host, .* not imported: cron\./);
+    expect(output).not.toContain("You can now");
+    expect(await countStarts()).toBe(5);
     await host.node.inside("mv", join(host.dockerRoot, "volumes"), join(host.dockerRoot, "gone"));
     await host.node.docker("restart", "store-1");
-    expect(await countStarts()).toBe(5);
+    expect(await countStarts()).toBe(6);
+    await host.docker("rm", "-f", "cron");
+    expect(await runImport(host, "finish")).toMatch(
+      /retire dockerd on every node:\n.*\n +systemctl mask/,
+    );
   });
 });
 

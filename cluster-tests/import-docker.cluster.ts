@@ -215,6 +215,19 @@ describe.skipIf(!canRun)(title, { timeout: isLong ? 1_800_000 : 180_000 }, () =>
     for (const host of hosts.toReversed()) await host.node.destroy();
   });
 
+  test("the doctor points to the import on a manager and on a worker", async () => {
+    for (const host of [manager, dataHost]) {
+      const output = await host.shell("shoal doctor --format json || true");
+      const findings: { Check: string; Status: string }[] = JSON.parse(output);
+      expect(findings.filter(({ Check }) => /^(tcp|udp|docker) /.test(Check))).toMatchObject([
+        { Check: "docker swarm", Status: "note", Commands: ["shoal import docker check"] },
+        { Check: "tcp 2477", Status: "ok" },
+        { Check: "udp 4791", Status: "ok" },
+      ]);
+      expect(output).not.toMatch(/swarm (leave|init)/);
+    }
+  });
+
   test("check names each obstacle and changes nothing", async () => {
     const create = [
       "service",

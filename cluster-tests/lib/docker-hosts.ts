@@ -1,9 +1,10 @@
 /** Hosts that run Debian's dockerd and shoald side by side, for the tests of `shoal import docker`. */
 import { spawn } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
-import { writeFile } from "node:fs/promises";
+import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { readBody, send } from "../../src/docker-import/node/engine-socket.ts";
 import { must, type Outcome, programs, until } from "./command.ts";
 import { LoneNode } from "./lone-node.ts";
 
@@ -18,7 +19,7 @@ address=\${1#*@}; shift
 `;
 const shellServer = `#!/bin/sh
 read -r command
-PATH=${programs}:$PATH exec sh -c "$command"
+PATH=\${0%/*}/bin:${programs}:$PATH exec sh -c "$command"
 `;
 
 export class DockerHost {
@@ -72,6 +73,43 @@ export class DockerHost {
       DOCKER_CONFIG: join(folder, "cli"),
     };
     return must("docker", args, { env });
+  }
+
+  /** Sends a request to dockerd, which must succeed. */
+  async post(path: string, body: object): Promise<void> {
+    const socket = join(this.node.folder, "dockerd.sock");
+    const response = await send(socket, { method: "POST", path, json: body, timeoutMs: 30_000 });
+    const text = String(await readBody(response));
+    if ((response.statusCode ?? 500) >= 400) throw new Error(`POST ${path}: ${text}`);
+  }
+
+  /** Runs a command line in a shell on this host, where `docker` reaches dockerd. It must succeed. */
+  shell(line: string): Promise<string> {
+    const { folder } = this.node;
+    const options = `--ssh ${folder}/ssh --state-dir ${this.stateDirectory}`;
+    const command = line.replace(/^shoal import docker \w+/, `$& ${options}`);
+    const setup = `unset DOCKER_HOST SHOAL_HOST; export DOCKER_CONFIG=${folder}/cli PATH=${programs}:$PATH`;
+    return this.node.inside("sh", "-c", `${setup}; ${command}`);
+  }
+
+  /** Runs the command in quotes that a message advises, and that begins with `prefix`. */
+  follow(message: string, prefix: string): Promise<string> {
+    const command = new RegExp(`"(${prefix}[^"]*)"`).exec(message)?.[1];
+    if (command === undefined) throw new Error(`no advice to run ${prefix} in: ${message}`);
+    return this.shell(command);
+  }
+
+  /** Runs `shoal import docker`, checks its exit code, and returns all of its output. */
+  async expectImport(expectedCode: number, command: string): Promise<string> {
+    const { code, out, err } = await this.import(command.split(" "));
+    if (code !== expectedCode) throw new Error(`${command}: exit ${code}\n${out}${err}`);
+    return `${out}${err}`;
+  }
+
+  /** Makes dockerd forget an image that is in use, as a build does with the containerd image store. */
+  async loseImage(name: string): Promise<void> {
+    const id = await this.docker("image", "inspect", "-f", "{{.Id}}", name);
+    await rm(join(this.dockerRoot, "image/overlay2/imagedb/content", id.replace(":", "/")));
   }
 
   async signalDockerd(signal: "STOP" | "CONT"): Promise<void> {

@@ -185,6 +185,16 @@ export class LoneNode {
     await rm(this.socket, { force: true });
   }
 
+  /** Freezes the daemon, or lets it continue. */
+  async signal(signal: "STOP" | "CONT"): Promise<void> {
+    const { pid } = JSON.parse(readFileSync(join(this.dataRoot, "lock"), "utf8")) as {
+      pid: number;
+    };
+    await this.inside("kill", `-${signal}`, String(pid));
+    // nsenter stops with its child, and must continue in order to reap it.
+    if (signal === "CONT") this.#daemon?.kill("SIGCONT");
+  }
+
   /** Sends an Engine API request with a JSON or binary body. */
   async call(
     method: string,

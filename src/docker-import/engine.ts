@@ -1,38 +1,53 @@
 /** A client for the Engine API of Docker or Shoal on one node. */
-import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
+import { type ErrorCode, errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { ServiceJson, ServiceSpecJson, TaskJson } from "../specs/engine-types.ts";
+import { UnreachableError } from "./deadline.ts";
 import { requestTimeoutMs } from "./limits.ts";
 import type { EngineName, NodeOperations } from "./node/operations.ts";
 import type { ContainerSummary } from "./types.ts";
 
 /** The number of attempts of an update whose version the orchestrator keeps changing. */
 const updateAttemptsMax = 20;
+const errorCodes: Readonly<Record<number, ErrorCode>> = {
+  401: "unauthorized",
+  403: "forbidden",
+  404: "not-found",
+};
 
 export class Engine {
   /** The engine's name in messages, such as `dockerd on node-1`. */
   readonly title: string;
-  readonly #node: NodeOperations;
+  readonly #operations: NodeOperations;
   readonly #engine: EngineName;
+  readonly #node: string | null;
 
-  constructor(node: NodeOperations, engine: EngineName, nodeName: string) {
-    this.title = `${engine === "docker" ? "dockerd" : "shoald"} on ${nodeName}`;
-    this.#node = node;
+  constructor(operations: NodeOperations, engine: EngineName, node: string | null) {
+    this.title = `${engine === "docker" ? "dockerd" : "shoald"} on ${node ?? "this node"}`;
+    this.#operations = operations;
     this.#engine = engine;
+    this.#node = node;
   }
 
-  /** Returns the response's body. Throws `unavailable` if the engine does not respond. */
-  async send(method: string, path: string, json?: unknown, timeoutMs?: number): Promise<Buffer> {
-    const request = { engine: this.#engine, method, path, json };
-    const { status, body } = await this.#node
-      .request({ ...request, timeoutMs: timeoutMs ?? requestTimeoutMs })
+  /** Returns the response's body. Throws an `UnreachableError` if the engine does not respond. */
+  async send(
+    method: string,
+    path: string,
+    json?: unknown,
+    timeoutMs: number = requestTimeoutMs,
+    idleMs: number = timeoutMs,
+  ): Promise<Buffer> {
+    const { status, body } = await this.#operations
+      .request({ engine: this.#engine, method, path, json, timeoutMs, idleMs })
       .catch((error) => {
-        throw failure("unavailable", `${this.title} does not respond: ${errorMessage(error)}`);
+        if (error instanceof UnreachableError) throw error;
+        const message = `${this.title} does not respond: ${errorMessage(error)}`;
+        throw new UnreachableError(this.#node, message);
       });
     const bytes = Buffer.from(body, "base64");
     if (status < 400) return bytes;
     const text = bytes.toString().trim();
     const message = text.startsWith("{") ? JSON.parse(text).message : text;
-    throw failure(status === 404 ? "not-found" : "internal", `${this.title}: ${message}`);
+    throw failure(errorCodes[status] ?? "internal", `${this.title}: ${message}`);
   }
 
   async get<T>(path: string, timeoutMs?: number): Promise<T> {

@@ -1,38 +1,20 @@
 /** Completes an import: the volumes change hands, and the nodes leave Docker's swarm. */
 import { errorMessage, failure } from "../lib/errors.ts";
-import { isRunningTask } from "./engine.ts";
+import { isActive } from "./engine.ts";
+import { isShoal } from "./inventory.ts";
 import type { GroupRecord } from "./journal.ts";
-import { slowRequestTimeoutMs } from "./limits.ts";
+import { copyIdleMs, slowRequestTimeoutMs } from "./limits.ts";
 import type { VolumePaths } from "./node/volume-files.ts";
-import type { GroupPlan, VolumePlan } from "./plan/types.ts";
-import { isJob } from "./plan/workloads.ts";
-import type { Session } from "./session.ts";
-import { startContainers } from "./switch/containers.ts";
-import { findInDocker, isParked } from "./switch/docker-side.ts";
-import { findInShoal, inspectContainer, readShoalSpecs, stopInShoal } from "./switch/shoal-side.ts";
+import { getContainerName } from "./plan/status.ts";
+import type { VolumePlan } from "./plan/types.ts";
+import { type Session, settleAll } from "./session.ts";
+import { captureState, findInShoal, restartInShoal, stopInShoal } from "./switch/shoal-side.ts";
 import { findPaths, guardVolumes, removeGuards } from "./switch/volumes.ts";
-import { findActivity, waitUntilRunning, waitUntilStopped } from "./switch/wait.ts";
-import type { EngineInfo } from "./types.ts";
+import { waitUntilRunning, waitUntilStopped } from "./switch/wait.ts";
+import { type EngineInfo, taskIdLabel } from "./types.ts";
 
 /** The guard of the volumes of services that were not imported. No group can have this name. */
 const leftBehindGuard = "-left-behind";
-
-/** Returns the reason why a group prevents `finish`, or null. */
-export async function findFinishObstacle(
-  session: Session,
-  { phase, plan }: GroupRecord,
-): Promise<string | null> {
-  if (phase !== "switched") {
-    return `group ${plan.name}: its switch is not complete; run "switch" or "back" for it`;
-  }
-  for (const { name, dockerSpec } of plan.services) {
-    const spec = (await session.docker().findService(name))?.Spec;
-    if (spec === undefined || isJob(dockerSpec) || isParked(spec)) continue;
-    return `group ${plan.name}: service ${name} was deployed again in Docker; remove it there`;
-  }
-  const activity = await findActivity(session, await findInDocker(session, plan));
-  return activity === null ? null : `group ${plan.name}: ${activity}; stop it`;
-}
 
 /** Keeps the anonymous volumes of these services, which leaving the swarm would delete. */
 export function guardLeftBehind(session: Session, serviceIds: readonly string[]): Promise<void> {
@@ -44,30 +26,41 @@ export async function handOverVolumes(session: Session, record: GroupRecord): Pr
   if (record.linkedVolumes !== undefined) return;
   const linked: string[] = [];
   const copies: { volume: VolumePlan; paths: VolumePaths }[] = [];
+  // These volumes may have a copy that is being activated, also by a command that was killed.
+  const unsettled = new Set(record.stoppedForCopy === undefined ? [] : record.plan.volumes);
   try {
     for (const volume of record.plan.volumes) {
       const paths = await findPaths(session, volume);
       if (paths === null) continue;
-      const subject = `volume ${volume.name} on ${volume.node}`;
       const operations = session.operations(volume.node);
-      session.print(`Moving ${subject}`);
+      session.print(`Moving volume ${volume.name} on ${volume.node}`);
       const result = await operations.moveVolume(paths);
       if (result === "external") linked.push(`${paths.docker} on ${volume.node}`);
-      if (result !== "needs-copy") continue;
-      await operations.prepareCopy(paths);
-      copies.push({ volume, paths });
+      if (result === "needs-copy") {
+        await operations.prepareCopy(paths);
+        copies.push({ volume, paths });
+      }
+      unsettled.delete(volume);
     }
     if (copies.length > 0) await stopForCopy(session, record);
+    const idleMs = Math.max(copyIdleMs, session.settings.waitMs);
     for (const { volume, paths } of copies) {
       session.print(`Copying volume ${volume.name} on ${volume.node} to another file system`);
-      await session.operations(volume.node).copyVolume(paths);
+      const operations = session.operations(volume.node);
+      const staged = await operations.stageCopy({ ...paths, idleMs });
+      unsettled.add(volume);
+      await operations.activateCopy({ ...paths, staged });
+      unsettled.delete(volume);
     }
   } catch (error) {
-    if (await areCopiesOver(session, record)) await restartAfterCopy(session, record);
-    const state = record.stoppedForCopy === undefined ? "" : "; the group stays stopped until then";
-    const advice = `repair the cause, and run "finish" again${state}`;
-    const subject = `the volumes of group ${record.plan.name}`;
-    throw failure("unavailable", `cannot move ${subject}: ${errorMessage(error)}; ${advice}`);
+    const lines = [`cannot move the volumes of group ${record.plan.name}: ${errorMessage(error)}`];
+    let cause = error;
+    await abandonCopy(session, record, [...unsettled]).catch((startError) => {
+      lines.push(`The group does not run completely: ${errorMessage(startError)}`);
+      cause = startError;
+    });
+    lines.push('Repair the cause, and run "shoal import docker finish" again.');
+    throw failure("unavailable", lines.join("\n"), cause);
   }
   await restartAfterCopy(session, record);
   record.linkedVolumes = linked;
@@ -75,21 +68,25 @@ export async function handOverVolumes(session: Session, record: GroupRecord): Pr
 }
 
 /**
- * Returns true if no copy can be in flight, which would miss new writes, and every volume has its
- * data in place. `moveVolume` waits for the node's other operations on the volume.
+ * Starts a group that was stopped for a copy. It first cancels the copies of `unsettled`, because
+ * one that is activated later would lack the group's new writes.
  */
-async function areCopiesOver(session: Session, record: GroupRecord): Promise<boolean> {
-  if (record.stoppedForCopy === undefined) return true;
-  const results = await Promise.allSettled(
-    record.plan.volumes.map(async (volume) => {
+export async function abandonCopy(
+  session: Session,
+  record: GroupRecord,
+  unsettled: readonly VolumePlan[],
+): Promise<void> {
+  await settleAll(
+    unsettled.map(async (volume) => {
       const paths = await findPaths(session, volume);
-      if (paths !== null) await session.operations(volume.node).moveVolume(paths);
+      if (paths !== null) await session.operations(volume.node).cancelCopy(paths);
     }),
   );
-  return results.every(({ status }) => status === "fulfilled");
+  await restartAfterCopy(session, record);
 }
 
 async function stopForCopy(session: Session, record: GroupRecord): Promise<void> {
+  await session.requireEngines("shoal");
   record.stoppedForCopy ??= await captureState(session, record.plan);
   await session.save();
   session.print(`Stopping group ${record.plan.name} for the copy`);
@@ -98,41 +95,14 @@ async function stopForCopy(session: Session, record: GroupRecord): Promise<void>
   await waitUntilStopped(session, group);
 }
 
-/** Returns the plan with what runs in Shoal now, which may differ from what ran in Docker. */
-async function captureState(session: Session, plan: GroupPlan) {
-  const specs = await readShoalSpecs(session, plan);
-  const { serviceIds } = await findInShoal(session, plan);
-  const tasks = (await session.shoal().listTasks([...serviceIds.values()])).filter(isRunningTask);
-  const services = plan.services.flatMap((service) => {
-    const shoalSpec = specs[service.name];
-    const running = tasks.filter(({ ServiceID }) => ServiceID === serviceIds.get(service.name));
-    if (shoalSpec === undefined || isJob(shoalSpec)) return [];
-    return { ...service, shoalSpec, tasks: service.tasks.slice(0, running.length) };
-  });
-  const containers = [];
-  for (const container of plan.containers) {
-    const found = await inspectContainer(session, container);
-    if (found === null) continue;
-    const restartPolicy = found.HostConfig.RestartPolicy ?? container.restartPolicy;
-    containers.push({ ...container, isRunning: found.State.Running, restartPolicy });
-  }
-  return { ...plan, services, containers };
-}
-
 async function restartAfterCopy(session: Session, record: GroupRecord): Promise<void> {
   const plan = record.stoppedForCopy;
   if (plan === undefined) return;
   session.print(`Starting group ${plan.name} again`);
-  for (const { name, shoalSpec } of plan.services) {
-    await session.shoal().updateService(name, () => shoalSpec);
-    // The second update replaces the previous spec, so that a rollback does not stop the service.
-    await session.shoal().updateService(name, () => shoalSpec);
-  }
-  const group = await findInShoal(session, plan);
-  await startContainers(session, group);
+  await restartInShoal(session, plan);
   record.stoppedForCopy = undefined;
   await session.save();
-  await waitUntilRunning(session, group, 0);
+  await waitUntilRunning(session, await findInShoal(session, plan), 0);
 }
 
 /** Makes every dockerd leave its swarm, the one on this node last, and removes the guards. */
@@ -151,4 +121,43 @@ export async function leaveDockerSwarm(session: Session): Promise<void> {
   for (const guard of [leftBehindGuard, ...unguarded.map(({ plan }) => plan.name)]) {
     await removeGuards(session, guard);
   }
+}
+
+/** Says on which nodes dockerd still runs containers, and how to retire it on the others. */
+export async function describeNextSteps(session: Session): Promise<readonly string[]> {
+  const { nodes } = session.journal;
+  const reasons = await settleAll(
+    nodes.map(({ name }) =>
+      findReasonToKeep(session, name).catch(
+        (error) => `its containers are unknown: ${errorMessage(error)}`,
+      ),
+    ),
+  );
+  const idle = nodes.filter((_, index) => reasons[index] === null).map(({ name }) => name);
+  const lines = nodes.flatMap(({ name }, index) =>
+    reasons[index] === null ? [] : `Keep dockerd running on ${name}, because ${reasons[index]}.`,
+  );
+  const place = idle.length === nodes.length ? "on every node" : `on ${idle.join(", ")}`;
+  return [
+    ...lines,
+    idle.length === 0
+      ? "When dockerd is no longer needed on a node, retire it there:"
+      : `You can now retire dockerd ${place}:`,
+    "  systemctl list-dependencies --reverse docker.service docker.socket",
+    "  systemctl mask --now docker.socket docker.service",
+    "  systemctl restart shoal",
+    "The first command lists the units that depend on Docker. Change them to shoal.service first,",
+    "because a unit that requires a masked one stops with it and cannot start.",
+  ];
+}
+
+async function findReasonToKeep(session: Session, node: string): Promise<string | null> {
+  const docker = session.docker(node);
+  if (await isShoal(docker)) return null;
+  const names = (await docker.listContainers())
+    .filter((container) => isActive(container) && container.Labels?.[taskIdLabel] === undefined)
+    .map(getContainerName);
+  return names.length === 0
+    ? null
+    : `it runs containers that were not imported: ${names.join(", ")}`;
 }

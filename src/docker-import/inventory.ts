@@ -1,7 +1,7 @@
 /** Reads the state of Docker and Shoal on all nodes. It changes nothing. */
 import { errorMessage, failure } from "../lib/errors.ts";
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
-import type { Engine } from "./engine.ts";
+import { type Engine, isActive } from "./engine.ts";
 import type { NodeRecord } from "./journal.ts";
 import type { DirectoryState } from "./node/volume-files.ts";
 import type { Session } from "./session.ts";
@@ -10,6 +10,7 @@ import {
   type ContainerSummary,
   type EngineInfo,
   helperLabel,
+  type ImageJson,
   type NetworkDetails,
   type SecretJson,
   taskIdLabel,
@@ -26,6 +27,8 @@ export interface EngineState {
 export interface DockerState extends EngineState {
   /** The containers that are not tasks. */
   readonly standalone: readonly ContainerDetails[];
+  /** The images of these containers and of the running tasks, by ID. dockerd may have lost one. */
+  readonly images: ReadonlyMap<string, ImageJson>;
   /** The state of each local volume's directory, by the volume's name. */
   readonly directories: ReadonlyMap<string, DirectoryState>;
 }
@@ -129,11 +132,14 @@ function toNodeRecord(node: NodeJson | null, local: EngineInfo): NodeRecord {
 
 /** Verifies the kind of the daemon, because Shoal takes over Docker's socket path if it is free. */
 async function readInfo(engine: Engine, expected: "docker" | "shoal"): Promise<EngineInfo> {
-  const { Components } = await engine.get<{ Components?: { Name: string }[] }>("/version");
-  const isShoal = Components?.some(({ Name }) => Name === "shoal-core") === true;
-  if (isShoal === (expected === "shoal")) return await engine.get("/info");
+  if ((await isShoal(engine)) === (expected === "shoal")) return await engine.get("/info");
   const reason = `the socket of ${engine.title} belongs to the other engine`;
   throw failure("failed-precondition", `${reason}; start the daemon, or set --${expected}-socket`);
+}
+
+export async function isShoal(engine: Engine): Promise<boolean> {
+  const { Components } = await engine.get<{ Components?: { Name: string }[] }>("/version");
+  return Components?.some(({ Name }) => Name === "shoal-core") === true;
 }
 
 async function readSwarm(engine: Engine): Promise<SwarmState> {
@@ -191,17 +197,34 @@ async function readDocker(session: Session, name: string): Promise<DockerState> 
     const reason = `the connection to node ${name} reached the host ${state.info.Name}`;
     throw failure("failed-precondition", `${reason}; set --node ${name}=USER@HOST`);
   }
+  const prefix = await chooseInspectPrefix(engine);
   const standalone: ContainerDetails[] = [];
   for (const { Id, Labels } of state.containers) {
     if (Labels?.[taskIdLabel] !== undefined || Labels?.[helperLabel] !== undefined) continue;
-    const details = await engine.find<ContainerDetails>(`/containers/${Id}/json`);
+    const details = await engine.find<ContainerDetails>(`${prefix}/containers/${Id}/json`);
     if (details !== null) standalone.push(details);
   }
   const volumes = state.volumes.filter(isDirectoryVolume);
   const paths = volumes.map(({ Mountpoint }) => Mountpoint);
   const states = await session.operations(name).inspectDirectories(paths);
   const directories = new Map(volumes.map(({ Name }, index) => [Name, states[index] ?? "missing"]));
-  return { ...state, standalone, directories };
+  const imageIds = [
+    ...standalone.map(({ Image }) => Image),
+    ...state.containers.filter(isActive).map(({ ImageID }) => ImageID),
+  ];
+  const images = new Map<string, ImageJson>();
+  for (const id of new Set(imageIds)) {
+    const image = await engine.find<ImageJson>(`/images/${id}/json`);
+    if (image !== null) images.set(id, image);
+  }
+  return { ...state, standalone, images, directories };
+}
+
+/** API 1.52 removed `Config.MacAddress`, the only record of a stopped container's fixed address. */
+async function chooseInspectPrefix(engine: Engine): Promise<string> {
+  const range = await engine.get<{ ApiVersion?: string; MinAPIVersion?: string }>("/version");
+  const minor = (version = "") => Number(version.split(".")[1]);
+  return minor(range.MinAPIVersion) <= 51 && minor(range.ApiVersion) > 51 ? "/v1.51" : "";
 }
 
 /** Returns true if the volume's data is a directory in the engine's data root. */

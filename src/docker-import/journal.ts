@@ -23,13 +23,15 @@ export type Phase =
 
 export interface GroupRecord {
   phase: Phase;
-  readonly plan: GroupPlan;
+  plan: GroupPlan;
   /** The specs with which the services are created in Shoal, by name. */
   readonly specs: Readonly<Record<string, ServiceSpecJson>>;
   /** The specs that Shoal returned after the switch. They reveal later changes. */
   switchedSpecs?: Readonly<Record<string, ServiceSpecJson>>;
   /** The state to restore after `finish` has stopped the group to copy its volumes. */
   stoppedForCopy?: GroupPlan | undefined;
+  /** The state to restore if `back` cannot confirm that the group has stopped in Shoal. */
+  stoppedForBack?: GroupPlan | undefined;
   /** Set once the group's volumes have been handed over. It lists those that remain links. */
   linkedVolumes?: readonly string[];
 }
@@ -39,6 +41,8 @@ export interface Access {
   readonly ssh: string;
   /** The SSH destinations by node name. The default is root at the node's address. */
   readonly destinations: Readonly<Record<string, string>>;
+  /** Whether the agent is started with sudo on the other nodes. */
+  readonly usesSudo?: boolean;
   readonly dockerSocket: string;
   readonly shoalSocket: string;
 }
@@ -65,12 +69,21 @@ export interface Journal {
   readonly objects: Record<string, string>;
   /** Shoal's IDs of these objects. Only they may be removed when Docker's original is replaced. */
   readonly createdIds: string[];
+  /** Shoal's ID of each copied image, by `NODE/ID` in Docker. They differ with the containerd store. */
+  images?: Record<string, string>;
   groups: GroupRecord[];
   /** The specs of the services that were not imported, which Docker discards with its swarm. */
   leftBehind?: readonly ServiceSpecJson[];
 }
 
 export type ObjectKind = "network" | "config" | "secret";
+
+/** Returns true if a command has stopped the group in one engine and not seen it run in either. */
+export function mayBeStopped({ phase, stoppedForCopy }: GroupRecord): boolean {
+  return (
+    stoppedForCopy !== undefined || !["sharing-volumes", "switched", "cleaning-up"].includes(phase)
+  );
+}
 
 export function objectKey(kind: ObjectKind, name: string, node: string | null = null): string {
   return node === null ? `${kind}/${name}` : `${kind}/${name}/${node}`;

@@ -5,7 +5,12 @@ import { Engine } from "./engine.ts";
 import { type Access, type Journal, type NodeRecord, writeJournal } from "./journal.ts";
 import { pollIntervalMs } from "./limits.ts";
 import { connectToAgent, type NodeConnection } from "./node/agent.ts";
-import { createOperations, type NodeOperations } from "./node/operations.ts";
+import {
+  createOperations,
+  type EngineName,
+  type NodeOperations,
+  withTimeouts,
+} from "./node/operations.ts";
 import type { Choices } from "./plan/types.ts";
 
 export interface Settings {
@@ -23,13 +28,12 @@ export interface Settings {
 export class Session {
   readonly settings: Settings;
   readonly journal: Journal;
-  readonly #local: NodeOperations;
   readonly #connections = new Map<string, NodeConnection>();
+  #isClosed = false;
 
   constructor(settings: Settings, journal: Journal) {
     this.settings = settings;
     this.journal = journal;
-    this.#local = createOperations(this.#sockets);
   }
 
   get #sockets() {
@@ -44,32 +48,53 @@ export class Session {
 
   getNode(name: string): NodeRecord {
     const node = this.journal.nodes.find((candidate) => candidate.name === name);
-    if (node === undefined) throw failure("not-found", `node ${name} has left Docker's swarm`);
-    return node;
+    if (node !== undefined) return node;
+    const advice = `if it is lost, turn it off, and run "shoal node rm --force ${name}"`;
+    throw failure("not-found", `node ${name} has left Docker's swarm; ${advice}`);
   }
 
-  /** Returns the operations of a node, and connects to it on first use. Null is this node. */
+  /** Returns the operations of a node. Null is this node. */
   operations(name: string | null): NodeOperations {
-    if (name === null || this.getNode(name).isLocal) return this.#local;
-    const connection =
-      this.#connections.get(name) ?? connectToAgent(this.agentCommand(name), this.#sockets);
+    if (name !== null && !this.getNode(name).isLocal) {
+      return withTimeouts((operation, argument) => this.#connect(name).call(operation, argument));
+    }
+    const local = createOperations(this.#sockets);
+    return withTimeouts((operation, argument) => local[operation](argument));
+  }
+
+  /** Connects on first use and after a failure, so that a group can go back over a new connection. */
+  #connect(name: string): NodeConnection {
+    const existing = this.#connections.get(name);
+    if (existing?.isOpen() === true) return existing;
+    if (this.#isClosed) throw failure("unavailable", "the command has ended");
+    const connection = connectToAgent(name, this.agentCommand(name), this.#sockets);
     this.#connections.set(name, connection);
     return connection;
   }
 
   /** Returns the command line that starts the agent on another node. */
   agentCommand(name: string): readonly string[] {
-    const { ssh, destinations } = this.settings.access;
+    const { ssh, destinations, usesSudo } = this.settings.access;
     const destination = destinations[name] ?? `root@${this.getNode(name).address}`;
-    return [...ssh.trim().split(/\s+/), destination, "shoal", "import", "docker", "agent"];
+    const agent = [...(usesSudo ? ["sudo", "-n"] : []), "shoal", "import", "docker", "agent"];
+    return [...ssh.trim().split(/\s+/), destination, ...agent];
   }
 
   docker(node: string | null = null): Engine {
-    return new Engine(this.operations(node), "docker", node ?? "this node");
+    return new Engine(this.operations(node), "docker", node);
   }
 
   shoal(node: string | null = null): Engine {
-    return new Engine(this.operations(node), "shoal", node ?? "this node");
+    return new Engine(this.operations(node), "shoal", node);
+  }
+
+  /** Throws unless these engines respond on every node. */
+  async requireEngines(...engines: readonly EngineName[]): Promise<void> {
+    await settleAll(
+      this.journal.nodes.flatMap(({ name }) =>
+        engines.map((engine) => this[engine](name).get("/version")),
+      ),
+    );
   }
 
   print(line: string): void {
@@ -97,6 +122,7 @@ export class Session {
   }
 
   close(): void {
+    this.#isClosed = true;
     for (const connection of this.#connections.values()) connection.close();
   }
 }

@@ -1,22 +1,26 @@
 /** The five steps of `shoal import docker`. Each can be repeated, also after it was killed. */
-import { failure } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
+import { describeRefusal, findUnreachable } from "./deadline.ts";
 import {
-  findFinishObstacle,
+  abandonCopy,
+  describeNextSteps,
   guardLeftBehind,
   handOverVolumes,
   leaveDockerSwarm,
 } from "./finish.ts";
 import { type Inventory, takeInventory } from "./inventory.ts";
-import { type GroupRecord, journalPath, objectKey } from "./journal.ts";
-import { createPlan } from "./plan/plan.ts";
+import { type GroupRecord, journalPath, mayBeStopped, objectKey } from "./journal.ts";
+import { forgetLostNodes, listLosses, withoutLostNodes } from "./lost-nodes.ts";
+import { createReporter, formatExclusions } from "./plan/convert.ts";
+import { createPlan, type ObjectObstacles } from "./plan/plan.ts";
 import type { GroupPlan, Plan } from "./plan/types.ts";
 import { copyContainerImage, copyServiceImage } from "./prepare/images.ts";
-import { copyNetworks, copySwarmObjects } from "./prepare/objects.ts";
+import { copyNetwork, copySwarmObjects } from "./prepare/objects.ts";
 import { rehearse, resolveSpec } from "./prepare/specs.ts";
 import { checkConnectivity, formSwarm, type SwarmPorts } from "./prepare/swarm.ts";
 import type { Session } from "./session.ts";
-import { isGoingBack, switchBack, switchGroup } from "./switch/switch.ts";
+import { isGoingBack, stopAgainInDocker, switchBack, switchGroup } from "./switch/switch.ts";
 
 const currentPorts: SwarmPorts = { cluster: null, dataPath: null };
 
@@ -38,15 +42,15 @@ export async function check(session: Session): Promise<Plan> {
 /** Prepares every group that has no obstacle, and returns the plan with the remaining obstacles. */
 export async function prepare(session: Session, ports: SwarmPorts): Promise<Plan> {
   requireUnfinished(session);
-  const { inventory, plan } = await readPlan(session);
-  refuseIfAny("cannot prepare the import", plan.obstacles);
+  const { inventory, plan: initial } = await readPlan(session);
+  refuseIfAny("cannot prepare the import", initial.obstacles);
   if (!session.hasSwarm && (ports.cluster ?? ports.dataPath) !== null) {
     throw failure(
       "invalid",
       "--listen-addr and --data-path-port need a dockerd that is in a swarm",
     );
   }
-  await prepareSwarm(session, inventory, plan, ports);
+  const plan = await prepareSwarm(session, inventory, initial, ports);
   for (const group of plan.groups.filter(({ obstacles }) => obstacles.length === 0)) {
     await prepareGroup(session, group);
   }
@@ -63,25 +67,41 @@ export async function switchGroups(
   requireUnfinished(session);
   const { journal } = session;
   if (journal.stage === "new") {
-    throw failure("failed-precondition", 'run "shoal import docker prepare" first');
+    const reason = "no import has been prepared on this node";
+    throw failure("failed-precondition", `${reason}; run "shoal import docker prepare" first`);
   }
   const isSelected = (plan: GroupPlan) => names?.some((name) => hasName(plan, name)) ?? true;
-  for (const record of journal.groups.filter(({ plan }) => isSelected(plan))) {
+  const begun = journal.groups.filter(({ plan }) => isSelected(plan));
+  const switched = begun.filter(({ phase }) => phase === "switched");
+  const interrupted = begun.filter((record) => !switched.includes(record));
+  await dropLostNodes(session, interrupted, false);
+  for (const record of interrupted) {
     if (isGoingBack(record)) await switchBack(session, record, false);
-    else if (record.phase !== "switched") await switchGroup(session, record, true);
-    else session.print(`Group ${record.plan.name} has already been switched`);
+    else await switchGroup(session, record, true);
   }
   const { inventory, plan } = await readPlan(session);
-  const known = [...plan.groups, ...journal.groups.map((record) => record.plan)];
-  const selected = names === null ? plan.groups : selectGroups(known, names);
-  const groups = plan.groups.filter((group) => selected.includes(group));
   // An unreachable node hides its containers, so it is reported even if nothing seems to remain.
-  refuseIfAny("cannot switch", [
-    ...plan.obstacles,
-    ...groups.flatMap(({ obstacles }) => obstacles),
-  ]);
-  if (groups.length > 0) await prepareSwarm(session, inventory, plan, currentPorts);
-  for (const group of groups) {
+  refuseIfAny("cannot switch", plan.obstacles);
+  for (const record of switched) {
+    const status = plan.begunGroups.find((candidate) => candidate.plan === record.plan);
+    if (status?.needsStopInDocker === true) await stopAgainInDocker(session, record);
+    else {
+      refuseIfAny("cannot switch", status?.obstacles ?? []);
+      session.print(`Group ${record.plan.name} has already been switched`);
+    }
+  }
+  const select = ({ groups, skipped }: Plan): readonly GroupPlan[] => {
+    const known = [...groups, ...journal.groups.map((record) => record.plan)];
+    const selected = names === null ? groups : selectGroups(known, names, skipped);
+    const remaining = groups.filter((group) => selected.includes(group));
+    refuseIfAny(
+      "cannot switch",
+      remaining.flatMap(({ obstacles }) => obstacles),
+    );
+    return remaining;
+  };
+  if (select(plan).length === 0) return;
+  for (const group of select(await prepareSwarm(session, inventory, plan, currentPorts))) {
     const record = await prepareGroup(session, group);
     refuseIfAny(`cannot switch group ${group.name}`, group.obstacles);
     for (const note of group.notes) session.print(`Note: ${note}`);
@@ -102,7 +122,8 @@ export async function goBack(
   const begun = groups.map(({ plan }) => plan);
   const others = names?.filter((name) => !begun.some((plan) => hasName(plan, name))) ?? [];
   if (others.length > 0) {
-    for (const { name } of selectGroups((await readPlan(session)).plan.groups, others)) {
+    const { plan } = await readPlan(session);
+    for (const { name } of selectGroups(plan.groups, others, plan.skipped)) {
       session.print(`Group ${name} is already in Docker`);
     }
   }
@@ -113,9 +134,26 @@ export async function goBack(
           begun,
           names.filter((name) => !others.includes(name)),
         );
-  for (const record of groups.filter(({ plan }) => selected.includes(plan))) {
-    await switchBack(session, record, isForced);
+  const records = groups.filter(({ plan }) => selected.includes(plan));
+  await dropLostNodes(session, records, isForced);
+  for (const record of records) await switchBack(session, record, isForced);
+}
+
+/** Gets each group running that a command has left stopped, in the engine that is nearer. */
+export async function recover(session: Session): Promise<void> {
+  const errors: unknown[] = [];
+  for (const record of session.journal.groups.filter(mayBeStopped)) {
+    session.print(`Recovering group ${record.plan.name}`);
+    const recovery =
+      record.stoppedForCopy !== undefined
+        ? abandonCopy(session, record, record.plan.volumes)
+        : record.phase === "starting-shoal"
+          ? switchGroup(session, record, true)
+          : switchBack(session, record, false);
+    await recovery.catch((error) => errors.push(error));
   }
+  if (errors.length === 0) return;
+  throw failure("unavailable", errors.map(errorMessage).join("\n"), errors.find(findUnreachable));
 }
 
 export async function finish(session: Session): Promise<void> {
@@ -123,19 +161,18 @@ export async function finish(session: Session): Promise<void> {
   if (journal.stage === "new") {
     throw failure("failed-precondition", "no import has been prepared on this node");
   }
+  if (journal.stage !== "finished") await dropLostNodes(session, journal.groups, true);
   if (journal.stage === "prepared" || journal.stage === "moving-volumes") {
     const { inventory, plan } = await readPlan(session);
     refuseIfAny("cannot finish", plan.obstacles);
-    const obstacles = [
-      ...plan.groups.map(
-        ({ name }) => `group ${name}: it is still in Docker; switch it, or use --exclude`,
-      ),
+    refuseIfAny("cannot finish", [
+      ...describeRemainingGroups(session, plan),
+      ...plan.begunGroups.flatMap(({ obstacles }) => obstacles),
       ...plan.finishObstacles,
-    ];
-    for (const record of journal.groups)
-      obstacles.push(...[(await findFinishObstacle(session, record)) ?? []].flat());
-    refuseIfAny("cannot finish", obstacles);
-    await copySwarmObjects(session, inventory, plan);
+    ]);
+    const failures = await copySwarmObjects(session, inventory, plan);
+    if (failures.size > 0)
+      refuseIfAny("cannot finish", planImport(session, inventory, failures).finishObstacles);
     const imported = journal.groups.flatMap((record) => record.plan.services.map(({ id }) => id));
     const leftBehind = inventory.docker.services.filter(({ ID }) => !imported.includes(ID));
     await guardLeftBehind(
@@ -161,41 +198,100 @@ export async function finish(session: Session): Promise<void> {
     const path = journalPath(session.settings.stateDirectory);
     session.print(`Service ${Name} was not imported; its spec is in ${path}`);
   }
+  session.print("The import is finished.");
+  for (const line of await describeNextSteps(session)) session.print(line);
+}
+
+function describeRemainingGroups({ settings }: Session, { groups }: Plan): readonly string[] {
+  return groups.map(({ name, services, containers }) => {
+    const members = [...services, ...containers].map((member) => member.name);
+    const option = formatExclusions([...settings.choices.exclude, ...members]);
+    const advice = `run "shoal import docker switch ${name}", or leave it there with ${option}`;
+    return `group ${name}: it is still in Docker; ${advice}`;
+  });
+}
+
+/** Removes the lost nodes from the groups. Unless `acceptsLoss` is set, they must have no data. */
+async function dropLostNodes(
+  session: Session,
+  records: readonly GroupRecord[],
+  acceptsLoss: boolean,
+) {
+  if (records.length === 0 && session.journal.stage !== "leaving") return;
+  const isLost = await forgetLostNodes(session);
+  for (const record of records) {
+    const { plan, stoppedForCopy, stoppedForBack } = record;
+    const losses = listLosses(plan, isLost).join(", ");
+    const problem = `group ${plan.name} has parts on a node that was removed: ${losses}`;
+    if (losses !== "" && !acceptsLoss) {
+      const advice = `"shoal import docker back --force ${plan.name}" starts the group without them, on empty volumes`;
+      throw failure("failed-precondition", `${problem}; ${advice}`);
+    }
+    if (losses !== "") session.print(`Warning: ${problem}`);
+    record.plan = withoutLostNodes(plan, isLost);
+    record.stoppedForCopy = stoppedForCopy && withoutLostNodes(stoppedForCopy, isLost);
+    record.stoppedForBack = stoppedForBack && withoutLostNodes(stoppedForBack, isLost);
+  }
 }
 
 async function readPlan(session: Session): Promise<{ inventory: Inventory; plan: Plan }> {
   const inventory = await takeInventory(session);
-  const { access, choices, secretFiles } = session.settings;
-  const suppliedSecrets = Object.keys(secretFiles);
-  const plan = createPlan({
-    inventory,
-    access,
-    choices,
-    suppliedSecrets,
-    journal: session.journal,
-  });
-  return { inventory, plan };
+  return { inventory, plan: planImport(session, inventory, new Map()) };
 }
 
+function planImport(
+  { settings, journal }: Session,
+  inventory: Inventory,
+  failures: ObjectObstacles,
+) {
+  const { access, choices, secretFiles } = settings;
+  const suppliedSecrets = Object.keys(secretFiles);
+  return createPlan({ inventory, access, choices, suppliedSecrets, journal, failures });
+}
+
+/** Returns the plan with an obstacle for each network, config or secret that could not be copied. */
 async function prepareSwarm(session: Session, inventory: Inventory, plan: Plan, ports: SwarmPorts) {
   await formSwarm(session, inventory, ports);
   await checkConnectivity(session);
-  await copySwarmObjects(session, inventory, plan);
+  const failures = await copySwarmObjects(session, inventory, plan);
+  return failures.size === 0 ? plan : planImport(session, inventory, failures);
 }
 
-/** Copies the group's images and networks, and adds failed rehearsals to its obstacles. */
+/** Copies the group's images and networks. A failure is an obstacle for this group only. */
 async function prepareGroup(session: Session, group: GroupPlan): Promise<GroupRecord> {
+  const attempt = async (
+    subject: string,
+    work: (note: (text: string) => void) => Promise<void>,
+  ) => {
+    const notes: string[] = [];
+    const report = createReporter(subject, { obstacles: group.obstacles, notes });
+    await work(report.note).catch((error) => report.obstacle(describeRefusal(error)));
+    group.notes.push(...notes.filter((note) => !group.notes.includes(note)));
+  };
   const specs: Record<string, ServiceSpecJson> = {};
   for (const service of group.services) {
-    const spec = await resolveSpec(session, service, await copyServiceImage(session, service));
-    specs[service.name] = spec;
-    const obstacle = await rehearse(session, service, spec);
-    if (obstacle !== null) group.obstacles.push(obstacle);
+    await attempt(`service ${service.name}`, async (note) => {
+      const spec = await resolveSpec(
+        session,
+        service,
+        await copyServiceImage(session, service, note),
+      );
+      specs[service.name] = spec;
+      const obstacle = await rehearse(session, service, spec);
+      if (obstacle !== null) group.obstacles.push(obstacle);
+    });
   }
-  await copyNetworks(session, group.localNetworks);
+  for (const network of group.localNetworks) {
+    await attempt(`network ${network.name} on ${network.node}`, () =>
+      copyNetwork(session, network),
+    );
+  }
   for (const container of group.containers) {
-    container.request.Image = await copyContainerImage(session, container);
+    await attempt(`container ${container.name} on ${container.node}`, async () => {
+      container.request.Image = await copyContainerImage(session, container);
+    });
   }
+  await session.save();
   return { phase: "sharing-volumes", plan: group, specs };
 }
 
@@ -220,11 +316,14 @@ function hasName(group: GroupPlan, name: string): boolean {
 function selectGroups(
   groups: readonly GroupPlan[],
   names: readonly string[],
+  skipped: Plan["skipped"] = new Map(),
 ): readonly GroupPlan[] {
   return names.flatMap((name) => {
     const exact = groups.filter((group) => group.name === name);
     const matches = exact.length > 0 ? exact : groups.filter((group) => hasName(group, name));
     if (matches.length === 1) return matches;
+    const note = skipped.get(name);
+    if (matches.length === 0 && note !== undefined) throw failure("failed-precondition", note);
     const reason =
       matches.length === 0
         ? `no group, stack, project, service or container is named ${name}`

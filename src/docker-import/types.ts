@@ -46,6 +46,12 @@ export interface SecretJson {
   };
 }
 
+export interface ImageJson {
+  readonly Id: string;
+  readonly RepoDigests?: readonly string[] | null;
+  readonly RootFS: { readonly Layers?: readonly string[] };
+}
+
 export interface MountPointJson {
   readonly Type: string;
   readonly Name?: string;
@@ -69,6 +75,7 @@ export interface EndpointJson {
   readonly Aliases?: readonly string[] | null;
   readonly DriverOpts?: Labels | null;
   readonly MacAddress?: string;
+  readonly IPAddress?: string;
   readonly GwPriority?: number;
 }
 
@@ -97,6 +104,7 @@ export interface HostConfigJson {
 export interface ContainerConfigJson {
   Image: string;
   Hostname?: string;
+  MacAddress?: string;
   Labels?: Labels | null;
   StopTimeout?: number | null;
 }
@@ -122,6 +130,7 @@ export interface ContainerDetails {
 }
 
 export const serviceIdLabel = "com.docker.swarm.service.id";
+export const serviceNameLabel = "com.docker.swarm.service.name";
 export const taskIdLabel = "com.docker.swarm.task.id";
 export const stackLabel = "com.docker.stack.namespace";
 export const projectLabel = "com.docker.compose.project";

@@ -1,9 +1,11 @@
 /** `shoal import docker` takes over the services and containers of a running Docker installation. */
-import { access as checkAccess } from "node:fs/promises";
+import { access as checkAccess, utimes } from "node:fs/promises";
 import { resolve } from "node:path";
+import { text as readText } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
-import { type Journal, readJournal } from "../../docker-import/journal.ts";
-import { defaultWaitMs } from "../../docker-import/limits.ts";
+import { type Journal, journalPath, readJournal } from "../../docker-import/journal.ts";
+import { copyTimeoutMs, defaultWaitMs } from "../../docker-import/limits.ts";
+import { adviseOnLostNode } from "../../docker-import/lost-nodes.ts";
 import { serveAgent } from "../../docker-import/node/agent.ts";
 import { saveImage } from "../../docker-import/node/operations.ts";
 import type { GroupPlan, Plan } from "../../docker-import/plan/types.ts";
@@ -11,6 +13,7 @@ import { findLogDriverError } from "../../docker-import/plan/validate.ts";
 import { removeSecretReader } from "../../docker-import/prepare/secret-reader.ts";
 import { Session, type Settings } from "../../docker-import/session.ts";
 import * as steps from "../../docker-import/steps.ts";
+import { getLockName, watch, withWatchdog } from "../../docker-import/watchdog.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { withLock } from "../../machine/lock.ts";
@@ -47,6 +50,7 @@ const accessFlags: readonly FlagSpec[] = [
     default: defaults.shoalSocket,
   },
   { name: "ssh", kind: "string", help: "Command that connects to the other nodes", default: "ssh" },
+  { name: "sudo", kind: "bool", help: "Become root with sudo on the other nodes" },
   {
     name: "state-dir",
     kind: "string",
@@ -58,7 +62,7 @@ const choiceFlags: readonly FlagSpec[] = [
   {
     name: "exclude",
     kind: "list",
-    help: "Service, container, network, config or secret that is not imported",
+    help: "Service, container, network, config or secret that is not imported ('' for none)",
   },
   {
     name: "ignore-anonymous-volumes",
@@ -84,9 +88,7 @@ const check: CommandSpec = {
   arguments: [0, 0],
   flags: sortFlags(choiceFlags),
   run: (context) =>
-    runSession(context, async (session) =>
-      printPlan(context.cli, await steps.check(session), session.journal),
-    ),
+    runSession(context, async (session) => printPlan(context.cli, await steps.check(session))),
 };
 
 const prepare: CommandSpec = {
@@ -114,7 +116,7 @@ const prepare: CommandSpec = {
     runExclusively(context, async (session) => {
       const { flags, cli } = context;
       const ports = { cluster: parseListenPort(flags), dataPath: flags.number("data-path-port") };
-      return printPlan(cli, await steps.prepare(session, ports), session.journal);
+      return printPlan(cli, await steps.prepare(session, ports));
     }),
 };
 
@@ -125,7 +127,7 @@ const switchCommand: CommandSpec = {
   arguments: [0, null],
   flags: sortFlags([...choiceFlags, timeoutFlag, allFlag]),
   run: (context) =>
-    runExclusively(context, async (session) => {
+    runWatched(context, async (session) => {
       await steps.switchGroups(session, readGroupNames(context));
       return 0;
     }),
@@ -143,11 +145,11 @@ const back: CommandSpec = {
       name: "force",
       short: "f",
       kind: "bool",
-      help: "Go back even if the group was changed after its switch",
+      help: "Go back even if the group was changed, has lost a node, or does not run in Docker",
     },
   ]),
   run: (context) =>
-    runExclusively(context, async (session) => {
+    runWatched(context, async (session) => {
       await steps.goBack(session, readGroupNames(context), context.flags.isEnabled("force"));
       return 0;
     }),
@@ -163,9 +165,8 @@ const finish: CommandSpec = {
     timeoutFlag,
   ]),
   run: (context) =>
-    runExclusively(context, async (session) => {
+    runWatched(context, async (session) => {
       await steps.finish(session);
-      session.print("The import is finished. You can now stop and disable dockerd on every node.");
       return 0;
     }),
 };
@@ -177,7 +178,26 @@ const agent: CommandSpec = {
   arguments: [0, 2],
   async run({ cli, args: [socket, image = ""] }) {
     if (socket === undefined) await serveAgent(cli.input(), cli.raw.out);
-    else await pipeline(await saveImage(socket, image), cli.raw.out, { end: false });
+    else await pipeline(await saveImage(socket, image, copyTimeoutMs), cli.raw.out, { end: false });
+    return 0;
+  },
+};
+
+const watchdog: CommandSpec = {
+  name: "watchdog",
+  usage: "[OPTIONS]",
+  summary: "Start the groups that a killed command has left stopped (started by that command)",
+  arguments: [0, 0],
+  flags: [...accessFlags.filter(({ name }) => name === "state-dir"), timeoutFlag],
+  async run(context) {
+    const wasKilled = (await readText(context.cli.input())) === "";
+    const settings = await readSettings(
+      context,
+      await readJournal(getStateDirectory(context.flags)),
+    );
+    const print = (line: string) =>
+      settings.print(`${new Date(context.cli.now()).toISOString()} ${line}`);
+    await watch({ ...settings, print }, wasKilled);
     return 0;
   },
 };
@@ -185,7 +205,7 @@ const agent: CommandSpec = {
 export const importDockerGroup: GroupSpec = {
   name: "docker",
   summary: "Take over the services, containers and volumes of Docker",
-  commands: [check, prepare, switchCommand, back, finish, agent],
+  commands: [check, prepare, switchCommand, back, finish, agent, watchdog],
 };
 
 function sortFlags(flags: readonly FlagSpec[]): readonly FlagSpec[] {
@@ -198,14 +218,30 @@ function getStateDirectory(flags: Flags): string {
   return resolve(flags.text("state-dir") ?? defaults.stateDirectory);
 }
 
+/** Runs a step that stops groups. */
+function runWatched(context: CommandContext, step: Step): Promise<number> {
+  return runExclusively(context, (session) => {
+    if (session.journal.stage === "new") return step(session);
+    const { stateDirectory, waitMs } = session.settings;
+    const shoal = [process.execPath, ...process.execArgv, process.argv[1] ?? ""];
+    const options = [`--state-dir=${stateDirectory}`, `--timeout=${waitMs}ms`];
+    const argv = [...shoal, "import", "docker", watchdog.name, ...options];
+    return withWatchdog(session, argv, () => step(session));
+  });
+}
+
 function runExclusively(context: CommandContext, step: Step): Promise<number> {
-  const lock = `the import in ${getStateDirectory(context.flags)}`;
-  const interruptible: Step = (session) => {
+  const directory = getStateDirectory(context.flags);
+  const lock = getLockName(directory);
+  const interruptible: Step = async (session) => {
+    // This holds back the watchdog of an earlier command.
+    if (session.journal.stage !== "new")
+      await utimes(journalPath(directory), new Date(), new Date());
     // The process exits shortly after Ctrl-C. If this fails, the next command removes the reader.
     context.cli.signal.addEventListener("abort", () =>
       removeSecretReader(session).catch(() => null),
     );
-    return step(session);
+    return await step(session);
   };
   return withLock(lock, () => runSession(context, interruptible), lockWaitMs);
 }
@@ -213,11 +249,32 @@ function runExclusively(context: CommandContext, step: Step): Promise<number> {
 async function runSession(context: CommandContext, step: Step): Promise<number> {
   const journal = await readJournal(getStateDirectory(context.flags));
   const session = new Session(await readSettings(context, journal), journal);
+  const remembered = listRememberedOptions(context.flags, session.settings);
+  if (remembered.length > 0)
+    session.print(`Using options of an earlier command: ${remembered.join(" ")}`);
   try {
     return await step(session);
+  } catch (error) {
+    const advice = adviseOnLostNode(session, error);
+    throw advice === null
+      ? error
+      : failure("unavailable", `${errorMessage(error)}\n${advice}`, error);
   } finally {
     session.close();
   }
+}
+
+/** Returns the options that change what is imported, and that this command has from the journal. */
+function listRememberedOptions(flags: Flags, { choices }: Settings): readonly string[] {
+  const options = {
+    exclude: choices.exclude,
+    job: choices.jobs,
+    "log-driver": choices.logDriver === null ? [] : [choices.logDriver],
+    "ignore-anonymous-volumes": choices.ignoresAnonymousVolumes ? [""] : [],
+  };
+  return Object.entries(options).flatMap(([name, values]) =>
+    flags.has(name) ? [] : values.map((value) => `--${name} ${value}`.trim()),
+  );
 }
 
 /** Combines the flags with those of earlier commands, which the journal has recorded. */
@@ -225,7 +282,7 @@ async function readSettings({ cli, flags }: CommandContext, journal: Journal): P
   const { access, choices } = journal;
   const readList = (name: string, saved: readonly string[] = []) =>
     flags.has(name) ? flags.list(name).filter((value) => value !== "") : saved;
-  const logDriver = flags.text("log-driver") ?? choices?.logDriver ?? null;
+  const logDriver = (flags.text("log-driver") ?? choices?.logDriver) || null;
   const logError = logDriver === null ? null : findLogDriverError(logDriver, {});
   if (logError !== null) throw failure("invalid", `invalid --log-driver: ${logError}`);
   const secretFiles = readMap(flags, "secret");
@@ -239,6 +296,7 @@ async function readSettings({ cli, flags }: CommandContext, journal: Journal): P
     access: {
       ssh: flags.text("ssh") ?? access?.ssh ?? defaults.ssh,
       destinations: { ...access?.destinations, ...readMap(flags, "node") },
+      usesSudo: flags.has("sudo") ? flags.isEnabled("sudo") : access?.usesSudo === true,
       dockerSocket: flags.text("docker-socket") ?? access?.dockerSocket ?? defaults.dockerSocket,
       shoalSocket: readShoalSocket(cli, flags) ?? access?.shoalSocket ?? defaults.shoalSocket,
     },
@@ -286,7 +344,7 @@ function readGroupNames({ args, flags }: CommandContext): readonly string[] | nu
 }
 
 /** Prints the groups and findings. Returns exit code 1 if there is an obstacle. */
-function printPlan(cli: Cli, plan: Plan, journal: Journal): number {
+function printPlan(cli: Cli, plan: Plan): number {
   const printAll = (label: string, lines: readonly string[]): void => {
     for (const line of lines) printLine(cli, `  ${label.padEnd(11)} ${line}`);
   };
@@ -305,18 +363,17 @@ function printPlan(cli: Cli, plan: Plan, journal: Journal): number {
       volumes.map((volume) => `${volume.name} on ${volume.node}`),
     );
   };
-  for (const { phase, plan: group } of journal.groups) {
-    printGroup(
-      group,
-      phase === "switched" ? "in Shoal" : `interrupted at ${phase}; run "switch" or "back"`,
-    );
+  for (const status of plan.begunGroups) {
+    printGroup(status.plan, status.state);
+    printAll("Note:", status.notes);
+    printAll("Obstacle:", status.obstacles);
   }
   for (const group of plan.groups) {
     printGroup(group, "in Docker");
     printAll("Note:", group.notes);
     printAll("Obstacle:", group.obstacles);
   }
-  const inGroups = plan.groups.flatMap(({ obstacles }) => obstacles);
+  const inGroups = [...plan.begunGroups, ...plan.groups].flatMap(({ obstacles }) => obstacles);
   const general = [
     ...plan.obstacles,
     ...plan.finishObstacles.filter((text) => !inGroups.includes(text)),

@@ -6,10 +6,16 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { copyTimeoutMs, requestTimeoutMs, transportTimeoutMs } from "../limits.ts";
-import { createOperations, type NodeOperations, type Sockets } from "./operations.ts";
+import { UnreachableError } from "../deadline.ts";
+import { heartbeatIntervalMs, missedHeartbeatsMax } from "../limits.ts";
+import {
+  type CallOperation,
+  createOperations,
+  type OperationName,
+  type Sockets,
+} from "./operations.ts";
 
-const protocolVersion = 1;
+const protocolVersion = 2;
 /** The amount of the SSH client's stderr that an error message includes. */
 const stderrLengthMax = 500;
 
@@ -17,7 +23,7 @@ interface AgentRequest {
   readonly id: number;
   readonly version: number;
   readonly sockets: Sockets;
-  readonly operation: keyof NodeOperations;
+  readonly operation: OperationName;
   readonly argument: never;
 }
 interface AgentResponse {
@@ -26,7 +32,10 @@ interface AgentResponse {
   readonly error?: string;
 }
 
-export interface NodeConnection extends NodeOperations {
+export interface NodeConnection {
+  readonly call: CallOperation;
+  /** False once the connection has failed. */
+  isOpen(): boolean;
   close(): void;
 }
 
@@ -45,66 +54,88 @@ export async function serveAgent(input: Readable, output: Writable): Promise<voi
     void execute(request)
       .then(
         (result) => ({ result }),
-        (error) => ({ error: errorMessage(error) }),
+        (error) => ({ error: explainAgentError(errorMessage(error)) }),
       )
       .then((outcome) => output.write(`${JSON.stringify({ id: request.id, ...outcome })}\n`));
   }
 }
 
-/** Starts the agent with `argv`, which is normally an ssh command line. */
-export function connectToAgent(argv: readonly string[], sockets: Sockets): NodeConnection {
+/**
+ * Starts the agent with `argv`, which is normally an ssh command line. The connection fails if the
+ * agent stops answering pings, however long the pending operations may take.
+ */
+export function connectToAgent(
+  node: string,
+  argv: readonly string[],
+  sockets: Sockets,
+): NodeConnection {
   const [program = "", ...args] = argv;
   const child = spawn(program, args, { stdio: "pipe" });
-  const pending = new Map<number, (response: Omit<AgentResponse, "id">) => void>();
-  let [nextId, stderr] = [0, ""];
-  let closeReason: string | null = null;
-  const failAll = (reason: string): void => {
-    closeReason ??= `${argv.join(" ")}: ${reason}`;
-    for (const respond of pending.values()) respond({ error: closeReason });
+  const pending = new Map<number, (response: AgentResponse | Error) => void>();
+  let [nextId, stderr, missedHeartbeats] = [0, "", 0];
+  let closeError: Error | null = null;
+  const close = (reason: string): void => {
+    const message = `cannot reach node ${node} with "${argv.join(" ")}": ${reason}`;
+    closeError ??= new UnreachableError(node, `${message}${adviseOnConnection(node, reason)}`);
+    clearInterval(heartbeat);
+    for (const respond of pending.values()) respond(closeError);
+    for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy();
+    child.kill("SIGKILL");
+    child.unref();
   };
+  const send = (operation: OperationName, argument?: unknown): number => {
+    const request = { id: nextId++, version: protocolVersion, sockets, operation, argument };
+    child.stdin.write(`${JSON.stringify(request)}\n`);
+    return request.id;
+  };
+  const heartbeat = setInterval(() => {
+    if (pending.size === 0) return;
+    missedHeartbeats += 1;
+    if (missedHeartbeats <= missedHeartbeatsMax) return void send("ping");
+    const seconds = (missedHeartbeatsMax * heartbeatIntervalMs) / 1000;
+    close([`no response for ${seconds} s`, stderr.trim()].filter(Boolean).join(": "));
+  }, heartbeatIntervalMs);
+  child.stdout.on("data", () => {
+    missedHeartbeats = 0;
+  });
   child.stderr.on("data", (chunk) => {
     stderr = `${stderr}${chunk}`.slice(-stderrLengthMax);
   });
   // A write to an agent that has exited fails with EPIPE. The close event reports the cause.
   child.stdin.on("error", () => child.stdin.destroy());
-  child.once("error", (error) => failAll(error.message));
-  child.once("close", (code) => failAll(stderr.trim() || `exited with code ${code}`));
+  child.once("error", (error) => close(error.message));
+  child.once("close", (code) => close(stderr.trim() || `exited with code ${code}`));
   createInterface({ input: child.stdout }).on("line", (line) => {
     const response = parseLine<AgentResponse>(line);
     if (response !== null) pending.get(response.id)?.(response);
   });
-  const call = <T>(operation: keyof NodeOperations, argument: unknown, timeoutMs: number) =>
-    new Promise<T>((resolve, reject) => {
-      const id = nextId++;
-      const respond = ({ result, error }: Omit<AgentResponse, "id">): void => {
-        clearTimeout(timer);
+  const call: CallOperation = (operation, argument) =>
+    new Promise((resolve, reject) => {
+      if (closeError !== null) return reject(closeError);
+      const id = send(operation, argument);
+      pending.set(id, (response) => {
         pending.delete(id);
-        if (error === undefined) resolve(result as T);
-        else reject(failure("unavailable", error));
-      };
-      const limitMs = timeoutMs + transportTimeoutMs;
-      const timer = setTimeout(respond, limitMs, { error: `no response in ${limitMs / 1000} s` });
-      if (closeReason !== null) return respond({ error: closeReason });
-      pending.set(id, respond);
-      const request = { id, version: protocolVersion, sockets, operation, argument };
-      child.stdin.write(`${JSON.stringify(request)}\n`);
+        if (response instanceof Error) reject(response);
+        else if (response.error === undefined) resolve(response.result);
+        else reject(failure("unavailable", response.error));
+      });
     });
-  return {
-    request: (request) => call("request", request, request.timeoutMs),
-    copyImage: (id) => call("copyImage", id, copyTimeoutMs),
-    createEmptyImage: (repository) => call("createEmptyImage", repository, requestTimeoutMs),
-    inspectDirectories: (paths) => call("inspectDirectories", paths, requestTimeoutMs),
-    linkVolume: (paths) => call("linkVolume", paths, requestTimeoutMs),
-    holdsNoData: (paths) => call("holdsNoData", paths, requestTimeoutMs),
-    moveVolume: (paths) => call("moveVolume", paths, copyTimeoutMs),
-    prepareCopy: (paths) => call("prepareCopy", paths, copyTimeoutMs),
-    copyVolume: (paths) => call("copyVolume", paths, copyTimeoutMs),
-    close() {
-      failAll("the connection was closed");
-      for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy();
-      child.kill();
-    },
-  };
+  return { call, isOpen: () => closeError === null, close: () => close("the command has ended") };
+}
+
+function explainAgentError(message: string): string {
+  if (process.geteuid?.() === 0 || !/\b(EACCES|EPERM)\b/.test(message)) return message;
+  return `${message}; the import needs root on every node, so log in as root or use --sudo`;
+}
+
+function adviseOnConnection(node: string, reason: string): string {
+  if (reason.includes("Host key verification failed")) {
+    return "; log in to the node once with ssh as this user, to verify its key and add it to known_hosts";
+  }
+  if (/Permission denied|Please login as the user/.test(reason)) {
+    return `; install this user's SSH key there, or use --node ${node}=USER@HOST --sudo`;
+  }
+  return reason.includes("a password is required") ? "; allow sudo without a password" : "";
 }
 
 /**

@@ -11,21 +11,35 @@ export interface SocketRequest {
   readonly json?: unknown;
   readonly archive?: Readable;
   readonly timeoutMs: number;
+  /** The time for which no data may flow in either direction. */
+  readonly idleMs?: number;
 }
 
-/** Resolves when the response begins. The timeout also covers the response's body. */
+/** Resolves when the response begins. The timeouts also cover the response's body. */
 export function send(socketPath: string, options: SocketRequest): Promise<IncomingMessage> {
-  const { method, path, json, archive, timeoutMs } = options;
-  const signal = AbortSignal.timeout(timeoutMs);
+  const { method, path, json, archive, timeoutMs, idleMs = timeoutMs } = options;
   const headers = { "content-type": archive ? "application/x-tar" : "application/json" };
   return new Promise((resolve, reject) => {
-    const outgoing = request({ socketPath, method, path, headers, signal, agent: false }, resolve);
-    outgoing.on("error", (error) => {
-      const reason = signal.aborted ? `no response in ${timeoutMs / 1000} s` : errorMessage(error);
-      reject(failure("unavailable", `${socketPath}: ${reason}`, error));
+    let response: IncomingMessage | null = null;
+    const outgoing = request({ socketPath, method, path, headers, agent: false }, (incoming) => {
+      response = incoming;
+      resolve(incoming);
     });
+    const fail = (error: Error): void => {
+      reject(error);
+      (response ?? outgoing).destroy(error);
+    };
+    const abort = (reason: string) => fail(failure("unavailable", `${socketPath}: ${reason}`));
+    const timer = setTimeout(abort, timeoutMs, `no complete response in ${timeoutMs / 1000} s`);
+    if (idleMs < timeoutMs) {
+      outgoing.setTimeout(idleMs, () => abort(`no data for ${idleMs / 1000} s`));
+    }
+    outgoing.once("close", () => clearTimeout(timer));
+    outgoing.on("error", (error) =>
+      reject(failure("unavailable", `${socketPath}: ${errorMessage(error)}`, error)),
+    );
     if (archive === undefined) outgoing.end(json === undefined ? undefined : JSON.stringify(json));
-    else archive.on("error", (error) => outgoing.destroy(error)).pipe(outgoing);
+    else archive.on("error", fail).pipe(outgoing);
   });
 }
 

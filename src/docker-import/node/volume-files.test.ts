@@ -12,12 +12,15 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import {
-  copyVolume,
+  activateCopy,
+  cancelCopy,
   holdsNoData,
   linkVolume,
   moveVolume,
+  prepareCopy,
+  stageCopy,
   type VolumePaths,
 } from "./volume-files.ts";
 
@@ -76,9 +79,40 @@ test.each<[string, () => void]>([
   ],
 ])("a copy that was killed %s is completed, and leaves the original", async (_, interrupt) => {
   interrupt();
-  await copyVolume(paths);
+  if ((await moveOrCancel()) === "linked") {
+    await prepareCopy(paths);
+    await activateCopy({ ...paths, staged: await stageCopy({ ...paths, idleMs: 60_000 }) });
+  }
   expectHandedOver();
   expect(readRows(paths.docker)).toBe("current");
+});
+
+async function moveOrCancel(): Promise<"linked" | "moved"> {
+  await cancelCopy(paths);
+  return lstatSync(paths.shoal).isSymbolicLink() ? "linked" : "moved";
+}
+
+test("a cancelled copy cannot replace the data that was written since", async () => {
+  const staged = await stageCopy({ ...paths, idleMs: 60_000 });
+  await cancelCopy(paths);
+  writeRows(paths.shoal, "newer");
+  await expect(activateCopy({ ...paths, staged })).rejects.toThrow("ENOENT");
+  expect(readRows(paths.shoal)).toBe("newer");
+});
+
+test.each([
+  ["ends if cp makes no progress", "exec sleep 1000", "cp made no progress for 1 s"],
+  [
+    "continues beyond the idle limit while cp works",
+    'end=$(($(date +%s) + 3)); while [ "$(date +%s)" -lt $end ]; do :; done; echo full >&2; exit 1',
+    "full",
+  ],
+])("a copy %s", async (_, script, message) => {
+  writeFileSync(join(root, "cp"), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  vi.stubEnv("PATH", `${root}:${process.env["PATH"]}`);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  await expect(stageCopy({ ...paths, idleMs: 1_000 })).rejects.toThrow(message);
+  expect(readRows(paths.shoal)).toBe("current");
 });
 
 test("data in Shoal's volume is neither replaced by a link nor reported as removable", async () => {

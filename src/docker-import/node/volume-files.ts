@@ -20,10 +20,12 @@ import {
 import { dirname, join } from "node:path";
 import { syncDirectory } from "../../io/files/atomic-files.ts";
 import { directorySize } from "../../io/files/bytes-below.ts";
-import { mountsBelow, runProgram, syncFileSystem } from "../../io/files/mount.ts";
+import { mountsBelow, syncFileSystem } from "../../io/files/mount.ts";
 import { removeTree } from "../../io/files/remove-tree.ts";
 import { failure } from "../../lib/errors.ts";
-import { copyTimeoutMs } from "../limits.ts";
+import { withDeadline } from "../deadline.ts";
+import { requestTimeoutMs, treeTimeoutMs } from "../limits.ts";
+import { copyTree } from "./copy-tree.ts";
 
 /** The `_data` directories of one volume in the two engines. */
 export interface VolumePaths {
@@ -40,6 +42,8 @@ const movedName = "_data.moved";
 const copiedName = "_data.copied";
 /** Each attempt to copy has its own directory, because the `cp` of a killed attempt may still run. */
 const copyingPrefix = "_data.copying-";
+/** A copy that can no longer be activated. */
+const cancelledPrefix = "_data.cancelled-";
 
 export async function inspectDirectory(path: string): Promise<DirectoryState> {
   const directory = await opendir(path).catch(nullIfMissing);
@@ -94,36 +98,59 @@ export async function moveVolume(paths: VolumePaths): Promise<MoveResult> {
 
 /** Removes the leftovers of earlier attempts, and throws if a copy would not fit. */
 export async function prepareCopy(paths: VolumePaths): Promise<void> {
-  if (!(await isLinked(paths))) return;
   const directory = dirname(paths.shoal);
   for (const name of await readdir(directory)) {
-    // While the link exists, Docker's directory is the valid one, and any copy may be stale.
-    if (name === copiedName || name.startsWith(copyingPrefix)) {
-      await removeTree(join(directory, name));
-    }
+    if (name.startsWith(cancelledPrefix)) await removeTree(join(directory, name));
   }
+  if (!(await isLinked(paths))) return;
   const [bytes, { bavail, bsize }] = [await directorySize(paths.docker), await statfs(directory)];
   if (bytes < bavail * bsize) return;
   const reason = `${paths.docker} has ${bytes} bytes, but ${directory} has ${bavail * bsize} free`;
   throw failure("failed-precondition", `${reason}; free some space`);
 }
 
-/** Copies Docker's directory to Shoal's and leaves the original. No container may be using it. */
-export async function copyVolume(paths: VolumePaths): Promise<void> {
-  if (!(await isLinked(paths))) return void (await moveVolume(paths));
-  await prepareCopy(paths);
-  const directory = dirname(paths.shoal);
-  const copying = join(directory, `${copyingPrefix}${randomBytes(4).toString("hex")}`);
+/**
+ * Copies Docker's directory, and returns the path of the copy. No container may be using the volume.
+ * The copy has no effect until it is activated, so the containers may start again at any time.
+ */
+export async function stageCopy(copy: VolumePaths & { readonly idleMs: number }): Promise<string> {
+  const staged = choosePath(copy, copyingPrefix);
   try {
-    await runProgram("cp", ["-aT", "--reflink=auto", "--", paths.docker, copying], copyTimeoutMs);
-    await syncFileSystem(copying);
+    await copyTree(copy.docker, staged, copy.idleMs);
+    await withDeadline(`flushing ${staged}`, treeTimeoutMs, syncFileSystem(staged));
   } catch (error) {
-    await removeTree(copying);
+    // The group needs the space to start. The next attempt removes what remains.
+    await Promise.allSettled([withDeadline(staged, requestTimeoutMs, removeTree(staged))]);
     throw error;
   }
-  await rename(copying, join(directory, copiedName));
+  return staged;
+}
+
+/** Replaces the link with a staged copy, and leaves the original. Fails for a cancelled copy. */
+export async function activateCopy(copy: VolumePaths & { readonly staged: string }): Promise<void> {
+  const copied = join(dirname(copy.shoal), copiedName);
+  await rename(copy.staged, copied);
+  await syncDirectory(dirname(copied));
+  await activate(copy, copied);
+}
+
+/**
+ * Makes it safe to start the containers. Afterward, `_data` has the valid data, and a delayed request
+ * cannot activate a copy that lacks their writes.
+ */
+export async function cancelCopy(paths: VolumePaths): Promise<void> {
+  if (!(await isLinked(paths))) return void (await moveVolume(paths));
+  const directory = dirname(paths.shoal);
+  for (const name of await readdir(directory)) {
+    // While the link exists, Docker's directory is the valid one, and any copy may be stale.
+    if (name !== copiedName && !name.startsWith(copyingPrefix)) continue;
+    await rename(join(directory, name), choosePath(paths, cancelledPrefix)).catch(nullIfMissing);
+  }
   await syncDirectory(directory);
-  await activate(paths, join(directory, copiedName));
+}
+
+function choosePath({ shoal }: VolumePaths, prefix: string): string {
+  return join(dirname(shoal), `${prefix}${randomBytes(4).toString("hex")}`);
 }
 
 async function activate(paths: VolumePaths, staged: string): Promise<"done"> {

@@ -1,6 +1,13 @@
 /** Converts a standalone Docker container to a request that creates it in Shoal. */
 import type { ContainerDetails, EndpointJson, HostConfigJson } from "../types.ts";
-import { convertBindSource, type PlanInput, type Reporter, replaceLogDriver } from "./convert.ts";
+import {
+  convertBindSource,
+  formatExclusions,
+  type PlanInput,
+  type Reporter,
+  replaceLogDriver,
+} from "./convert.ts";
+import { checkContainerImage } from "./images.ts";
 import type { ContainerPlan, ContainerRequest } from "./types.ts";
 import { findContainerError } from "./validate.ts";
 import { isSameTarget } from "./volumes.ts";
@@ -22,7 +29,7 @@ export function planContainer(
   const request: ContainerRequest = {
     ...container.Config,
     HostConfig: hostConfig,
-    NetworkingConfig: { EndpointsConfig: convertEndpoints(workload, input) },
+    NetworkingConfig: { EndpointsConfig: convertEndpoints(workload, input, report) },
   };
   // Docker copies the host name from the host or container whose network the container shares.
   if (/^(host$|container:)/.test(hostConfig.NetworkMode ?? "")) delete request.Hostname;
@@ -34,8 +41,10 @@ export function planContainer(
   if (replacement !== null) hostConfig.LogConfig = { Type: replacement };
   const error = findContainerError(request, host.docker?.info);
   if (error !== null) report.obstacle(error);
+  checkContainerImage(workload, report);
   if (hostConfig.AutoRemove === true) {
-    report.obstacle("Docker would delete it when it stops (--rm); use --exclude, or recreate it");
+    const option = formatExclusions([...input.choices.exclude, name]);
+    report.obstacle(`Docker would delete it when it stops (--rm); recreate it, or use ${option}`);
   }
   if (container.State.Status === "paused") report.obstacle("it is paused; unpause it");
   if (host.shoal?.containers.some(({ Names }) => Names.includes(`/${name}`))) {
@@ -77,26 +86,38 @@ export function sortContainers(workloads: readonly ContainerWorkload[]): Contain
   return sorted;
 }
 
-function convertEndpoints(workload: ContainerWorkload, { inventory }: PlanInput) {
+function convertEndpoints(workload: ContainerWorkload, { inventory }: PlanInput, report: Reporter) {
   const { container } = workload;
   const networks = findNetworks(workload, inventory);
   const endpoints: Record<string, EndpointJson> = {};
   for (const [key, endpoint] of Object.entries(container.NetworkSettings.Networks ?? {})) {
     const name = networks.find(({ Id }) => Id === key)?.Name ?? key;
-    const isMacvlan = networks.some(({ Name, Driver }) => Name === name && Driver === "macvlan");
+    const driver = networks.find(({ Name }) => Name === name)?.Driver;
+    const mac = driver === "macvlan" ? endpoint.MacAddress : findChosenMac(endpoint);
+    const keepsMac = Boolean(mac) && (driver !== "overlay" || mac === container.Config.MacAddress);
+    if (mac && !keepsMac) report.note(`its MAC address on network ${name} changes`);
     const aliases = (endpoint.Aliases ?? []).filter((alias) => alias !== container.Id.slice(0, 12));
-    endpoints[name] = isPredefinedNetwork(name)
-      ? {}
-      : {
-          IPAMConfig: endpoint.IPAMConfig ?? null,
-          Links: endpoint.Links ?? null,
-          Aliases: aliases,
-          DriverOpts: endpoint.DriverOpts ?? null,
-          ...(isMacvlan && endpoint.MacAddress && { MacAddress: endpoint.MacAddress }),
-          ...(endpoint.GwPriority && { GwPriority: endpoint.GwPriority }),
-        };
+    endpoints[name] = {
+      ...(!isPredefinedNetwork(name) && {
+        IPAMConfig: endpoint.IPAMConfig ?? null,
+        Links: endpoint.Links ?? null,
+        Aliases: aliases,
+      }),
+      DriverOpts: endpoint.DriverOpts ?? null,
+      ...(keepsMac && mac && { MacAddress: mac }),
+      ...(endpoint.GwPriority && { GwPriority: endpoint.GwPriority }),
+    };
   }
   return endpoints;
+}
+
+/**
+ * Returns the endpoint's MAC address unless Docker has derived it from the IP address. The random
+ * addresses of Docker 28 cannot be told from chosen ones, so they are kept too.
+ */
+function findChosenMac({ MacAddress, IPAddress = "" }: EndpointJson): string | undefined {
+  const octets = IPAddress.split(".").map((octet) => Number(octet).toString(16).padStart(2, "0"));
+  return MacAddress === `02:42:${octets.join(":")}` ? undefined : MacAddress;
 }
 
 /** Replaces Docker's IDs of containers and networks with their names. */

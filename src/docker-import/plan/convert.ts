@@ -25,6 +25,11 @@ export function createReporter(subject: string, findings: Findings): Reporter {
   };
 }
 
+/** Returns the options that exclude exactly these names. They replace the remembered ones. */
+export function formatExclusions(names: readonly string[]): string {
+  return names.length === 0 ? "--exclude ''" : names.map((name) => `--exclude ${name}`).join(" ");
+}
+
 /** Returns the host path that Shoal's container mounts instead of `source`. */
 export function convertBindSource(source: string, input: PlanInput, report: Reporter): string {
   const { dockerSocket, shoalSocket } = input.access;

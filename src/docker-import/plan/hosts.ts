@@ -9,17 +9,21 @@ const fileLogDrivers = ["json-file", "local"];
 export function checkHosts(input: PlanInput, findings: Findings): void {
   const { hosts } = input.inventory;
   if (input.inventory.local.Swarm?.Cluster?.Spec.EncryptionConfig?.AutoLockManagers === true) {
-    findings.notes.push('autolock is not imported; enable it with "shoal swarm update --autolock"');
+    findings.notes.push(
+      'autolock is not imported; after "prepare", enable it with "shoal swarm update --autolock"',
+    );
   }
   for (const host of hosts) {
     const report = createReporter(`node ${host.name}`, findings);
     for (const error of host.errors) report.obstacle(error);
     if (hosts.find(({ name }) => name === host.name) !== host) {
-      report.obstacle('two nodes have this name; remove the stale one with "docker node rm"');
+      report.obstacle('two nodes have this name; remove the stale one with "docker node rm ID"');
     }
     const { Status, Description } = host.node ?? {};
     if (Status !== undefined && Status.State !== "ready") {
-      report.obstacle(`it is ${Status.State}; repair it, or remove it with "docker node rm"`);
+      report.obstacle(
+        `it is ${Status.State}; repair it, or remove it with "docker node rm ${host.node?.ID}"`,
+      );
     }
     if ((Description?.Platform?.OS ?? "linux") !== "linux") report.obstacle("Shoal needs Linux");
     for (const option of host.docker?.info.SecurityOptions ?? []) {
@@ -33,11 +37,11 @@ export function checkHosts(input: PlanInput, findings: Findings): void {
 
 function checkShoal({ name, node, shoal }: HostInventory, inventory: Inventory, report: Reporter) {
   if (shoal === null || node === null) return;
-  const { LocalNodeState = "inactive", NodeID } = shoal.info.Swarm ?? {};
+  const { LocalNodeState = "inactive", NodeID, ControlAvailable } = shoal.info.Swarm ?? {};
   if (LocalNodeState !== "inactive" && !inventory.shoal.nodes.some(({ ID }) => ID === NodeID)) {
-    report.obstacle(
-      'shoald is in a swarm that this node does not manage; run "shoal swarm leave" there',
-    );
+    const command = `shoal swarm leave${ControlAvailable === true ? " --force" : ""}`;
+    const advice = `run "${command}" there, which stops that swarm's tasks on the node`;
+    report.obstacle(`shoald is in a swarm that this node does not manage; ${advice}`);
   }
   if (shoal.info.Name !== name) {
     report.obstacle(

@@ -52,6 +52,7 @@ function plan(
     const containers = tasks
       .filter(({ NodeID }) => NodeID === name)
       .map(({ ID, volumeName }) => ({
+        ImageID: "app",
         Labels: { [taskIdLabel]: ID },
         Mounts: [{ Name: volumeName, Destination: "/data" }],
       }));
@@ -61,6 +62,7 @@ function plan(
       volumes: names.map((Name) => ({ Name, Driver: "local", Mountpoint: `/${Name}` })),
       directories: new Map(names.map((volumeName) => [volumeName, "data"])),
       standalone: [],
+      images: new Map([["app", { Id: "app", RootFS: {} }]]),
     };
     return { name, node: null, docker, shoal: null, errors: [] };
   });

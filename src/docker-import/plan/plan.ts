@@ -2,12 +2,13 @@
 import { isActive } from "../engine.ts";
 import type { Journal, ObjectKind } from "../journal.ts";
 import { objectKey } from "../journal.ts";
-import type { SecretJson } from "../types.ts";
+import { importLabel, type SecretJson } from "../types.ts";
 import { planContainer, sortContainers } from "./container.ts";
-import { convertNetwork, createReporter, type PlanInput } from "./convert.ts";
+import { convertNetwork, createReporter, formatExclusions, type PlanInput } from "./convert.ts";
 import { checkHosts } from "./hosts.ts";
 import { planService } from "./service.ts";
-import type { Findings, GroupPlan, NetworkPlan, Plan } from "./types.ts";
+import { isMember, readGroupStatus } from "./status.ts";
+import type { Choices, Findings, GroupPlan, NetworkPlan, Plan } from "./types.ts";
 import { findNetworkError } from "./validate.ts";
 import { planVolumes } from "./volumes.ts";
 import * as workloads from "./workloads.ts";
@@ -17,35 +18,37 @@ export interface ImportState extends PlanInput {
   readonly journal: Pick<Journal, "groups" | "objects" | "choices">;
   /** The names of the secrets for which the user has supplied a file. */
   readonly suppliedSecrets: readonly string[];
+  /** The objects that this command has failed to copy. */
+  readonly failures?: ObjectObstacles;
 }
 
 /** The reasons why swarm networks, configs and secrets cannot be imported, by their IDs. */
-type ObjectObstacles = ReadonlyMap<string, string>;
+export type ObjectObstacles = ReadonlyMap<string, string>;
 
-/** Plans everything that is still in Docker. The journal's groups are left out. */
+/** Plans everything that is still in Docker. The journal's groups only get a status. */
 export function createPlan(state: ImportState): Plan {
   const { inventory, journal, choices } = state;
   const findings: Findings = { obstacles: [], notes: [] };
   checkHosts(state, findings);
   const all = workloads.listWorkloads(inventory);
   checkNames(all, state, findings);
-  const begun = journal.groups.flatMap(({ plan }) => [...plan.services, ...plan.containers]);
-  const remaining = all.filter(
-    (item) => !begun.some(({ id }) => id === workloads.getWorkloadId(item)),
-  );
+  const remaining = all.filter((item) => !journal.groups.some(({ plan }) => isMember(plan, item)));
   const referenced = new Set(
     remaining
       .filter((workload) => findReasonToSkip(workload, state, new Set()) === null)
       .flatMap((workload) => workloads.listLinks(workload, inventory)),
   );
   const skipped: Workload[] = [];
+  const skipNotes = new Map<string, string>();
   const finishObstacles: string[] = [];
   for (const workload of remaining) {
     const reason = findReasonToSkip(workload, state, referenced);
     if (reason === null) continue;
     skipped.push(workload);
     const subject = describeWorkload(workload);
-    findings.notes.push(`${subject}: it is not imported, because ${reason}`);
+    const note = `${subject}: it is not imported, because ${reason}`;
+    findings.notes.push(note);
+    skipNotes.set(workload.name, note);
     if (isRunning(workload) && dependsOnSwarm(workload, state)) {
       finishObstacles.push(`${subject}: it needs Docker's swarm and is not imported; stop it`);
     }
@@ -72,6 +75,8 @@ export function createPlan(state: ImportState): Plan {
   return {
     ...findings,
     groups,
+    begunGroups: journal.groups.map((record) => readGroupStatus(record, all, inventory)),
+    skipped: skipNotes,
     networks: networks
       .filter(({ Id, Ingress }) => Ingress !== true && !blocked.has(Id))
       .map((network) => convertNetwork(network, null, true)),
@@ -121,11 +126,18 @@ function findReasonToSkip(
   { choices }: PlanInput,
   referenced: ReadonlySet<string>,
 ): string | null {
-  if (choices.exclude.includes(workload.name)) return "it is excluded";
+  if (choices.exclude.includes(workload.name)) return describeExclusion(workload.name, choices);
   if (workload.kind === "service") {
     const isSkipped =
       workloads.isJob(workload.service.Spec) && !choices.jobs.includes(workload.name);
-    return isSkipped ? `a job would run again; import it with --job ${workload.name}` : null;
+    const option = [...choices.jobs, workload.name].map((name) => `--job ${name}`).join(" ");
+    return isSkipped ? `a job would run again; import it with ${option}` : null;
+  }
+  const copy = workload.host.shoal?.containers.find(({ Names }) =>
+    Names.includes(`/${workload.name}`),
+  );
+  if (!isRunning(workload) && copy?.Labels?.[importLabel] !== undefined) {
+    return "an earlier import has moved it to Shoal";
   }
   const isNeeded =
     isRunning(workload) ||
@@ -133,6 +145,11 @@ function findReasonToSkip(
     workloads.listVolumeNames(workload).length > 0 ||
     referenced.has(`container ${workload.container.Id}`);
   return isNeeded ? null : "it is stopped and has no volume";
+}
+
+function describeExclusion(name: string, { exclude }: Choices): string {
+  const others = exclude.filter((other) => other !== name);
+  return `it is excluded; import it with ${formatExclusions(others)}`;
 }
 
 function findObjectObstacles(state: ImportState): ObjectObstacles {
@@ -147,10 +164,10 @@ function findObjectObstacles(state: ImportState): ObjectObstacles {
   ) => {
     const isOwned = journal.objects[objectKey(kind, name)] !== undefined;
     const reason = choices.exclude.includes(name)
-      ? "it is excluded"
+      ? describeExclusion(name, choices)
       : exists && !isOwned
         ? `Shoal already has a ${kind} of this name; remove it there`
-        : error;
+        : (error ?? state.failures?.get(id) ?? null);
     if (reason !== null) obstacles.set(id, `${kind} ${name}: ${reason}`);
   };
   for (const network of inventory.docker.networks.filter(({ Ingress }) => Ingress !== true)) {

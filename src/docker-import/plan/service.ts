@@ -2,6 +2,7 @@
 import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
 import { parkedLabel } from "../types.ts";
 import { convertBindSource, type PlanInput, type Reporter, replaceLogDriver } from "./convert.ts";
+import { planServiceImage } from "./images.ts";
 import type { DataPlacement, ServicePlan } from "./types.ts";
 import { findServiceError } from "./validate.ts";
 import { isSameTarget, listNamedMounts } from "./volumes.ts";
@@ -44,6 +45,7 @@ export function planService(
     dockerSpec: service.Spec,
     shoalSpec: spec,
     tasks: tasks.map(({ host, container }) => ({ node: host.name, imageId: container.ImageID })),
+    registryImage: planServiceImage(workload, report),
     placement,
   };
 }

@@ -54,6 +54,8 @@ export interface ServicePlan {
   readonly shoalSpec: ServiceSpecJson;
   /** The node of each running task, and the ID of the image that the task runs. */
   readonly tasks: readonly { readonly node: string; readonly imageId: string }[];
+  /** The service's image with the digest that its registry has for the running version, if known. */
+  readonly registryImage?: string | undefined;
   readonly placement: DataPlacement;
 }
 
@@ -93,9 +95,20 @@ export interface GroupPlan extends Findings {
   readonly localNetworks: readonly NetworkPlan[];
 }
 
+/** What the engines report about a group that has begun its switch. */
+export interface GroupStatus extends Findings {
+  readonly plan: GroupPlan;
+  readonly state: string;
+  /** Whether stopping the group's own services and containers in Docker removes its obstacles. */
+  readonly needsStopInDocker: boolean;
+}
+
 /** Its obstacles concern the nodes, and prevent every step. */
 export interface Plan extends Findings {
   readonly groups: readonly GroupPlan[];
+  readonly begunGroups: readonly GroupStatus[];
+  /** Says why a service or container is not imported, by its name. */
+  readonly skipped: ReadonlyMap<string, string>;
   /** The swarm networks, configs and secrets that can be imported. */
   readonly networks: readonly NetworkPlan[];
   readonly configIds: readonly string[];

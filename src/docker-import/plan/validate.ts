@@ -5,6 +5,7 @@ import { readServiceSpec } from "../../api/convert/service-spec.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { parseLogOptions } from "../../model/log-options.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
+import { planLocalNetwork } from "../../overlay-net/plan/plan-local.ts";
 import type { ServiceSpecJson } from "../../specs/engine-types.ts";
 import type { EngineInfo, Labels } from "../types.ts";
 
@@ -20,7 +21,14 @@ export function findContainerError(request: object, info: EngineInfo | undefined
 }
 
 export function findNetworkError(request: object): string | null {
-  return findError(() => readNetworkSpec(toJson(request)));
+  return findError(() => {
+    const spec = readNetworkSpec(toJson(request));
+    if (spec.driver === "overlay") return;
+    // What depends on the host, such as a free subnet, shows when `prepare` creates the network.
+    const host = { routes: [], interfaces: [spec.driverOptions["parent"] ?? ""] };
+    const planned = planLocalNetwork(spec, [], host, [{ base: "172.16.0.0/12", size: 16 }]);
+    if (planned instanceof ShoalError) throw planned;
+  });
 }
 
 export function findLogDriverError(name: string, options: Labels): string | null {

@@ -1,7 +1,7 @@
 /** Decides which copy of each volume counts, and where the tasks that use it must start. */
 import type { MountJson } from "../../specs/engine-types.ts";
 import { type HostInventory, type Inventory, isDirectoryVolume } from "../inventory.ts";
-import type { VolumeJson } from "../types.ts";
+import { importLabel, type VolumeJson } from "../types.ts";
 import type { DataPlacement, Findings, VolumePlan } from "./types.ts";
 import { describeWorkload, isGlobal, type ServiceWorkload, type Workload } from "./workloads.ts";
 
@@ -150,8 +150,13 @@ function planCopies(
   return hosts.flatMap((host) => {
     const subject = `volume ${name} on ${host.name}`;
     const isNeeded = usedHosts.has(host) || serviceUses.length > 0;
-    if (isNeeded && host.shoal?.volumes.some(({ Name }) => Name === name)) {
-      obstacles.push(`${subject}: Shoal already has a volume of this name; remove it there`);
+    const existing = host.shoal?.volumes.find(({ Name }) => Name === name);
+    if (isNeeded && existing !== undefined) {
+      const problem =
+        existing.Labels?.[importLabel] === undefined
+          ? "Shoal already has a volume of this name; remove it there"
+          : "it has switched with another group; take that group back, and switch them together";
+      obstacles.push(`${subject}: ${problem}`);
     }
     const volume = findVolume(host, name);
     if (volume === undefined) return [];

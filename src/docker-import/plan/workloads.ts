@@ -81,6 +81,13 @@ export function isJob({ Mode }: ServiceSpecJson): boolean {
   return Mode.ReplicatedJob !== undefined || Mode.GlobalJob !== undefined;
 }
 
+/** No node has this ID. */
+export const parkingConstraint = "node.id==parked-by-shoal-import";
+
+export function isParked({ TaskTemplate }: ServiceSpecJson): boolean {
+  return TaskTemplate.Placement?.Constraints?.includes(parkingConstraint) === true;
+}
+
 export function isGlobal({ Mode }: ServiceSpecJson): boolean {
   return Mode.Global !== undefined || Mode.GlobalJob !== undefined;
 }

@@ -1,6 +1,7 @@
 /** Copies networks, configs and secrets to Shoal. Each is copied again only if Docker's was replaced. */
 import { readFile } from "node:fs/promises";
-import { errorMessage, failure } from "../../lib/errors.ts";
+import { failure } from "../../lib/errors.ts";
+import { describeRefusal, withDeadline } from "../deadline.ts";
 import type { Inventory } from "../inventory.ts";
 import { type ObjectKind, objectKey } from "../journal.ts";
 import { slowRequestTimeoutMs } from "../limits.ts";
@@ -16,44 +17,52 @@ interface DockerObject {
   readonly node: string | null;
 }
 
+/** Returns the reason for each object that could not be copied, by its ID in Docker. */
 export async function copySwarmObjects(
   session: Session,
   inventory: Inventory,
   plan: Plan,
-): Promise<void> {
-  if (!session.hasSwarm) return;
+): Promise<ReadonlyMap<string, string>> {
+  const failures = new Map<string, string>();
+  if (!session.hasSwarm) return failures;
+  const attempt = (id: string, work: Promise<void>) =>
+    work.catch((error) => void failures.set(id, describeRefusal(error)));
   await removeSecretReader(session);
-  await copyNetworks(session, plan.networks);
+  for (const network of plan.networks) await attempt(network.id, copyNetwork(session, network));
   const { configs, secrets } = inventory.docker;
   for (const { ID, Spec } of configs.filter(({ ID }) => plan.configIds.includes(ID))) {
-    const config = { kind: "config", id: ID, name: Spec.Name, node: null } as const;
-    if (await needsCopy(session, config)) await create(session, config, Spec);
+    await attempt(ID, copy(session, { kind: "config", id: ID, name: Spec.Name, node: null }, Spec));
   }
-  const createSecret = ({ ID, Spec }: SecretJson, value: Buffer) => {
-    const request = { ...Spec, Driver: undefined, Data: value.toString("base64") };
-    return create(session, { kind: "secret", id: ID, name: Spec.Name, node: null }, request);
-  };
-  const unread: SecretJson[] = [];
-  for (const secret of secrets.filter(({ ID }) => plan.secretIds.includes(ID))) {
-    const name = secret.Spec.Name;
-    const file = session.settings.secretFiles[name];
-    if (!(await needsCopy(session, { kind: "secret", id: secret.ID, name, node: null }))) {
+  const unread = new Set<SecretJson>();
+  const copySecret = async (secret: SecretJson) => {
+    const file = session.settings.secretFiles[secret.Spec.Name];
+    if (!(await needsCopy(session, toSecretObject(secret)))) {
       if (file !== undefined)
-        session.print(`Secret ${name} is already imported; ${file} is not read`);
-    } else if (file === undefined) unread.push(secret);
-    else await createSecret(secret, await readFile(file));
+        session.print(`Secret ${secret.Spec.Name} is already imported; ${file} is not read`);
+    } else if (file === undefined) unread.add(secret);
+    else
+      await createSecret(
+        session,
+        secret,
+        withDeadline(`reading ${file}`, session.settings.waitMs, readFile(file)),
+      );
+  };
+  for (const secret of secrets.filter(({ ID }) => plan.secretIds.includes(ID))) {
+    await attempt(secret.ID, copySecret(secret));
   }
-  await readSecrets(session, unread, createSecret);
+  await readSecrets(session, [...unread], async (secret, value) => {
+    await attempt(secret.ID, createSecret(session, secret, value));
+    unread.delete(secret);
+  }).catch((error) => {
+    const reason = `it cannot be read: ${describeRefusal(error)}`;
+    for (const { ID, Spec } of unread)
+      failures.set(ID, `${reason}; use --secret ${Spec.Name}=FILE`);
+  });
+  return failures;
 }
 
-export async function copyNetworks(
-  session: Session,
-  networks: readonly NetworkPlan[],
-): Promise<void> {
-  for (const { request, ...network } of networks) {
-    const object = { kind: "network", ...network } as const;
-    if (await needsCopy(session, object)) await create(session, object, request);
-  }
+export function copyNetwork(session: Session, { request, ...network }: NetworkPlan): Promise<void> {
+  return copy(session, { kind: "network", ...network }, request);
 }
 
 /** Returns Shoal's ID of an object, or undefined if it has none of exactly this name. */
@@ -68,6 +77,19 @@ export async function findShoalId(
     return networks.find(({ Name }) => Name === name)?.Id;
   }
   return (await session.shoal().get<SecretJson[]>(path)).find(({ Spec }) => Spec.Name === name)?.ID;
+}
+
+function toSecretObject({ ID, Spec }: SecretJson): DockerObject {
+  return { kind: "secret", id: ID, name: Spec.Name, node: null };
+}
+
+async function createSecret(session: Session, secret: SecretJson, value: Promise<Buffer>) {
+  const request = { ...secret.Spec, Driver: undefined, Data: (await value).toString("base64") };
+  await create(session, toSecretObject(secret), request);
+}
+
+async function copy(session: Session, object: DockerObject, request: object): Promise<void> {
+  if (await needsCopy(session, object)) await create(session, object, request);
 }
 
 /** Removes an outdated copy that the import made, and returns true if Shoal has no current one. */
@@ -91,10 +113,7 @@ async function create(session: Session, object: DockerObject, request: object): 
   session.print(`Creating ${kind} ${name}${node === null ? "" : ` on ${node}`}`);
   const { ID, Id } = await session
     .shoal(node)
-    .post<{ ID?: string; Id?: string }>(`/${kind}s/create`, request, slowRequestTimeoutMs)
-    .catch((error) => {
-      throw failure("internal", `cannot create ${kind} ${name}: ${errorMessage(error)}`);
-    });
+    .post<{ ID?: string; Id?: string }>(`/${kind}s/create`, request, slowRequestTimeoutMs);
   session.journal.createdIds.push(ID ?? Id ?? "");
   await session.save();
 }

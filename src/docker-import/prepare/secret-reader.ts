@@ -33,7 +33,7 @@ export async function removeSecretReader(session: Session): Promise<void> {
 export async function readSecrets(
   session: Session,
   secrets: readonly SecretJson[],
-  consume: (secret: SecretJson, value: Buffer) => Promise<void>,
+  consume: (secret: SecretJson, value: Promise<Buffer>) => Promise<void>,
 ): Promise<void> {
   if (secrets.length === 0) return;
   const docker = session.docker();
@@ -52,7 +52,7 @@ export async function readSecrets(
       return task && isRunningTask(task) ? null : `service ${readerName} has not started`;
     });
     for (const secret of secrets) {
-      await consume(secret, await readSecret(session.docker(node), containerId, secret));
+      await consume(secret, readSecret(session.docker(node), containerId, secret));
     }
   } finally {
     await removeSecretReader(session);
@@ -111,5 +111,5 @@ async function readSecret(engine: Engine, containerId: string, { ID, Spec }: Sec
   const { ExitCode } = await engine.get<{ ExitCode: number | null }>(`/exec/${Id}/json`);
   if (ExitCode === 0 && offset === stream.length) return Buffer.concat(chunks);
   const reason = `cat exited with code ${ExitCode}; supply the value with --secret ${Spec.Name}=FILE`;
-  throw failure("internal", `cannot read secret ${Spec.Name}: ${reason}`);
+  throw failure("internal", `it cannot be read: ${reason}`);
 }

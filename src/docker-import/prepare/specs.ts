@@ -1,6 +1,6 @@
 /** Completes the specs of a group's services with Shoal's IDs, and rehearses their placement. */
-import { errorMessage } from "../../lib/errors.ts";
 import type { PlacementPreviewJson, ServiceSpecJson } from "../../specs/engine-types.ts";
+import { describeRefusal } from "../deadline.ts";
 import type { NodeRecord } from "../journal.ts";
 import type { ServicePlan } from "../plan/types.ts";
 import { isJob } from "../plan/workloads.ts";
@@ -75,6 +75,6 @@ export async function rehearse(
     const reason = waiting[0]?.Reason ?? "fewer nodes meet its constraints";
     return `service ${service.name}: Shoal can place ${count} of its ${service.tasks.length} tasks: ${reason}`;
   } catch (error) {
-    return `service ${service.name}: ${errorMessage(error)}`;
+    return `service ${service.name}: ${describeRefusal(error)}`;
   }
 }

@@ -37,7 +37,8 @@ export async function formSwarm(
   }
   if (dataPathPort === getDockerDataPathPort(inventory)) {
     const reason = `both swarms use UDP port ${dataPathPort} for overlay networks`;
-    throw failure("failed-precondition", `${reason}; leave Shoal's swarm on every node first`);
+    const advice = `run "shoal swarm leave --force" on every node, which discards Shoal's swarm`;
+    throw failure("failed-precondition", `${reason}; ${advice}`);
   }
   await copyIngressNetwork(session, inventory);
   const { JoinTokens: tokens } = await shoal.get<SwarmJson>("/swarm");

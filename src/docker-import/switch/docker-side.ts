@@ -2,18 +2,17 @@
 import { isDeepStrictEqual } from "node:util";
 import { failure } from "../../lib/errors.ts";
 import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
+import { describeRefusal } from "../deadline.ts";
 import { isRunningTask } from "../engine.ts";
 import { backSettleMs } from "../limits.ts";
 import type { ContainerPlan, GroupPlan, ServicePlan } from "../plan/types.ts";
-import { isJob } from "../plan/workloads.ts";
+import { isJob, isParked, parkingConstraint } from "../plan/workloads.ts";
 import { addConstraints, restrictToNodes } from "../prepare/specs.ts";
 import { type Session, settleAll } from "../session.ts";
-import { parkedLabel } from "../types.ts";
+import { type ContainerDetails, parkedLabel } from "../types.ts";
 import { startContainers, stopContainers } from "./containers.ts";
 import { type GroupInEngine, waitUntilRunning } from "./wait.ts";
 
-/** No node has this ID. */
-export const parkingConstraint = "node.id==parked-by-shoal-import";
 /** Replaces all tasks at once, and never rolls back. */
 const immediateUpdate = {
   Parallelism: 0,
@@ -37,6 +36,26 @@ export async function findInDocker(session: Session, plan: GroupPlan): Promise<G
     if (found?.Name === `/${container.name}`) containerIds.set(container, found.Id);
   }
   return { plan, engine: (node) => session.docker(node), serviceIds, containerIds };
+}
+
+/** Returns the plan with the services and containers that a deployment in Docker has replaced. */
+export async function adoptReplacements(session: Session, plan: GroupPlan): Promise<GroupPlan> {
+  const services: ServicePlan[] = [];
+  for (const service of plan.services) {
+    const found = await session.docker().findService(service.name);
+    const isReplaced =
+      found !== null && found.Spec.Labels?.[parkedLabel] === undefined && !isParked(found.Spec);
+    services.push(isReplaced ? { ...service, id: found.ID, dockerSpec: found.Spec } : service);
+  }
+  const containers: ContainerPlan[] = [];
+  for (const container of plan.containers) {
+    const path = `/containers/${container.name}/json`;
+    const found = await session.docker(container.node).find<ContainerDetails>(path);
+    const isReplaced = found?.Name === `/${container.name}` && found.Id !== container.id;
+    const restartPolicy = found?.HostConfig.RestartPolicy ?? container.restartPolicy;
+    containers.push(isReplaced ? { ...container, id: found.Id, restartPolicy } : container);
+  }
+  return { ...plan, services, containers };
 }
 
 /** Throws if a part of the group that is not parked yet no longer matches the plan. */
@@ -94,9 +113,14 @@ export async function findDockerChanges(session: Session, group: GroupInEngine):
 
 /**
  * Starts the group on the nodes that have its data, and then restores the original specs. The
- * second update only removes constraints, so Docker does not replace the tasks.
+ * second update only removes constraints, so Docker does not replace the tasks. If the group does
+ * not run, it throws, or with `isForced` returns the reason.
  */
-export async function restoreInDocker(session: Session, plan: GroupPlan): Promise<void> {
+export async function restoreInDocker(
+  session: Session,
+  plan: GroupPlan,
+  isForced: boolean,
+): Promise<string | null> {
   const docker = session.docker();
   const serviceIds = new Map<string, string>();
   for (const { name, id } of plan.services) {
@@ -105,22 +129,30 @@ export async function restoreInDocker(session: Session, plan: GroupPlan): Promis
   }
   const services = plan.services.filter(({ name }) => serviceIds.has(name));
   const engine = (node: string | null) => session.docker(node);
-  const containerIds = new Map<ContainerPlan, string>();
-  const group = { plan, engine, serviceIds, containerIds };
-  const restoreContainers = async () => {
-    for (const container of plan.containers) {
-      const found = await engine(container.node).find(`/containers/${container.id}/json`);
-      if (found !== null) containerIds.set(container, container.id);
-    }
-    await startContainers(session, group);
-  };
-  // The services start even if a node with one of the containers does not respond.
-  await settleAll([
-    ...services.map((service) => unparkService(session, service)),
-    restoreContainers(),
-  ]);
-  await waitUntilRunning(session, group, backSettleMs);
-  for (const { id, dockerSpec } of services) await docker.updateService(id, () => dockerSpec);
+  const findId = async ({ node, id }: ContainerPlan) =>
+    (await engine(node).find(`/containers/${id}/json`)) === null ? null : id;
+  let problem: string | null = null;
+  try {
+    const starting = startContainers(session, { plan, engine, findId, isRecovery: true });
+    await settleAll<unknown>([
+      starting,
+      ...services.map((service) => unparkService(session, service)),
+    ]);
+    const group = { plan, engine, serviceIds, containerIds: await starting };
+    await waitUntilRunning(session, group, backSettleMs);
+  } catch (error) {
+    if (!isForced) throw error;
+    problem = describeRefusal(error);
+  }
+  for (const { id, dockerSpec } of services) {
+    await docker
+      .updateService(id, () => dockerSpec)
+      .catch((error) => {
+        if (!isForced) throw error;
+        problem ??= describeRefusal(error);
+      });
+  }
+  return problem;
 }
 
 /**
@@ -131,10 +163,6 @@ export async function completeStops(session: Session, plan: GroupPlan): Promise<
   const containerIds = new Map(plan.containers.map((container) => [container, container.id]));
   const engine = (node: string | null) => session.docker(node);
   await Promise.allSettled([stopContainers({ plan, engine, serviceIds: new Map(), containerIds })]);
-}
-
-export function isParked({ TaskTemplate }: ServiceSpecJson): boolean {
-  return TaskTemplate.Placement?.Constraints?.includes(parkingConstraint) === true;
 }
 
 function toTemporarySpec(spec: ServiceSpecJson): ServiceSpecJson {

@@ -2,24 +2,20 @@
 import { isDeepStrictEqual } from "node:util";
 import { failure } from "../../lib/errors.ts";
 import type { ServiceSpecJson } from "../../specs/engine-types.ts";
+import { isRunningTask } from "../engine.ts";
 import type { GroupRecord } from "../journal.ts";
 import { slowRequestTimeoutMs } from "../limits.ts";
 import type { ContainerPlan, GroupPlan } from "../plan/types.ts";
-import { isJob } from "../plan/workloads.ts";
+import { isJob, isParked, parkingConstraint } from "../plan/workloads.ts";
 import { addConstraints, restrictToNodes } from "../prepare/specs.ts";
 import { type Session, settleAll } from "../session.ts";
 import { type ContainerDetails, importLabel } from "../types.ts";
 import { startContainers, stopContainers } from "./containers.ts";
-import { parkingConstraint } from "./docker-side.ts";
 import type { GroupInEngine } from "./wait.ts";
 
 /** Finds the group's services and containers that exist in Shoal. */
 export async function findInShoal(session: Session, plan: GroupPlan): Promise<GroupInEngine> {
-  const serviceIds = new Map<string, string>();
-  for (const { name } of plan.services) {
-    const service = await session.shoal().findService(name);
-    if (service !== null) serviceIds.set(name, service.ID);
-  }
+  const serviceIds = await findServiceIds(session, plan);
   const containerIds = new Map<ContainerPlan, string>();
   for (const container of plan.containers) {
     const found = await inspectContainer(session, container);
@@ -28,7 +24,16 @@ export async function findInShoal(session: Session, plan: GroupPlan): Promise<Gr
   return { plan, engine: (node) => session.shoal(node), serviceIds, containerIds };
 }
 
-export async function inspectContainer(
+async function findServiceIds(session: Session, plan: GroupPlan) {
+  const serviceIds = new Map<string, string>();
+  for (const { name } of plan.services) {
+    const service = await session.shoal().findService(name);
+    if (service !== null) serviceIds.set(name, service.ID);
+  }
+  return serviceIds;
+}
+
+async function inspectContainer(
   session: Session,
   { node, name }: ContainerPlan,
 ): Promise<ContainerDetails | null> {
@@ -55,16 +60,20 @@ export async function createContainers(session: Session, plan: GroupPlan): Promi
 /** Creates the services on the nodes that have their data, and starts the containers. */
 export async function startInShoal(session: Session, record: GroupRecord): Promise<GroupInEngine> {
   const { plan, specs } = record;
-  const existing = await findInShoal(session, plan);
+  const existing = await findServiceIds(session, plan);
   for (const { name, placement } of plan.services) {
     const spec = specs[name];
-    if (spec === undefined || existing.serviceIds.has(name)) continue;
+    if (spec === undefined || existing.has(name)) continue;
     const restricted = restrictToNodes(spec, placement.nodes, session.journal.nodes, "shoalId");
     await session.shoal().post("/services/create", restricted);
   }
-  const missing = plan.containers.find((container) => !existing.containerIds.has(container));
-  if (missing) throw failure("not-found", `container ${missing.name} was removed from Shoal`);
-  await startContainers(session, existing);
+  const findId = async (container: ContainerPlan) => {
+    const found = await inspectContainer(session, container);
+    if (found !== null) return found.Id;
+    throw failure("not-found", `container ${container.name} was removed from Shoal`);
+  };
+  const engine = (node: string | null) => session.shoal(node);
+  await startContainers(session, { plan, engine, findId, isRecovery: false });
   return await findInShoal(session, plan);
 }
 
@@ -117,6 +126,47 @@ export async function stopInShoal(session: Session, group: GroupInEngine): Promi
   await settleAll([
     ...[...group.serviceIds.values()].map((id) => session.shoal().updateService(id, stop)),
     stopContainers(group),
+  ]);
+}
+
+/** Returns the plan with what runs in Shoal now, which may differ from what ran in Docker. */
+export async function captureState(session: Session, plan: GroupPlan): Promise<GroupPlan> {
+  const specs = await readShoalSpecs(session, plan);
+  const serviceIds = await findServiceIds(session, plan);
+  const tasks = (await session.shoal().listTasks([...serviceIds.values()])).filter(isRunningTask);
+  const services = plan.services.flatMap((service) => {
+    const shoalSpec = specs[service.name];
+    const running = tasks.filter(({ ServiceID }) => ServiceID === serviceIds.get(service.name));
+    if (shoalSpec === undefined || isJob(shoalSpec)) return [];
+    return { ...service, shoalSpec, tasks: service.tasks.slice(0, running.length) };
+  });
+  const containers = [];
+  for (const container of plan.containers) {
+    const found = await inspectContainer(session, container);
+    if (found === null) continue;
+    const restartPolicy = found.HostConfig.RestartPolicy ?? container.restartPolicy;
+    containers.push({ ...container, isRunning: found.State.Running, restartPolicy });
+  }
+  return { ...plan, services, containers };
+}
+
+/** Undoes `stopInShoal`, with the plan that `captureState` returned before it. */
+export async function restartInShoal(session: Session, plan: GroupPlan): Promise<void> {
+  const engine = (node: string | null) => session.shoal(node);
+  const findId = async (container: ContainerPlan) =>
+    (await inspectContainer(session, container))?.Id ?? null;
+  await settleAll<unknown>([
+    ...plan.services.map(async ({ name, shoalSpec }) => {
+      // A service that was deployed since then keeps its spec.
+      const restore = (spec: ServiceSpecJson) =>
+        isParked(spec) || spec.Mode.Replicated?.Replicas === 0 || isDeepStrictEqual(spec, shoalSpec)
+          ? shoalSpec
+          : null;
+      await session.shoal().updateService(name, restore);
+      // The second update replaces the previous spec, so that a rollback does not stop the service.
+      await session.shoal().updateService(name, restore);
+    }),
+    startContainers(session, { plan, engine, findId, isRecovery: true }),
   ]);
 }
 

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { nsPerMs } from "../../lib/clock.ts";
 import { type Engine, isActive, isRunningTask } from "../engine.ts";
+import { findSharedVolume, getContainerName } from "../plan/status.ts";
 import type { ContainerPlan, GroupPlan } from "../plan/types.ts";
 import { isJob } from "../plan/workloads.ts";
 import { type Session, settleAll } from "../session.ts";
@@ -36,7 +37,7 @@ export function computeStopMs({ services, containers }: GroupPlan): number {
  * the tasks that may still start, and the engine of every node reports its containers. Throws if an
  * engine does not respond.
  */
-export async function findActivity(session: Session, group: GroupInEngine): Promise<string | null> {
+async function findActivity(session: Session, group: GroupInEngine): Promise<string | null> {
   const { plan, engine } = group;
   const serviceIds = [...group.serviceIds.values()];
   const { nodes } = session.journal;
@@ -48,17 +49,16 @@ export async function findActivity(session: Session, group: GroupInEngine): Prom
   const containerIds = [...group.containerIds.values()];
   const reports = await settleAll(
     nodes.map(async ({ name: node }) => {
-      const volumes = plan.volumes.filter((volume) => volume.node === node).map(({ name }) => name);
       const container = (await engine(node).listContainers())
         .filter(isActive)
         .find(
-          ({ Id, Labels, Mounts }) =>
-            containerIds.includes(Id) ||
-            serviceIds.includes(Labels?.[serviceIdLabel] ?? "") ||
-            Mounts?.some(({ Name = "" }) => volumes.includes(Name)),
+          (other) =>
+            containerIds.includes(other.Id) ||
+            serviceIds.includes(other.Labels?.[serviceIdLabel] ?? "") ||
+            findSharedVolume(plan, node, other) !== undefined,
         );
       if (container === undefined) return [];
-      return `${engine(node).title} runs container ${container.Names[0]?.slice(1)}`;
+      return `${engine(node).title} runs container ${getContainerName(container)}`;
     }),
   );
   return reports.flat()[0] ?? (task ? `task ${task.ID} is ${task.Status.State}` : null);
