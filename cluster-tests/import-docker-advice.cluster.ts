@@ -266,6 +266,26 @@ function defineSwarmTests(): void {
     await manager.docker("rm", "-f", "wiki_wiki_1");
   });
 
+  test("back waits for a task that a killed switch has begun to stop", async () => {
+    const script =
+      "echo start >>/data/log; trap 'sleep 6; echo stop >>/data/log; exit' TERM; sleep 1d & wait";
+    await manager.docker(
+      ...`service create -q --no-resolve-image ${onManager} --name=slow --mount=src=slow,dst=/data app:1 sh -c`.split(
+        " ",
+      ),
+      script,
+    );
+    await pass("prepare");
+    await manager.import(["switch", "slow"], (line, kill) => {
+      if (line.startsWith("Waiting for every")) kill();
+    });
+    await pass("back slow");
+    const readLog = () => readFile(join(manager.dockerRoot, "volumes/slow/_data/log"), "utf8");
+    await expect.poll(readLog, { timeout: 30_000 }).toContain("stop");
+    expect(await readLog()).toBe("start\nstop\nstart\n");
+    await manager.docker("service", "rm", "slow");
+  });
+
   test("the watchdog takes a group back that a killed switch has left stopped", async () => {
     await manager.import(["switch", "shop", "--timeout=20s"], (line, kill) => {
       if (line.startsWith("Stopping")) void worker.node.signal("STOP");

@@ -30,6 +30,8 @@ export const defaultWaitMs = 120_000;
 export const settleMs = 3_000;
 /** The same time for going back. It also lets Docker place tasks before their constraints are removed. */
 export const backSettleMs = 1_000;
+/** The time after its grace period within which a task that is being stopped must be reported as ended. */
+export const taskEndMs = 10_000;
 export const pollIntervalMs = 150;
 /** The maximum size of an engine's response. */
 export const responseBytesMax: number = 256 * 1024 * 1024;

@@ -29,6 +29,8 @@ vi.mock("./limits.ts", async (importOriginal) => ({
   slowRequestTimeoutMs: 2_000,
   imageIdleMs: 2_000,
   heartbeatIntervalMs: 400,
+  // This cancels most of the default grace period.
+  taskEndMs: -9_500,
   settleMs: 0,
   backSettleMs: 0,
 }));
@@ -123,6 +125,26 @@ describe.concurrent("a silent side", () => {
     expect(await getFailure(switchGroup(swarm.session, addGroup(swarm), false))).toMatch(
       /shoald on a does not respond.*\nThe group is back in Docker/,
     );
+    expect(listRunning(swarm)).toEqual({ docker: everything, shoal: [] });
+  });
+
+  test("gets no new task until it has confirmed the end of the old one", async (context) => {
+    const swarm = await createScriptedSwarm(context);
+    const { docker } = swarm.a;
+    const stopping = { DesiredState: "shutdown", Status: { State: "running" } };
+    docker.documents.set("/tasks", [
+      { ID: "old", ServiceID: "web", NodeID: "docker-b", ...stopping },
+    ]);
+    swarm.b.docker.intercept = (request) =>
+      request.endsWith("/stop") ? { status: 500, body: { message: "busy" } } : undefined;
+    expect(await getFailure(switchGroup(swarm.session, addGroup(swarm), false))).toContain(
+      "b has not confirmed that the old task of service web has stopped",
+    );
+    const readConstraints = () => docker.services.get("web")?.TaskTemplate.Placement?.Constraints;
+    expect(readConstraints()).toEqual(["node.id!=docker-b"]);
+    docker.documents.delete("/tasks");
+    await watch(swarm.session.settings, false);
+    expect(readConstraints()).toBeUndefined();
     expect(listRunning(swarm)).toEqual({ docker: everything, shoal: [] });
   });
 

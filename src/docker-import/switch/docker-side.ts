@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { failure } from "../../lib/errors.ts";
 import type { ServiceJson, ServiceSpecJson } from "../../specs/engine-types.ts";
-import { describeRefusal } from "../deadline.ts";
+import { describeRefusal, UnreachableError } from "../deadline.ts";
 import { isRunningTask } from "../engine.ts";
 import { backSettleMs } from "../limits.ts";
 import type { ContainerPlan, GroupPlan, ServicePlan } from "../plan/types.ts";
@@ -11,7 +11,7 @@ import { addConstraints, restrictToNodes } from "../prepare/specs.ts";
 import { type Session, settleAll } from "../session.ts";
 import { type ContainerDetails, parkedLabel } from "../types.ts";
 import { startContainers, stopContainers } from "./containers.ts";
-import { type GroupInEngine, waitUntilRunning } from "./wait.ts";
+import { type GroupInEngine, waitForStoppingTasks, waitUntilRunning } from "./wait.ts";
 
 /** Replaces all tasks at once, and never rolls back. */
 const immediateUpdate = {
@@ -136,7 +136,7 @@ export async function restoreInDocker(
     const starting = startContainers(session, { plan, engine, findId, isRecovery: true });
     await settleAll<unknown>([
       starting,
-      ...services.map((service) => unparkService(session, service)),
+      ...services.map((service) => unparkService(session, plan, service)),
     ]);
     const group = { plan, engine, serviceIds, containerIds: await starting };
     await waitUntilRunning(session, group, backSettleMs);
@@ -176,18 +176,34 @@ function toParkedSpec(spec: ServiceSpecJson): ServiceSpecJson {
   return { ...parked, EndpointSpec: { ...spec.EndpointSpec, Ports: [] } };
 }
 
-async function unparkService(session: Session, service: ServicePlan): Promise<void> {
+/** Docker would not wait for the tasks that the parking has begun to stop, so this function does. */
+async function unparkService(
+  session: Session,
+  plan: GroupPlan,
+  service: ServicePlan,
+): Promise<void> {
   const { id, name, dockerSpec, shoalSpec, placement } = service;
   const docker = session.docker();
+  const current = (await docker.get<ServiceJson>(`/services/${id}`)).Spec;
+  const engine = (node: string | null) => session.docker(node);
+  const unconfirmed = await waitForStoppingTasks(session, { plan, engine }, id, isParked(current));
   // Shoal's spec has the ports that Docker had chosen, and Docker keeps them in the last update.
   const spec = { ...toTemporarySpec(dockerSpec), EndpointSpec: shoalSpec.EndpointSpec ?? {} };
   const restrict = (nodes: readonly string[] | null) =>
     restrictToNodes(spec, nodes, session.journal.nodes, "dockerId");
   const { slotNodes } = placement;
+  const [silent] = unconfirmed;
+  if (silent !== undefined) {
+    const avoided = unconfirmed.map(({ dockerId }) => `node.id!=${dockerId}`);
+    if (slotNodes === null) {
+      await docker.updateService(id, () => addConstraints(restrict(placement.nodes), avoided));
+    }
+    const message = `${silent.name} has not confirmed that the old task of service ${name} has stopped`;
+    throw new UnreachableError(silent.name, message);
+  }
   if (slotNodes === null) return await docker.updateService(id, () => restrict(placement.nodes));
   // Docker cannot pin a slot. It places a new slot on the allowed node that has the fewest tasks, so
   // the slots are added one at a time, each together with its node.
-  const current = (await docker.get<ServiceJson>(`/services/${id}`)).Spec;
   const start = isParked(current) ? 0 : (current.Mode.Replicated?.Replicas ?? 0);
   for (let replicas = start; replicas <= slotNodes.length; replicas += 1) {
     const allowed = restrict(slotNodes.slice(0, Math.max(1, replicas)));

@@ -11,7 +11,7 @@ import { addConstraints, restrictToNodes } from "../prepare/specs.ts";
 import { type Session, settleAll } from "../session.ts";
 import { type ContainerDetails, importLabel } from "../types.ts";
 import { startContainers, stopContainers } from "./containers.ts";
-import type { GroupInEngine } from "./wait.ts";
+import { type GroupInEngine, waitForStoppingTasks } from "./wait.ts";
 
 /** Finds the group's services and containers that exist in Shoal. */
 export async function findInShoal(session: Session, plan: GroupPlan): Promise<GroupInEngine> {
@@ -157,11 +157,14 @@ export async function restartInShoal(session: Session, plan: GroupPlan): Promise
     (await inspectContainer(session, container))?.Id ?? null;
   await settleAll<unknown>([
     ...plan.services.map(async ({ name, shoalSpec }) => {
+      const current = await session.shoal().findService(name);
+      if (current === null) return;
+      const isStopped = (spec: ServiceSpecJson) =>
+        isParked(spec) || spec.Mode.Replicated?.Replicas === 0;
+      await waitForStoppingTasks(session, { plan, engine }, current.ID, isStopped(current.Spec));
       // A service that was deployed since then keeps its spec.
       const restore = (spec: ServiceSpecJson) =>
-        isParked(spec) || spec.Mode.Replicated?.Replicas === 0 || isDeepStrictEqual(spec, shoalSpec)
-          ? shoalSpec
-          : null;
+        isStopped(spec) || isDeepStrictEqual(spec, shoalSpec) ? shoalSpec : null;
       await session.shoal().updateService(name, restore);
       // The second update replaces the previous spec, so that a rollback does not stop the service.
       await session.shoal().updateService(name, restore);

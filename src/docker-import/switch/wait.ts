@@ -2,6 +2,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { nsPerMs } from "../../lib/clock.ts";
 import { type Engine, isActive, isRunningTask } from "../engine.ts";
+import type { NodeRecord } from "../journal.ts";
+import { pollIntervalMs, taskEndMs } from "../limits.ts";
 import { findSharedVolume, getContainerName } from "../plan/status.ts";
 import type { ContainerPlan, GroupPlan } from "../plan/types.ts";
 import { isJob } from "../plan/workloads.ts";
@@ -66,6 +68,32 @@ async function findActivity(session: Session, group: GroupInEngine): Promise<str
 
 export async function waitUntilStopped(session: Session, group: GroupInEngine): Promise<void> {
   await session.waitUntil(() => findActivity(session, group), computeStopMs(group.plan));
+}
+
+/**
+ * Waits for the tasks of a service that are being stopped, and returns the nodes that have not
+ * reported their end in time. A task that started earlier could write to the same volume. With
+ * `isStopped`, the spec allows no task, so this includes those that the orchestrator has yet to stop.
+ */
+export async function waitForStoppingTasks(
+  session: Session,
+  { plan, engine }: Pick<GroupInEngine, "plan" | "engine">,
+  serviceId: string,
+  isStopped: boolean,
+): Promise<readonly NodeRecord[]> {
+  const deadline = performance.now() + computeStopMs(plan) + taskEndMs;
+  for (;;) {
+    const stopping = (await engine(null).listTasks([serviceId])).filter(
+      ({ DesiredState, Status }) =>
+        (isStopped || terminalStates.includes(DesiredState)) &&
+        !terminalStates.includes(Status.State),
+    );
+    const nodes = session.journal.nodes.filter(({ dockerId, shoalId }) =>
+      stopping.some(({ NodeID }) => NodeID && [dockerId, shoalId].includes(NodeID)),
+    );
+    if (nodes.length === 0 || performance.now() > deadline) return nodes;
+    await sleep(pollIntervalMs);
+  }
 }
 
 /**
