@@ -9,6 +9,7 @@ import type { ServiceSpec } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
 import type { View } from "../store/types.ts";
 import { managerBelowLevel } from "./feature-levels.ts";
+import { exclusiveSharingWarnings } from "./volumes/writer-warnings.ts";
 
 /** The maximum number of label warnings in `docker info`. */
 const infoWarningsMax = 20;
@@ -56,8 +57,12 @@ function* objectWarnings(view: View): Generator<readonly [name: string, warnings
       if (contentOf === undefined) yield [spec.name, targetWarnings(view, noun, spec.labels)];
     }
   }
-  for (const { spec } of view.table("services").all()) {
-    yield [spec.name, serviceLabelWarnings(view, spec)];
+  for (const service of view.table("services").all()) {
+    const { spec } = service;
+    yield [
+      spec.name,
+      [...serviceLabelWarnings(view, spec), ...exclusiveSharingWarnings(service, view)],
+    ];
   }
 }
 

@@ -1,6 +1,7 @@
 /** The operations on managed volumes that first ask a node what it has. */
 import type { ManagedVolumeBackend } from "../../backend/managed-volumes.ts";
 import { requestVolume } from "../../io/cluster/client.ts";
+import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { checkVolumeRemoval } from "../../manager/access/check.ts";
 import { getVolumeStack } from "../../manager/access/visibility.ts";
@@ -85,9 +86,11 @@ export function createVolumeDataBackend({
       }
       if (volume === undefined) return;
       await change(name, (current) => {
-        // The node's own report may have removed the row already.
         const row = current.table("volumes").get(volume.id);
         return { group: row?.copyId === volume.copyId ? [removeRow("volumes", row)] : [] };
+      }).catch((error: unknown) => {
+        // The node's own report of the removal may be committed first.
+        if (!(error instanceof ShoalError) || error.code !== "not-found") throw error;
       });
     },
   };

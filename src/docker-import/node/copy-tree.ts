@@ -1,6 +1,7 @@
 /** Copies a directory with cp, and gives up if cp stops making progress. */
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { execute } from "../../io/programs/execute.ts";
 import { failure } from "../../lib/errors.ts";
 
 /** The number of times that the progress is read within the idle limit. */
@@ -8,9 +9,28 @@ const samplesPerIdleLimit = 8;
 /** The amount of cp's stderr that an error message includes. */
 const stderrLengthMax = 500;
 
-export function copyTree(source: string, target: string, idleMs: number): Promise<void> {
+/** Ubuntu installs GNU's cp as `gnucp` if the Rust coreutils provide `cp`. */
+const programNames = ["cp", "gnucp", "/bin/cp"];
+const versionTimeoutMs = 10_000;
+
+export async function copyTree(source: string, target: string, idleMs: number): Promise<void> {
+  // The `cp -a` of the Rust coreutils changes the mode of a symlink's target, which can be a file of the host.
+  for (const program of programNames) {
+    const { outcome, stdout } = await execute(program, ["--version"], {
+      timeoutMs: versionTimeoutMs,
+    });
+    if (outcome === "missing" || stdout.includes("uutils")) continue;
+    return await runCopy(program, source, target, idleMs);
+  }
+  throw failure(
+    "failed-precondition",
+    `copying ${source}: it needs the cp of the GNU coreutils; install them`,
+  );
+}
+
+function runCopy(program: string, source: string, target: string, idleMs: number): Promise<void> {
   const args = ["-aT", "--reflink=auto", "--", source, target];
-  const child = spawn("cp", args, { stdio: ["ignore", "ignore", "pipe"] });
+  const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"] });
   let [progress, idleSamples, stderr] = ["", 0, ""];
   child.stderr.on("data", (chunk) => {
     stderr = `${stderr}${chunk}`.slice(-stderrLengthMax);

@@ -220,6 +220,9 @@ function dropLostCopies(volume: ManagedVolume, view: View): Action | null {
   if (!oldCopies.every(exists)) {
     return updateRow("volumes", volume, { oldCopies: oldCopies.filter(exists) });
   }
+  if (volume.fallback !== undefined && !exists(volume.fallback)) {
+    return updateRow("volumes", volume, { fallback: undefined });
+  }
   if (standby?.complete == null || exists(standby.complete)) return null;
   return updateRow("volumes", volume, { standby: { ...standby, complete: null } });
 }

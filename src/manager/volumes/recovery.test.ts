@@ -80,6 +80,20 @@ describe("the copy that a move leaves behind", () => {
   });
 });
 
+test("removing the standby label keeps the copy while the volume's node is down", async () => {
+  const { fixture, run, volume, setVolume } = await start();
+  const complete = { nodeId: "n2", copyId: otherCopyId, takenAt: fixture.clock.now() };
+  fixture.setNode("n1", { state: "down" });
+  setVolume("db", {
+    standby: { complete, spare: null, runId: null, startedAt: null, error: null },
+  });
+  await run(1_000);
+  expect(volume("db").standby?.complete).toEqual(complete);
+  fixture.setNode("n1", { state: "ready" });
+  await run(1_000);
+  expect(volume("db").standby).toBeNull();
+});
+
 test.for([
   ["waits for a node that has listed the name", [{ name: "db", stack: "" }], false, null],
   ["waits for a node whose list is incomplete", [{ name: "x1", stack: "" }], true, null],

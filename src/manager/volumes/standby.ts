@@ -9,6 +9,7 @@ import { isInFuture } from "../orchestrator/slots.ts";
 import { findStall } from "./deadlines.ts";
 import { standbyRetryMs, standbyRetryMsMax, targetRecheckMs } from "./limits.ts";
 import { nodeName } from "./lookup.ts";
+import { isDataAvailable } from "./status.ts";
 import { chooseTarget, findGroup, nodeProblem } from "./targets.ts";
 import type { TransferContext } from "./transfers.ts";
 
@@ -29,7 +30,9 @@ export function stepStandby(
   const { view, now, requeueAt } = context;
   const intervalMs = readLabel(shoalLabels.volumeStandby, volume.labels);
   if (intervalMs === null) {
-    return volume.standby === null ? null : updateRow("volumes", volume, { standby: null });
+    // While the volume's node is away, the standby copy may be the only one.
+    const isDropped = volume.standby !== null && isDataAvailable(volume, view);
+    return isDropped ? updateRow("volumes", volume, { standby: null }) : null;
   }
   const standby = volume.standby ?? noStandby;
   const update = (changes: Partial<Standby>) =>

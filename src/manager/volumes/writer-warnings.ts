@@ -1,10 +1,11 @@
 /** Warns when several tasks write to one volume, which corrupts a database. */
-import type { ServiceSpec } from "../../model/service.ts";
+import { isExclusive } from "../../model/exclusive.ts";
+import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { isPerSlot } from "../../model/task-volumes.ts";
 import { hasManagedLabel } from "../../model/volume-declarations.ts";
-import { writtenMounts, writtenVolumeNames } from "../../model/volume-writers.ts";
+import { readOnlyAdvice, writtenMounts, writtenVolumeNames } from "../../model/volume-writers.ts";
 import type { View } from "../../store/types.ts";
 import { findOtherWriters, findTaskVolumes, findWrittenVolumes } from "./writers.ts";
 
@@ -61,11 +62,24 @@ export function sharedWriterNotices(task: Task, view: View): string[] {
       if (!writtenVolumeNames(other).includes(name)) continue;
       const shared = `warning: another task also writes to volume ${name}`;
       return hasOneWriter
-        ? `${shared}, which allows one writer, so the next task of one of them will wait`
+        ? `${shared}, which allows one writer, so the next task of one of them will wait; ${readOnlyAdvice} in the other, or give it the label shoal.volume.writers=many`
         : `${shared}, which corrupts a database; ${declareAdvice}`;
     }
     return [];
   });
+}
+
+/**
+ * Returns a warning for `docker info` if an exclusive service shares a volume. Its tasks may have
+ * started under an earlier release, and the next one would wait.
+ */
+export function exclusiveSharingWarnings({ id, spec }: Service, view: View): string[] {
+  if (!isExclusive(spec.labels)) return [];
+  for (const task of view.table("tasks").by("service", id)) {
+    if (isWriting(task))
+      return sharedWriterNotices(task, view).map((notice) => notice.replace(/^warning: /, ""));
+  }
+  return [];
 }
 
 function isWriting({ status, desired }: Task): boolean {

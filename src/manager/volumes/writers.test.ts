@@ -6,6 +6,7 @@ import type { Mount } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
 import { fenceNode } from "../control/fence.ts";
+import { swarmLabelWarnings } from "../label-warnings.ts";
 import { explainTask } from "../placement/explain-task.ts";
 import { healthyPlan } from "../testing/cluster-fixture.ts";
 import { createCluster, follow, spec } from "../testing/volume-cluster.ts";
@@ -169,6 +170,23 @@ test.for([
   const expected =
     notice === null ? expect.not.stringContaining("warning") : expect.stringContaining(notice);
   expect(reasons).toEqual([expected, expected]);
+});
+
+test("docker info warns about an exclusive service that already shares its volume", async () => {
+  const { fixture, run } = createCluster();
+  const shared = (volumeLabels: Labels, labels: Labels) =>
+    spec([testVolumeMount("db", volumeLabels)], { labels, ...replicas(2) });
+  const warnings = () => swarmLabelWarnings(fixture.store.view());
+  fixture.createService("db", shared(follow, {}));
+  await run(2_000);
+  fixture.updateService("db", shared(follow, exclusive));
+  await run(2_000);
+  expect(warnings()).toEqual([
+    expect.stringContaining("db: another task also writes to volume db"),
+  ]);
+  fixture.updateService("db", shared({ ...follow, ...many }, exclusive));
+  await run(2_000);
+  expect([warnings(), fixture.running("db").length]).toEqual([[], 2]);
 });
 
 const second = "gains a second writer";
