@@ -40,7 +40,7 @@ export function findOwnerConflict(
   volume: Pick<Volume, "name" | "stack" | "labels">,
 ): string | null {
   const allowed = readLabel(shoalLabels.volumeStacks, mountLabels)?.split(",");
-  const owner = getVolumeOwner(volume);
+  const owner = volume.stack ?? getVolumeOwner(volume);
   if (allowed === undefined || owner === undefined || allowed.includes(owner)) return null;
   return `volume ${volume.name} has the data of another stack; use another name, or ask an admin to share the volume`;
 }

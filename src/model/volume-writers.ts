@@ -1,8 +1,10 @@
 /** The label `shoal.volume.writers`, which allows only one container at a time to write to a volume. */
+import { isExclusive } from "./exclusive.ts";
 import type { TemplateTask } from "./expand.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 import type { ContainerSpec, Mount, Task } from "./task.ts";
+import { writableExternalMounts } from "./task-volumes.ts";
 import { declaredWriters, stableName } from "./volume-declarations.ts";
 
 export const readOnlyAdvice = "mount the volume read-only";
@@ -29,9 +31,18 @@ export function writtenMounts({ mounts }: Pick<ContainerSpec, "mounts">): readon
   );
 }
 
+/** Stands for the templates that name shared storage with one writer, which no row describes. */
+export const templateSourceKey = "{{";
+
 /** Returns the names of the volumes that a service writes to. Templates are not expanded. */
-export function writtenSources({ task }: ServiceSpec): readonly string[] {
-  return [...new Set(writtenMounts(task.container).map(({ source }) => source))];
+export function writtenSources({ task, labels }: ServiceSpec): readonly string[] {
+  const mounts = writtenMounts(task.container);
+  const isSoleTemplate = (mount: WrittenMount) =>
+    mount.source.includes("{{") &&
+    writableExternalMounts({ mounts: [mount] }).length > 0 &&
+    hasOneWriter([mount.volume?.labels ?? {}], isExclusive(labels));
+  const sources = mounts.map(({ source }) => source);
+  return [...new Set(mounts.some(isSoleTemplate) ? [...sources, templateSourceKey] : sources)];
 }
 
 /** Returns the names of the volumes that a task writes to, unless they depend on its node or ID. */

@@ -120,7 +120,7 @@ test("rights follow the recorded stack of a volume, not its name or a share", as
   expect((await post("shop_a/backup")).status).toBe(404);
   expect((await post("blog_a/restore?snapshot=22222222&as=shop_a")).status).toBe(403);
   change("shop_a", { stack: "" });
-  expect((await post("blog_a/restore?snapshot=22222222&as=shop_a")).status).toBe(404);
+  expect((await post("blog_a/restore?snapshot=22222222&as=shop_a")).status).toBe(403);
   expect((await post("blog_a/restore?snapshot=22222222")).status).toBe(200);
   changeUser({ shares: ["volume:shop_a"] });
   expect([(await post("shop_a/restore")).status, (await list("shop_a")).status]).toEqual([

@@ -1,4 +1,6 @@
 /** Checks that the names which a user chooses belong to the user's stacks. */
+
+import { featureLevels } from "../../model/feature-level.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Mount } from "../../model/task.ts";
 import {
@@ -12,6 +14,7 @@ import {
 } from "../../model/user.ts";
 import { withAllowedStacks } from "../../model/volume-owner.ts";
 import type { View } from "../../store/types.ts";
+import { managersHaveLevel } from "../feature-levels.ts";
 import { findListedCopies } from "../volumes/node-lists.ts";
 import type { RuleContext } from "./rule.ts";
 import { getVolumeStack, ownsLabels } from "./visibility.ts";
@@ -72,13 +75,17 @@ function hasForeignData(name: string, isPrefix: boolean, { user, view }: RuleCon
   const managed = isPrefix
     ? [...view.table("volumes").all()].filter((volume) => volume.name.startsWith(name))
     : [...view.table("volumes").by("name", name)];
-  if (managed.length > 0) return managed.some((volume) => isForeign(getVolumeStack(view, volume)));
+  if (managed.length > 0) {
+    return managed.some((volume) => volume.stack === "" || isForeign(getVolumeStack(view, volume)));
+  }
   const owners = isPrefix ? [] : findListedCopies(view, name).map(({ stack }) => stack);
   return owners.some(isForeign) && !owners.some((stack) => ownsStack(user, stack));
 }
 
 /** Limits each named volume of a user's spec to the data of the user's stacks, unless it is shared. */
 export function restrictMounts(mounts: readonly Mount[], context: RuleContext): readonly Mount[] {
+  // A leader of an earlier release would replace the tasks for the new label.
+  if (!managersHaveLevel(context.view, featureLevels.dataSafety)) return mounts;
   return mounts.map((mount) => {
     const { kind, source } = mount;
     if (kind !== "volume" || source === null || source === "") return mount;

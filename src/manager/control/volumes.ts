@@ -242,6 +242,10 @@ export function requireNoTransfer(volume: ManagedVolume, verb: string, view: Vie
 
 /** Without a row, a spare copy expires. That loses data if the valid copy is unavailable. */
 export function refuseToDropSpareCopy(volume: ManagedVolume, verb: string, view: View): void {
+  if (volume.state === "activating") {
+    const copy = `its new copy on ${volume.nodeName} is not in place yet, and would be deleted`;
+    throw refusal(verb, volume.name, `${copy}; wait until it is ready, or use --force`);
+  }
   const spare = isDataAvailable(volume, view) ? null : findSpareCopy(volume);
   if (spare === null) return;
   const copy = `the copy on ${nodeName(view, spare.nodeId)} from ${new Date(spare.takenAt).toISOString()}`;

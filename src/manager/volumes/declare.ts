@@ -1,10 +1,13 @@
 /** Creates a row for each volume that a service declares with a label, and keeps its labels current. */
 import type { Random } from "../../lib/random.ts";
 import { featureLevels } from "../../model/feature-level.ts";
+import { shoalLabels } from "../../model/labels.ts";
 import { type ManagedVolume, newManagedVolume } from "../../model/managed-volume.ts";
 import type { Service } from "../../model/service.ts";
+import type { Labels } from "../../model/stored.ts";
 import { getStack } from "../../model/user.ts";
 import {
+  declaredWriters,
   declaresVolumes,
   hasManagedLabel,
   isManagedLabel,
@@ -38,6 +41,7 @@ export const volumeDeclarationController: Controller = {
       if (volume !== undefined) {
         return (
           updateLabels(volume, declaration, service, view) ??
+          updateWriters(volume, view) ??
           recordOwner(volume, service, view) ??
           []
         );
@@ -56,6 +60,13 @@ function keysForChange(change: Change, view: View): Iterable<string> {
     return hasNewSpec && change.after.spec.task.container.mounts.length > 0
       ? [change.after.id]
       : [];
+  }
+  if (change.table === "services") {
+    const mounts = change.before?.spec.task.container.mounts ?? [];
+    const allowedMany = mounts.some(
+      ({ volume }) => declaredWriters(volume?.labels ?? {}) === "many",
+    );
+    return allowedMany ? servicesWithVolumes(view) : [];
   }
   if (change.table === "tasks" && change.before === null && change.after !== null) {
     return declaresVolumes(change.after.spec.container) ? [change.after.serviceId] : [];
@@ -112,9 +123,12 @@ function updateLabels(
     ([key]) => isManagedLabel(key) && declared[key] === undefined,
   );
   const others = dropped.length === 0 ? [] : findDeclaringServices(volume.name, view);
-  const kept = dropped.filter(([key]) => others.some(({ labels }) => labels[key] !== undefined));
+  const kept = dropped.flatMap(([key, value]) => {
+    const values = others.flatMap(({ labels }) => labels[key] ?? []);
+    return values.length === 0 ? [] : [[key, values.includes(value) ? value : values[0]]];
+  });
   return updateRow("volumes", volume, {
-    labels: { ...Object.fromEntries(kept), ...declared },
+    labels: withWriters({ ...Object.fromEntries(kept), ...declared }, volume.name, view),
     stack: chooseOwner(getVolumeStack(view, volume), declaration, service, view),
     labelSource: {
       serviceId: isLabelled ? serviceId : (others[0]?.serviceId ?? serviceId),
@@ -123,10 +137,29 @@ function updateLabels(
   });
 }
 
+/** Applies the remaining declarations after a service has been removed. */
+function updateWriters(volume: ManagedVolume, view: View): Action | null {
+  if (volume.labelSource === null) return null;
+  const labels = withWriters(volume.labels, volume.name, view);
+  return isDeepEqual(labels, volume.labels) ? null : updateRow("volumes", volume, { labels });
+}
+
+/** `many` holds only while a service declares it, and none declares `one`. */
+function withWriters(labels: Labels, name: string, view: View): Labels {
+  if (declaredWriters(labels) !== "many") return labels;
+  const declared = findDeclaringServices(name, view).map((use) => declaredWriters(use.labels));
+  const { key } = shoalLabels.volumeWriters;
+  if (declared.includes("one")) return { ...labels, [key]: "one" };
+  const { [key]: _many, ...rest } = labels;
+  return declared.includes("many") ? labels : rest;
+}
+
 /** Stores the owner of a row of an earlier release, while its service still shows it. */
 function recordOwner(volume: ManagedVolume, service: Service, view: View): Action | null {
   if (volume.stack !== undefined || volume.labelSource?.serviceId !== service.id) return null;
-  return updateRow("volumes", volume, { stack: getVolumeStack(view, volume) ?? "" });
+  return updateRow("volumes", volume, {
+    stack: getVolumeStack(view, volume) ?? findNamingStack(volume.name, view),
+  });
 }
 
 /** Data changes its owner only if an admin declares it in another stack, and its own no longer mounts it. */
@@ -137,10 +170,16 @@ function chooseOwner(
   view: View,
 ): string {
   const declared = getStack(labels);
-  if (!current) return declared ?? getStack(service.spec.labels) ?? "";
+  if (!current) return declared ?? getStack(service.spec.labels) ?? findNamingStack(name, view);
   if (declared === undefined || declared === current || isRestrictedMount(labels)) return current;
   const isInUse = servicesUsing(name, view).some(({ spec }) => getStack(spec.labels) === current);
   return isInUse ? current : declared;
+}
+
+/** An admin's service outside all stacks may declare the volume of a stack that also mounts it. */
+function findNamingStack(name: string, view: View): string {
+  const stacks = servicesUsing(name, view).flatMap(({ spec }) => getStack(spec.labels) ?? []);
+  return stacks.find((stack) => name.startsWith(`${stack}_`)) ?? "";
 }
 
 function findDeclaringServices(volumeName: string, view: View) {

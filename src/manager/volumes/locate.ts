@@ -4,7 +4,12 @@
  */
 import type { InstantMs } from "../../lib/clock.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
-import { type DatedCopy, lineageOf, type ManagedVolume } from "../../model/managed-volume.ts";
+import {
+  type DatedCopy,
+  findSpareCopy,
+  lineageOf,
+  type ManagedVolume,
+} from "../../model/managed-volume.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import type { ProbeResult, VolumeProbe } from "../../wire/volumes.ts";
@@ -76,58 +81,87 @@ function chooseNewestCopy(
   isComplete: boolean,
   view: View,
 ): Partial<ManagedVolume> | null {
-  const copies = findCopies(volume, probes).sort(
+  const copies = findCopies(volume, probes, view).sort(
     (a, b) => (b.generation ?? 0) - (a.generation ?? 0),
   );
-  const [newest, second] = copies;
+  const [newest, ...others] = copies;
   // A node that is down may have a newer copy, but not one that has replaced a copy in use.
   if (!isComplete && newest?.probe.result !== "in-use") return null;
-  if (newest === undefined || (newest.generation ?? volume.generation) < volume.generation) {
-    const problem = "no node of the recovered swarm has its current copy";
-    return { state: "missing", problem, standby: null, fallback: findNewestSpare(probes) };
+  if (newest !== undefined && others.some((other) => isRival(other, newest))) {
+    const nodeIds = copies.map(({ nodeId }) => nodeId);
+    return toLocation(nodeIds, view);
   }
-  const isUnordered = copies.some(({ generation }) => generation === null);
-  if (second !== undefined && (isUnordered || second.generation === newest.generation)) {
-    return toLocation(
-      copies.map(({ nodeId }) => nodeId),
-      view,
-    );
+  if (newest === undefined || !isCurrent(newest, volume)) {
+    const problem = "no node of the recovered swarm has its current copy";
+    return {
+      state: "missing",
+      problem,
+      standby: null,
+      fallback: findNewestSpare(volume, probes, view),
+    };
   }
   const { nodeId, probe } = newest;
   const copyId = isId(probe.copyId) ? probe.copyId : volume.copyId;
-  if (nodeId === volume.nodeId && copyId === volume.copyId) return { state: "adopting" };
+  const isRecorded = nodeId === volume.nodeId && copyId === volume.copyId;
   const next = { nodeId, copyId, state: "adopting", lineage: lineageOf(volume) } as const;
-  const changes = withNewCopy({ ...volume, standby: null, fallback: undefined }, next, false, view);
+  const changes = isRecorded
+    ? { state: next.state, oldCopies: volume.oldCopies }
+    : withNewCopy({ ...volume, standby: null, fallback: undefined }, next, false, view);
   // A copy that is still in place was replaced while its node was away, so it may have other writes.
-  const oldCopies = copies
-    .slice(1)
-    .flatMap(({ nodeId, probe: { copyId } }) =>
-      isId(copyId) ? [{ nodeId, copyId, isMoved: false }] : [],
-    );
-  const generation = Math.max(newest.generation ?? 0, volume.generation + 1);
+  const replaced = others.flatMap(({ nodeId, probe: { copyId } }) =>
+    isId(copyId) ? [{ nodeId, copyId, isMoved: false }] : [],
+  );
+  const oldCopies = [...changes.oldCopies.filter((old) => !probes.has(old.nodeId)), ...replaced];
+  const generation = Math.max(newest.generation ?? 0, volume.generation + (isRecorded ? 0 : 1));
   return { ...changes, oldCopies, generation };
 }
 
-function findCopies(volume: ManagedVolume, probes: Probes): FoundCopy[] {
-  return [...probes].flatMap(([nodeId, probe]): FoundCopy[] => {
-    const { result, copyId, history } = probe;
-    if (result === "none") return [];
-    if (copyId === volume.copyId) return [{ nodeId, probe, generation: volume.generation }];
-    if (history?.volumeId === volume.id && Number.isSafeInteger(history.generation)) {
-      return [{ nodeId, probe, generation: history.generation }];
-    }
-    if (copyId !== undefined) return [{ nodeId, probe, generation: null }];
-    // A node of an earlier release reports neither the ID nor the history of its copy.
-    const isRecorded = nodeId === volume.nodeId && result !== "empty";
-    return isRecorded ? [{ nodeId, probe, generation: volume.generation }] : [];
-  });
+/** Returns true unless `other` was evidently replaced. An operator may have chosen the copy that is in use. */
+function isRival(other: FoundCopy, newest: FoundCopy): boolean {
+  if (other.generation === null || other.generation === newest.generation) return true;
+  return other.probe.result === "in-use" && newest.probe.result !== "in-use";
 }
 
-function findNewestSpare(probes: Probes): DatedCopy | undefined {
+/** A copy without a generation counts if managers have marked it, because the volume was created again. */
+function isCurrent({ generation, probe }: FoundCopy, volume: ManagedVolume): boolean {
+  return generation === null ? probe.copyId !== undefined : generation >= volume.generation;
+}
+
+function findCopies(volume: ManagedVolume, probes: Probes, view: View): FoundCopy[] {
+  const storedGeneration = ({ history }: VolumeProbe) =>
+    history?.volumeId === volume.id && Number.isSafeInteger(history.generation)
+      ? history.generation
+      : null;
+  const copies = [...probes].flatMap(([nodeId, probe]): FoundCopy[] => {
+    if (probe.result === "none") return [];
+    const stored = storedGeneration(probe);
+    if (probe.copyId === volume.copyId) {
+      return [{ nodeId, probe, generation: Math.max(stored ?? 0, volume.generation) }];
+    }
+    if (probe.copyId !== undefined) return [{ nodeId, probe, generation: stored }];
+    if (reportsCopies(nodeId, view) || probe.result === "empty") return [];
+    return [{ nodeId, probe, generation: nodeId === volume.nodeId ? volume.generation : null }];
+  });
+  // A manager that has left the swarm to restore it has released its copy.
+  const [nodeId, probe] = [volume.nodeId ?? "", probes.get(volume.nodeId ?? "")];
+  const generation = probe === undefined ? null : storedGeneration(probe);
+  return copies.length > 0 || !probe || generation === null
+    ? copies
+    : [{ nodeId, probe, generation }];
+}
+
+/** A node of an earlier release reports neither the ID nor the history of its copies. */
+function reportsCopies(nodeId: string, view: View): boolean {
+  return hasLevel(view.table("nodes").get(nodeId), featureLevels.dataSafety);
+}
+
+function findNewestSpare(volume: ManagedVolume, probes: Probes, view: View): DatedCopy | undefined {
+  const recorded = findSpareCopy(volume);
   const spares = [...probes].flatMap(([nodeId, { spare }]) =>
     isId(spare?.copyId) && !Number.isNaN(new Date(Number(spare.takenAt)).getTime())
       ? [{ nodeId, copyId: spare.copyId, takenAt: Number(spare.takenAt) as InstantMs }]
       : [],
   );
+  if (recorded !== null && !reportsCopies(recorded.nodeId, view)) spares.push(recorded);
   return spares.sort((a, b) => b.takenAt - a.takenAt)[0];
 }

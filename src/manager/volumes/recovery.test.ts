@@ -1,9 +1,13 @@
 import { describe, expect, test } from "vitest";
 import type { InstantMs } from "../../lib/clock.ts";
+import { featureLevels } from "../../model/feature-level.ts";
 import { lineageOf } from "../../model/managed-volume.ts";
+import { findOwnerConflict } from "../../model/volume-owner.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { VolumeProbe } from "../../wire/volumes.ts";
+import { isOwnVolumeName } from "../access/names.ts";
 import { forgetVolume, moveVolume, promoteStandby } from "../control/volumes.ts";
+import type { ClusterFixture } from "../testing/cluster-fixture.ts";
 import { constrained, createCluster, follow, nodeIds, spec } from "../testing/volume-cluster.ts";
 import { testVolumeMount } from "../testing/volume-fixture.ts";
 import { volumeAssignments } from "./assignments.ts";
@@ -24,6 +28,12 @@ async function start() {
   await cluster.run(1_000);
   cluster.fixture.updateService("db", db);
   return { ...cluster, view: () => cluster.fixture.store.view() };
+}
+
+function downgrade(fixture: ClusterFixture, nodeId: string): void {
+  const { description } = fixture.node(nodeId);
+  const featureLevel = featureLevels.delivery;
+  fixture.setNode(nodeId, { description: description && { ...description, featureLevel } });
 }
 
 async function startAndMove() {
@@ -64,6 +74,16 @@ describe("the copy that a move leaves behind", () => {
     fixture.proposer.commit(forgetVolume(view(), "db", random).group);
     expect(volumeAssignments(view(), "n1")).toMatchObject([{ role: "old", action: "rename" }]);
     expect(lineageOf(volume("db"))).not.toBe(lineage);
+  });
+
+  test("is not displaced by an older one whose node reports late", async () => {
+    const { run, volume, setVolume } = await startAndMove();
+    const { fallback } = volume("db");
+    setVolume("db", {
+      oldCopies: [{ nodeId: "n3", copyId: otherCopyId, isMoved: true, movedAt: 1 as InstantMs }],
+    });
+    await run(500);
+    expect(volume("db")).toMatchObject({ fallback, oldCopies: [] });
   });
 
   test("is given up only by force", async () => {
@@ -112,7 +132,20 @@ test.for([
 });
 
 describe("a recovered swarm", () => {
-  type Copy = "none" | "down" | "recorded" | "running" | "newer" | "older" | "foreign" | "spare";
+  type Copy =
+    | "none"
+    | "down"
+    | "recorded"
+    | "running"
+    | "newer"
+    | "older"
+    | "foreign"
+    | "spare"
+    | "returned"
+    | "released"
+    | "unmarked"
+    | "earlier-release"
+    | "newer-running";
   const cases: readonly [string, readonly Copy[], object | null][] = [
     [
       "confirms the recorded copy",
@@ -151,6 +184,37 @@ describe("a recovered swarm", () => {
       ["recorded", "foreign", "none"],
       { state: "ambiguous" },
     ],
+    [
+      "prefers the copy that a failed move went back to",
+      ["returned", "newer", "none"],
+      { nodeId: "n1", generation: 6, oldCopies: [{ nodeId: "n2" }] },
+    ],
+    [
+      "does not choose a copy that an operator has rejected",
+      ["recorded", "released", "none"],
+      { nodeId: "n1", state: "adopting" },
+    ],
+    [
+      "takes the copy that its node released when it left",
+      ["released", "none", "none"],
+      { nodeId: "n1", state: "adopting" },
+    ],
+    [
+      "does not replace a copy in use with an idle one",
+      ["running", "newer", "none"],
+      { state: "ambiguous" },
+    ],
+    ["does not take a new directory for the copy", ["unmarked", "down", "none"], null],
+    [
+      "does not ignore the data on a node of an earlier release",
+      ["recorded", "earlier-release", "none"],
+      { state: "ambiguous" },
+    ],
+    [
+      "keeps the replaced copy on a node that is down",
+      ["down", "newer-running", "none"],
+      { nodeId: "n2", oldCopies: [{ nodeId: "n1", isMoved: false }] },
+    ],
   ];
   test.for(cases)("%s", async ([, copies, expected]) => {
     const { fixture, view, volume, setVolume } = await start();
@@ -164,6 +228,11 @@ describe("a recovered swarm", () => {
     });
     const probesByCopy: Record<Exclude<Copy, "down">, VolumeProbe> = {
       none: { result: "none" },
+      returned: { result: "data", copyId: row.copyId, history: history(6) },
+      released: { result: "data", history: history(5) },
+      unmarked: { result: "in-use" },
+      "earlier-release": { result: "in-use" },
+      "newer-running": { result: "in-use", copyId: otherCopyId, history: history(5) },
       recorded: { result: "data", copyId: row.copyId, history: history(2) },
       running: { result: "in-use", copyId: row.copyId, history: history(2) },
       newer: { result: "data", copyId: otherCopyId, history: history(5) },
@@ -174,12 +243,55 @@ describe("a recovered swarm", () => {
     const probes = new Map<string, VolumeProbe>();
     for (const [index, copy] of copies.entries()) {
       const nodeId = nodeIds[index] ?? "";
+      if (copy === "earlier-release") downgrade(fixture, nodeId);
       if (copy === "down") fixture.setNode(nodeId, { state: "down" });
       else probes.set(nodeId, probesByCopy[copy]);
     }
     const action = storeLocation(row, probes, view());
     if (expected === null) expect(action).toBeNull();
     else expect(action).toMatchObject({ row: expected });
+  });
+
+  test("promotes the recorded copy, which a later move has set aside", async () => {
+    const { fixture, view, volume, random } = await start();
+    const { proposer, clock } = fixture;
+    proposer.commit(doubtLocations(view()));
+    const spare = { copyId: volume("db").copyId, takenAt: clock.now() };
+    const probes = new Map(
+      nodeIds.map((id): [string, VolumeProbe] => [
+        id,
+        { result: "none", ...(id === "n1" && { spare }) },
+      ]),
+    );
+    proposer.commit([storeLocation(volume("db"), probes, view()) ?? []].flat());
+    proposer.commit(promoteStandby(view(), "db", random).group);
+    const { id: volumeId, transfer } = volume("db");
+    const report = {
+      kind: "target",
+      volumeId,
+      transferId: transfer?.id ?? "",
+      isFinal: false,
+      error: null,
+    } as const;
+    proposer.commit([storeReport(report, "n1", view(), clock.now()) ?? []].flat());
+    await clock.advance(2_000);
+    expect(volumeAssignments(view(), "n1")).toMatchObject([
+      { role: "holder", state: "activating" },
+    ]);
+  });
+
+  test("keeps a standby copy that a node of an earlier release cannot report", async () => {
+    const { fixture, view, volume, setVolume } = await start();
+    const complete = { nodeId: "n2", copyId: otherCopyId, takenAt: fixture.clock.now() };
+    downgrade(fixture, "n2");
+    setVolume("db", {
+      standby: { complete, spare: null, runId: null, startedAt: null, error: null },
+    });
+    fixture.proposer.commit(doubtLocations(view()));
+    const probes = new Map(nodeIds.map((id) => [id, { result: "none" } as const]));
+    expect(storeLocation(volume("db"), probes, view())).toMatchObject({
+      row: { state: "missing", fallback: complete },
+    });
   });
 
   test("stops no task, and ignores a report from before the recovery", async () => {
@@ -194,3 +306,54 @@ describe("a recovered swarm", () => {
     expect(volumeAssignments(view(), "n1").map(({ role }) => role)).toEqual(["probe", "keep"]);
   });
 });
+
+test("a copy that is being activated survives the removal of other data, and needs force", async () => {
+  const { fixture, view, volume, setVolume, random } = await start();
+  fixture.removeService("db");
+  setVolume("db", { state: "activating" });
+  const { id: volumeId, copyId } = volume("db");
+  expect(
+    storeReport({ kind: "removed", volumeId, copyId }, "n1", view(), fixture.clock.now()),
+  ).toBeNull();
+  const request = { name: "db", node: null, isForced: false };
+  expect(() => planRemoval(view(), request, () => true)).toThrow("is not in place yet");
+  expect(() => forgetVolume(view(), "db", random)).toThrow("is not in place yet");
+});
+
+test("an ordinary volume is not removed from the node on which a service uses it", async () => {
+  const { fixture, run } = createCluster();
+  fixture.createService("db", constrained(spec([testVolumeMount("db", {})]), "node.hostname==n1"));
+  await run(1_000);
+  const remove = (node: string) =>
+    planRemoval(fixture.store.view(), { name: "db", node, isForced: true }, () => true);
+  expect(() => remove("n1")).toThrow("in use by service db");
+  expect(remove("n2").node?.id).toBe("n2");
+});
+
+test.for([
+  ["the admins", {}, ""],
+  ["the stack that also mounts it", { "com.docker.stack.namespace": "shop" }, "shop"],
+] as const)(
+  "a volume that a service outside all stacks declares belongs to %s",
+  async ([, labels, stack]) => {
+    const { fixture, run, volume } = createCluster();
+    fixture.createService("app", spec([testVolumeMount("shop_db", {})], { name: "app", labels }));
+    fixture.createService("db", spec([testVolumeMount("shop_db", follow)]));
+    await run(1_000);
+    const user = {
+      name: "ana",
+      role: "deployer",
+      stacks: ["shop"],
+      shares: [],
+      grants: [],
+      ports: [],
+    } as const;
+    const context = { user, view: fixture.store.view(), name: "shop_x", stack: "shop" };
+    const conflict = findOwnerConflict({ "shoal.volume.stacks": "shop" }, volume("shop_db"));
+    expect([
+      volume("shop_db").stack,
+      isOwnVolumeName("shop_db", context),
+      conflict === null,
+    ]).toEqual([stack, stack !== "", stack !== ""]);
+  },
+);

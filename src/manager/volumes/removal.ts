@@ -8,6 +8,7 @@ import type { View } from "../../store/types.ts";
 import type { VolumeProbe } from "../../wire/volumes.ts";
 import { lookUp } from "../control/lookup.ts";
 import { refusal, refuseToDropSpareCopy, requireNoTransfer } from "../control/volumes.ts";
+import { createDataNodeLookup } from "./existing-data.ts";
 import { findVolume, hostnameOf, servicesUsing } from "./lookup.ts";
 import { findListedCopies } from "./node-lists.ts";
 import { unavailableReason } from "./status.ts";
@@ -39,17 +40,12 @@ export function planRemoval(
   if (volume === undefined || (chosen !== undefined && chosen.id !== volume.nodeId)) {
     const node = chosen ?? findOrdinaryNode(view, request, isVisible);
     requireReachable(node, name);
+    // A copy on another node than that of the service's data is a leftover.
+    if (createDataNodeLookup(view)(name).includes(node.id)) refuseIfMounted(name, view);
     return { volume: undefined, node };
   }
   requireNoTransfer(volume, "remove", view);
-  const [service] = servicesUsing(name, view);
-  if (service !== undefined) {
-    throw refusal(
-      "remove",
-      name,
-      `it is in use by service ${service.spec.name}; remove the service first`,
-    );
-  }
+  refuseIfMounted(name, view);
   if (volume.backup?.job?.kind === "backup") {
     throw refusal("remove", name, "it is being backed up; wait until the backup has ended");
   }
@@ -89,6 +85,13 @@ export function checkLoss(
 /** The error is the same for a volume that the caller may not know of. */
 export function notFound({ name, node }: RemovalRequest): Error {
   return failure("not-found", `volume ${name} not found${node === null ? "" : ` on ${node}`}`);
+}
+
+function refuseIfMounted(name: string, view: View): void {
+  const [service] = servicesUsing(name, view);
+  if (service === undefined) return;
+  const reason = `it is in use by service ${service.spec.name}; remove the service first`;
+  throw refusal("remove", name, reason);
 }
 
 function describeLoss(volume: ManagedVolume | undefined): string {

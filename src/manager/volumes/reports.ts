@@ -62,9 +62,10 @@ function storeSetAside(
   const copy = volume.oldCopies.find((old) => old.nodeId === nodeId && old.copyId === copyId);
   if (copy === undefined) return null;
   const oldCopies = volume.oldCopies.filter((old) => old !== copy);
-  // Of several moves in a row, only the last one leaves a copy that is worth a promotion.
-  const isFallback = copy.isMoved && copy.isExpired !== true && copy === volume.oldCopies.at(-1);
-  const fallback = isFallback ? { nodeId, copyId, takenAt: copy.movedAt ?? now } : volume.fallback;
+  const takenAt = copy.movedAt ?? now;
+  const isNewest = takenAt >= (volume.fallback?.takenAt ?? 0);
+  const isFallback = copy.isMoved && copy.isExpired !== true && isNewest;
+  const fallback = isFallback ? { nodeId, copyId, takenAt } : volume.fallback;
   return updateRow("volumes", volume, { oldCopies, fallback });
 }
 
@@ -95,6 +96,8 @@ function storeHolder(volume: ManagedVolume, report: Report<"holder">): Action | 
  * start with empty data as they do in Docker.
  */
 function storeRemoval(volume: ManagedVolume, view: View): Action | null {
+  // The copy does not have the name yet, so the user has removed a volume that was in its way.
+  if (volume.state === "activating" || volume.state === "creating") return null;
   if (volume.transfer === null && servicesUsing(volume.name, view).length === 0) {
     return removeRow("volumes", volume);
   }

@@ -43,8 +43,13 @@ export function withNewCopy(
   // If the valid copy is lost, its newest spare copy may be all that is left of its data.
   const isAvailable = isDataAvailable({ ...volume, transfer: null }, view);
   const spare = isMoved || isAvailable ? null : findSpareCopy(volume);
-  const isSpareKept = spare !== null && spare.copyId !== next.copyId;
-  const kept = isSpareKept ? [{ nodeId: spare.nodeId, copyId: spare.copyId, isMoved: false }] : [];
+  const kept =
+    spare === null ? [] : [{ nodeId: spare.nodeId, copyId: spare.copyId, isMoved: false }];
+  // After a recovery of the swarm, the row can name one copy in several roles.
+  const byId = new Map(
+    [...earlier, ...previous, ...kept].map((copy) => [`${copy.nodeId}/${copy.copyId}`, copy]),
+  );
+  byId.delete(`${next.nodeId}/${next.copyId}`);
   return {
     ...next,
     nodeName: next.nodeId === null ? "" : nodeName(view, next.nodeId),
@@ -52,7 +57,7 @@ export function withNewCopy(
     problem: null,
     transfer: null,
     failures: [],
-    oldCopies: [...earlier, ...previous, ...kept],
+    oldCopies: [...byId.values()],
     // A promotion of a spare copy of the previous data would undo the switch.
     standby: isMoved ? volume.standby : null,
     fallback: isMoved ? fallback : undefined,

@@ -189,6 +189,38 @@ test("docker info warns about an exclusive service that already shares its volum
   expect([warnings(), fixture.running("db").length]).toEqual([[], 2]);
 });
 
+test.for([
+  ["while another service declares one", { ...follow, ...one }, {}, false, "one"],
+  ["after its service is removed", follow, exclusive, true, undefined],
+] as const)(
+  "many writers are not allowed %s",
+  async ([, volumeLabels, labels, isRemoved, stored]) => {
+    const { fixture, run, volume } = createCluster();
+    fixture.createService("db", spec([testVolumeMount("db", volumeLabels)], { labels }));
+    await run(1_000);
+    fixture.createService("tool", spec([testVolumeMount("db", many)], { name: "tool" }));
+    await run(1_000);
+    if (isRemoved) fixture.removeService("tool");
+    await run(1_000);
+    fixture.createService("other", spec([testVolumeMount("db", {})], { name: "other" }));
+    await run(1_000);
+    expect(volume("db").labels["shoal.volume.writers"]).toBe(stored);
+    expect(["db", "tool", "other"].flatMap((name) => fixture.running(name))).toHaveLength(1);
+  },
+);
+
+test.for([
+  ["a template", { ...nfs(one), source: "db-{{.Task.Slot}}" }, { ...nfs({}), source: "db-1" }],
+  ["a mount without options", nfs(one), testVolumeMount("db", {})],
+] as const)("shared storage has one writer also through %s", async ([, first, other]) => {
+  const { fixture, run } = createCluster();
+  fixture.createService("db", spec([first]));
+  await run(1_000);
+  fixture.createService("other", spec([other], { name: "other" }));
+  await run(1_000);
+  expect([fixture.running("db").length, fixture.running("other").length]).toEqual([1, 0]);
+});
+
 const second = "gains a second writer";
 test.for([
   ["scaling a managed volume", "db", follow, 1, replicas(2), second],

@@ -15,6 +15,7 @@ import { declaredWriters, stableName } from "../../model/volume-declarations.ts"
 import {
   hasOneWriter,
   readOnlyAdvice,
+  templateSourceKey,
   type WrittenMount,
   writtenMounts,
 } from "../../model/volume-writers.ts";
@@ -119,24 +120,38 @@ export function findOtherWriters(
   return services.filter(({ spec }) => spec.name !== serviceName);
 }
 
+/** Returns the writable mounts of a volume in other services, each with the labels of its service. */
+function findOtherMounts(name: string, serviceName: string, view: View) {
+  const slots = [1, ...(name.match(/\d+/g) ?? []).map(Number)];
+  const services = [name, templateSourceKey].flatMap((key) =>
+    findOtherWriters(key, serviceName, view),
+  );
+  return [...new Set(services)].flatMap((service) =>
+    writtenMounts(service.spec.task.container)
+      .filter(({ source }) =>
+        slots.some((slot) => stableName(source, templateTask(service, slot)) === name),
+      )
+      .map((mount) => ({ mount, labels: service.spec.labels })),
+  );
+}
+
 function describeVolume(
   name: string,
   mount: WrittenMount,
   writer: Writer,
   view: View,
 ): WrittenVolume {
-  const isExternal = writableExternalMounts({ mounts: [mount] }).length > 0;
-  const managed = isExternal ? undefined : findVolume(view, name);
-  const others = findOtherWriters(name, writer.name, view).map(({ spec }) => spec);
+  const others = findOtherMounts(name, writer.name, view);
+  const row = findVolume(view, name);
+  // A mount without options gets the shared storage on a node where another task has created the volume.
+  const mounts = row === undefined ? [mount, ...others.map((other) => other.mount)] : [mount];
+  const isExternal = writableExternalMounts({ mounts }).length > 0;
+  const managed = isExternal ? undefined : row;
   const own = mount.volume?.labels ?? {};
-  const otherLabels = others
-    .flatMap(({ task }) => writtenMounts(task.container))
-    .filter(({ source }) => source === name)
-    .map(({ volume }) => volume?.labels ?? {});
   // The row receives the labels of a new spec a moment after the spec is stored.
   const isOwnNewer = writer.specVersion > (managed?.labelSource?.specVersion ?? 0);
-  const ownDecides = isOwnNewer && declaredWriters(own) !== null;
-  const labelSets = managed ? [ownDecides ? own : managed.labels] : [own, ...otherLabels];
+  const rowLabels = isOwnNewer && declaredWriters(own) !== null ? {} : (managed?.labels ?? {});
+  const labelSets = [own, rowLabels, ...others.map((other) => other.mount.volume?.labels ?? {})];
   const hasExclusiveWriter = [writer, ...others].some(({ labels }) => isExclusive(labels));
   return {
     name,
