@@ -77,7 +77,7 @@ impl Outbox {
     }
 
     /// Keeps up to this many bytes in memory, so that the caller does not depend on the connection
-    /// and has the processors to itself. 0 ends that.
+    /// and has the CPUs to itself. 0 ends that.
     pub fn spool(&self, bytes: usize) {
         self.change(|state| state.spool_bytes = bytes);
     }
