@@ -171,7 +171,15 @@ test(`discovery finds services and reveals none of their configuration${skipNote
 });
 
 test("a task's connections and request rate are limited", async () => {
-  const streams = await Promise.all(Array.from({ length: 16 }, () => open("/events")));
+  // A connection of the previous test may still count, and a new connection evicts one that has not
+  // sent its request yet. The streams are therefore opened one at a time.
+  const streams: IncomingMessage[] = [];
+  await until("16 open streams", async () => {
+    const stream = await open("/events");
+    if (stream.statusCode === 200) streams.push(stream);
+    else stream.destroy();
+    return streams.length === 16 || null;
+  });
   await until("the refusal", async () => /^503 .*limit of 16/.test(await call("/_ping")) || null);
   for (const stream of streams) stream.destroy();
   await until("a free connection", async () => (await call("/_ping")) === "200 OK" || null);

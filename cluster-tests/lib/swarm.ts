@@ -3,6 +3,7 @@
  * the Docker CLI and the API, and always removed afterward.
  */
 
+import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { copyFile, mkdir, rm, symlink, writeFile } from "node:fs/promises";
 import { request } from "node:http";
@@ -39,6 +40,19 @@ export interface ApiNode {
 /** The time limit for a killed daemon to respond again on a busy host, in milliseconds. */
 const startMsMax = 60_000;
 
+/**
+ * Returns a subnet to which the host has no route yet. Concurrent test files choose from separate
+ * sets. A route that an interrupted run has left behind would lead to the wrong machines.
+ */
+function findFreeSubnet(): string {
+  const workersMax = 32;
+  for (let octet = Number(process.env["VITEST_POOL_ID"] ?? 0); octet < 256; octet += workersMax) {
+    const subnet = `10.77.${octet}.0/24`;
+    if (execFileSync("ip", ["-4", "route", "show", "root", subnet]).length === 0) return subnet;
+  }
+  throw new Error("no free subnet in 10.77.0.0/16; remove the machines of earlier test runs");
+}
+
 export class Swarm {
   readonly name: string;
   /**
@@ -51,8 +65,7 @@ export class Swarm {
    * created.
    */
   marks: readonly string[] = [];
-  /** The host has a route to this subnet, so concurrent test files each need a different one. */
-  readonly subnet: string = `10.77.${process.env["VITEST_POOL_ID"] ?? 0}.0/24`;
+  readonly subnet: string = findFreeSubnet();
   readonly managers: readonly string[];
   readonly workers: readonly string[];
 

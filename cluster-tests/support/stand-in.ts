@@ -4,17 +4,20 @@ import { join } from "node:path";
 
 /**
  * Imitates `shoal-core init --keep -- CMD`. It keeps running after CMD exits. On SIGTERM, it
- * forwards the signal and exits after CMD.
+ * forwards the signal and exits after CMD. It does not fork after CMD has exited, because the fork
+ * would briefly have CMD's arguments and be mistaken for the daemon.
  */
 const initScript = `#!/bin/sh
 while [ "$1" != "--" ]; do shift; done
 shift
 stop=0
 trap 'stop=1; kill -TERM $child 2>/dev/null' TERM
+sleep 1d &
+idle=$!
 "$@" &
 child=$!
 while kill -0 $child 2>/dev/null; do wait $child; done
-while [ $stop = 0 ]; do sleep 1000 & wait $!; done
+[ $stop = 1 ] || wait $idle
 `;
 
 /**
