@@ -159,6 +159,57 @@ test("an ordinary volume is removed on any node", async () => {
   expect(await refusal("volume", "rm", "nothing")).toContain("volume nothing not found");
 });
 
+test("data that a task left behind before its volume was managed can be chosen", async () => {
+  await startOnFirst("ov");
+  await services.update("ov", "--constraint-add", `node.hostname==${second}`);
+  await services.placedOn("ov", [second]);
+  await addRow(second, "ov", "started empty");
+  const mount = `source=ov,target=/data,volume-label=${follow},volume-label=shoal.volume.writers=one`;
+  await services.update("ov", "--mount-add", mount);
+  await services.update("ov", "--constraint-rm", `node.hostname==${second}`);
+  const { Notice } = await volumes.until("ov", ({ Notice }) => Notice.includes("another volume"));
+  expect(await refusal("volume", "move", "ov", first)).toContain("may have data that you need");
+  expect(await refusal("volume", "adopt", "ov", first)).toContain(`adopt --force ov ${first}`);
+  expect(await refusal("volume", "adopt", "-f", "ov", second)).toContain("its data is available");
+  expect(await refusal("volume", "promote", "ov")).toContain("its data is available");
+  await volumes.follow(Notice, /adopt --force/);
+  await services.placedOn("ov", [first]);
+  const { KeptCopies } = await volumes.until("ov", ({ KeptCopies }) => KeptCopies.length === 1);
+  const [kept = ""] = KeptCopies;
+  expect([await readRows(first, "ov"), await readRows(second, kept)]).toEqual([
+    ["one"],
+    ["started empty"],
+  ]);
+  const { Labels } = await volumes.until(kept, ({ State }) => State === "kept");
+  expect(Labels).toMatchObject({ "shoal.volume.writers": "one" });
+
+  await swarm.docker(manager, "volume", "create", "ov");
+  const stray = await volumes.until("ov", ({ Notice }) =>
+    Notice.includes(`${manager} has another`),
+  );
+  await volumes.follow(stray.Notice, /rm --node/);
+  await volumes.until("ov", ({ Notice }) => !Notice.includes(`${manager} has another`));
+  await removeWithData("ov");
+  await volumes.shoal("volume", "rm", "--force", kept);
+});
+
+test("docker volume rm needs force while a stopped service declares the volume", async () => {
+  for (const name of ["idle", "gone"]) {
+    await startOnFirst(name, follow);
+    await services.docker("service", "scale", "-d", `${name}=0`);
+    await services.containersGone(name);
+    const { err } = await swarm.dockerRun(first, ["volume", "rm", name]);
+    expect(err).toContain(`in use by service ${name}, which would lose its data`);
+    expect(err).toContain(`"docker volume rm --force ${name}"`);
+    expect(await readRows(first, name)).toEqual(["one"]);
+  }
+  await swarm.docker(first, "volume", "rm", "--force", "idle");
+  await volumes.until("idle", ({ State }) => State === "missing");
+  await removeWithData("idle");
+  await services.remove("gone");
+  await until("the removal", () => swarm.docker(first, "volume", "rm", "gone"));
+});
+
 test("a deployer removes its own volumes, and cannot mount those of a removed stack", async () => {
   await volumes.shoal("user", "create", "ana", "--role", "deployer", "--stack", "shop");
   const directory = join(swarm.storage, "ana");
@@ -238,6 +289,7 @@ test("a swarm that is restored from a backup older than a move finds the volume"
   await services.placedOn("db", [second]);
   await addRow(second, "db", "after the move");
   const { Lineage } = await volumes.get("db");
+  await startOnFirst("newer", follow);
 
   await swarm.machine("kill", second);
   await services.docker("swarm", "leave", "--force");
@@ -252,14 +304,25 @@ test("a swarm that is restored from a backup older than a move finds the volume"
   await services.placedOn("db", [second], 60_000);
   expect(await readRows(second, "db")).toEqual(["one", "after the move"]);
   expect(await volumes.get("db")).toMatchObject({ State: "ready", Lineage });
+
+  await services.containersGone("newer");
+  expect(await swarm.docker(first, "volume", "prune", "-af")).not.toContain("newer");
+  await services.create("newer", managedMount("newer", follow));
+  await services.placedOn("newer", [first]);
+  expect(await readRows(first, "newer")).toEqual(["one"]);
+  await removeWithData("newer");
 });
 
 test("a node that has left and joined again gives its volume back", async () => {
   await swarm.docker(second, "swarm", "leave");
   const advice = await volumes.explained("db", /has left the swarm/);
-  await services.docker("node", "rm", second);
+  await until("the removal of the task", async () =>
+    (await swarm.docker(second, "ps", "-aq")) === "" ? true : null,
+  );
+  expect(await swarm.docker(second, "volume", "prune", "-af")).not.toContain("db");
   const token = await services.docker("swarm", "join-token", "-q", "worker");
   await swarm.docker(second, "swarm", "join", "--token", token, await swarm.machine("ip", manager));
+  await volumes.follow(advice, /node rm/);
   await swarm.nodeIs(manager, second, "ready");
   await volumes.follow(advice, /adopt/, { NODE: second });
   await services.placedOn("db", [second]);

@@ -165,6 +165,13 @@ test("a deployer backs up its volume, and restores it after it has been removed"
   expect(await ana("backup", "blog_db")).toMatchObject({ code: 0 });
   expect(await ana("restore", "blog_db", "--verify")).toMatchObject({ code: 0 });
   expect((await ana("restore", "shop_db", "--as", "blog_loot")).err).toContain("not found");
+  await inVolume(production, "blog_db", "echo more posts >file");
+  expect(await ana("restore", "blog_db")).toMatchObject({ code: 0 });
+  await until("the switch back", async () => {
+    const advice = /"shoal volume (adopt --copy \S+ blog_db)"/.exec((await ana("ls")).err)?.[1];
+    return (advice !== undefined && (await ana(...advice.split(" "))).code === 0) || null;
+  });
+  expect(await inVolume(production, "blog_db", "cat file")).toBe("more posts");
   await removeStackAndVolume(production, "blog");
   expect(await ana("restore", "blog_db")).toMatchObject({ code: 0 });
   expect(await inVolume(production, "blog_db", "cat file")).toBe("posts");

@@ -13,7 +13,7 @@ import { aFakeState } from "./testing/fake-state.ts";
 const adminRoutes: readonly RegExp[] = [
   /^\w+ \/(swarm|images|build|plugins)(\/|$)/,
   /^\w+ \/shoal\/v1\/(swarm|nodes|placement|users|backups?)(\/|$)/,
-  /^\w+ \/shoal\/v1\/volumes\/:name\/(?!backup|snapshots|restore|verify)./,
+  /^\w+ \/shoal\/v1\/volumes\/:name\/(?!backup|snapshots|restore|verify|cancel|adopt)./,
   /^(POST|DELETE) \/(nodes|shoal\/v1\/quotas)\//,
   /^POST \/(containers|networks|volumes)\/prune$/,
   /^POST \/containers\/(create|:id\/(start|stop|restart|kill|pause|unpause|rename|update))$/,

@@ -78,6 +78,8 @@ const routesByRole: Readonly<Record<Exclude<Role, "admin">, readonly string[]>> 
     "GET /shoal/v1/volumes/:name/snapshots",
     "POST /shoal/v1/volumes/:name/restore",
     "POST /shoal/v1/volumes/:name/verify",
+    "POST /shoal/v1/volumes/:name/cancel",
+    "POST /shoal/v1/volumes/:name/adopt",
     "GET /distribution/*",
     "POST /auth",
     "GET /shoal/v1/registry-logins",

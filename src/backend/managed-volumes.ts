@@ -26,7 +26,8 @@ export interface ManagedVolumeBackend {
   /** Starts the switch to the standby copy. */
   promote(name: string): Promise<StartedTransfer>;
   cancel(name: string): Promise<void>;
-  adopt(name: string, node: string): Promise<void>;
+  /** `isForced` allows it while the current data is available. */
+  adopt(name: string, node: string, isForced: boolean): Promise<void>;
   /** Makes a kept copy the valid one again. */
   adoptCopy(name: string, keptName: string): Promise<void>;
   forget(name: string, isForced: boolean): Promise<void>;

@@ -1,7 +1,7 @@
 /** Follows the transfer of a managed volume until its new copy is ready. */
 import { failure, ShoalError } from "../lib/errors.ts";
 import type { ManagedVolumeJson, StartedTransferJson } from "../specs/volume-types.ts";
-import { type Cli, printLine } from "./cli.ts";
+import { type Cli, printLine, warn } from "./cli.ts";
 import { DaemonError } from "./client.ts";
 import { escapeLine } from "./output/escape.ts";
 import { pauseOrAbort } from "./output/progress.ts";
@@ -32,6 +32,7 @@ export async function watchVolume(
   let respondedAt = cli.now();
   for (;;) {
     const volume = await getVolume(cli, name).catch((error: unknown) => {
+      if (cli.signal.aborted) return null;
       const isOutage = error instanceof ShoalError && error.code === "unavailable";
       const mayRecover = isOutage || (error instanceof DaemonError && error.status >= 500);
       if (!mayRecover || cli.now() - respondedAt > outageMsMax) throw error;
@@ -45,8 +46,10 @@ export async function watchVolume(
       lastNotice = notice;
     }
     if (await pauseOrAbort(pollIntervalMs, cli.signal)) {
-      const advice = `"shoal volume ls" shows its progress`;
-      throw failure("unavailable", `stopped waiting; the operation continues, and ${advice}`);
+      // The error of an interrupted command is not printed.
+      const advice = `"shoal volume ls" shows its progress, and "shoal volume cancel ${name}" cancels it`;
+      warn(cli, escapeLine(`the operation continues; ${advice}`));
+      throw failure("unavailable", "stopped waiting");
     }
   }
 }

@@ -9,6 +9,7 @@ import type { ServiceSpec } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
 import type { View } from "../store/types.ts";
 import { managerBelowLevel } from "./feature-levels.ts";
+import { missingSecretWarnings } from "./volumes/protection-warnings.ts";
 import { exclusiveSharingWarnings } from "./volumes/writer-warnings.ts";
 
 /** The maximum number of label warnings in `docker info`. */
@@ -61,7 +62,11 @@ function* objectWarnings(view: View): Generator<readonly [name: string, warnings
     const { spec } = service;
     yield [
       spec.name,
-      [...serviceLabelWarnings(view, spec), ...exclusiveSharingWarnings(service, view)],
+      [
+        ...serviceLabelWarnings(view, spec),
+        ...exclusiveSharingWarnings(service, view),
+        ...missingSecretWarnings(spec, view),
+      ],
     ];
   }
 }

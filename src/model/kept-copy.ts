@@ -5,6 +5,7 @@
 import type { InstantMs } from "../lib/clock.ts";
 import { shoalLabels } from "./labels.ts";
 import type { Volume } from "./volume.ts";
+import { declaredWriters } from "./volume-declarations.ts";
 import { getVolumeOwner } from "./volume-owner.ts";
 
 const keptName = /^(.+)-replaced-[0-9a-z]{8}$/;
@@ -17,7 +18,11 @@ export function keptCopyName(name: string, copyId: string): string {
 /** Returns the record of a kept copy. It has no copy ID, so its node announces it to the managers. */
 export function asKeptCopy(volume: Volume, name: string, at: InstantMs): Volume {
   const { copyId: _copyId, isSealed: _isSealed, ...rest } = volume;
-  const labels = { [shoalLabels.volume.key]: "pinned" };
+  const hasOneWriter = declaredWriters(volume.labels) === "one";
+  const labels = {
+    [shoalLabels.volume.key]: "pinned",
+    ...(hasOneWriter && { [shoalLabels.volumeWriters.key]: "one" }),
+  };
   return { ...rest, labels, stack: getVolumeOwner(volume), keptFrom: { name, at } };
 }
 

@@ -51,11 +51,10 @@ function nearestLabel(key: string): LabelDefinition {
     .filter(({ isInternal }) => isInternal !== true)
     .map((definition) => {
       const normalizedKey = normalized(definition.key);
-      // A truncated key, such as shoal.restart, matches the label that starts with it.
-      return {
-        definition,
-        distance: normalizedKey.startsWith(input) ? 0 : editDistance(input, normalizedKey),
-      };
+      // A truncated key, such as shoal.restart, matches the label that starts with it, unless
+      // another label differs by only one letter.
+      const distanceMax = normalizedKey.startsWith(input) ? 1.5 : Number.POSITIVE_INFINITY;
+      return { definition, distance: Math.min(distanceMax, editDistance(input, normalizedKey)) };
     });
   return scored.reduce((best, candidate) => (candidate.distance < best.distance ? candidate : best))
     .definition;

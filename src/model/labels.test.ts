@@ -53,6 +53,8 @@ test.each([
   ["service", "shoal.shedule", '"shoal.schedule"'],
   ["service", "Shoal.Priority", '"shoal.priority"'],
   ["service", "shoal.restart", '"shoal.restart.delay_max"'],
+  ["volume", "shoal.volumes", '"shoal.volume"'],
+  ["volume", "shoal.volum", '"shoal.volume"'],
   ["service", "shoal.renew", "set it on a secret or a config"],
   ["container", "shoal.sticky", "deploy.labels in a stack file"],
   ["container", "shoal.stiky", '"shoal.sticky" on a service'],

@@ -53,6 +53,8 @@ export interface HolderAssignment extends NamedCopy {
     readonly isMove?: boolean;
   }[];
   readonly backup?: AssignedBackup | undefined;
+  /** The name of a service that declares the volume, also while it has no task. */
+  readonly serviceName?: string | undefined;
 }
 /** The node fills the copy that will become the valid one. */
 export interface TargetAssignment extends NamedCopy {

@@ -44,7 +44,7 @@ export function managedVolumeRoutes(routes: RouteTable): void {
     const [node] = getQuery(request).all("node");
     const [copy] = getQuery(request).all("copy");
     const name = pathParameter(request, "name");
-    if (node && !copy) await getVolumes(request).adopt(name, node);
+    if (node && !copy) await getVolumes(request).adopt(name, node, getQuery(request).flag("force"));
     else if (copy && !node) await getVolumes(request).adoptCopy(name, copy);
     else throw failure("invalid", "adopting a volume: specify either the parameter node or copy");
     return sendEmpty(reply, 200);

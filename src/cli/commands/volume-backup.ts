@@ -69,6 +69,8 @@ export const snapshots: CommandSpec = {
       .unversionedJson<SnapshotJson[]>("GET", volumePath(name, "snapshots"), { query });
     const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
     cli.out.write(renderList(layout(cli.now()), list, format));
+    if (list.length === 0 && format.format === null && !format.quiet)
+      warn(cli, escapeLine(`the repository has no snapshot under the name ${name}`));
     return 0;
   },
 };

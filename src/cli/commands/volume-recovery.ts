@@ -17,11 +17,17 @@ export const adopt: CommandSpec = {
   arguments: [1, 2],
   flags: [
     { name: "copy", kind: "string", help: "Kept copy (VOLUME-replaced-ID) to switch back to" },
+    {
+      name: "force",
+      short: "f",
+      kind: "bool",
+      help: "Switch to the data on NODE although the current data is available",
+    },
   ],
   run: async ({ cli, args: [name = "", node], flags }) => {
     const copy = flags.text("copy") ?? undefined;
     if (!node === !copy) throw failure("invalid", "volume adopt: specify either a node or --copy");
-    await postVolume(cli, name, "adopt", { node, copy });
+    await postVolume(cli, name, "adopt", { node, copy, force: String(flags.isEnabled("force")) });
     const deadline = cli.now() + adoptionMsMax;
     const isDone = ({ State }: ManagedVolumeJson) =>
       (State !== "adopting" && State !== "activating") || cli.now() > deadline;

@@ -72,7 +72,7 @@ const promote: CommandSpec = {
   arguments: [1, 1],
   flags: [detachFlag, { name: "dry-run", kind: "bool", help: "Only show the age of the copy" }],
   run: async ({ cli, args: [name = ""], flags }) => {
-    const { Standby, Fallback } = await getVolume(cli, name);
+    const { Standby, Fallback, State, Node } = await getVolume(cli, name);
     const isFallback =
       Date.parse(Fallback?.TakenAt ?? "") > (Date.parse(Standby?.TakenAt ?? "") || 0);
     const standby = isFallback ? Fallback : Standby;
@@ -87,6 +87,10 @@ const promote: CommandSpec = {
       const copy = `The ${kind} on ${escapeLine(standby.Node)} is ${age} old`;
       printLine(cli, `${copy} (${standby.TakenAt}). It does not contain later writes.`);
     }
+    if (State === "unreachable") {
+      const risk = `if ${Node} is only cut off, its tasks go on writing to the old copy, unless their service has the label shoal.exclusive`;
+      warn(cli, escapeLine(`WARNING: ${risk}; power it off to be sure`));
+    }
     if (started === null || flags.isEnabled("detach")) return 0;
     printLocation(cli, await waitForTransfer(cli, name, started));
     return 0;
@@ -96,7 +100,7 @@ const promote: CommandSpec = {
 const cancel: CommandSpec = {
   name: "cancel",
   usage: "VOLUME",
-  summary: "Cancel the move or restore of a volume",
+  summary: "Cancel the move, restore or backup of a volume",
   arguments: [1, 1],
   run: async ({ cli, args: [name = ""] }) => {
     await postVolume(cli, name, "cancel");

@@ -42,7 +42,7 @@ import {
 } from "../../model/limited-views.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
-import { AccessDenied, hasRole, notFoundError, type UserSpec } from "../../model/user.ts";
+import { AccessDenied, deny, hasRole, notFoundError, type UserSpec } from "../../model/user.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
 import { restrictVolumeBackups } from "./restricted-backups.ts";
 import { restrictNodeObjects } from "./restricted-node.ts";
@@ -231,8 +231,26 @@ function restrictManagedVolumes(volumes: ManagedVolumeBackend, scope: Scope): Ma
     ...described,
     ...redactVolume(described.volume, user, view()),
   });
+  const requireVisible = (name: string): void => {
+    const row = findVolume(view(), name);
+    if (row === undefined || !isVisible(user, view(), "volumes", row)) {
+      throw notFoundError(user, `volume ${name} not found`, row !== undefined);
+    }
+  };
   return {
     ...volumes,
+    async cancel(name) {
+      requireVisible(name);
+      await redactErrors(scope, volumes.cancel(name));
+    },
+    adopt: () =>
+      Promise.reject(
+        deny(user, "role admin", "adopt the data on a node: this requires the role admin"),
+      ),
+    async adoptCopy(name, keptName) {
+      for (const one of [name, keptName]) requireVisible(one);
+      await redactErrors(scope, volumes.adoptCopy(name, keptName));
+    },
     list: async () => (await volumes.list()).map(present),
     remove: (request) =>
       redactErrors(scope, volumes.remove(request)).catch((error: unknown) => {
@@ -242,10 +260,7 @@ function restrictManagedVolumes(volumes: ManagedVolumeBackend, scope: Scope): Ma
         throw notFoundError(user, error.message, isKnown);
       }),
     async get(name) {
-      const [row] = view().table("volumes").by("name", name);
-      if (row === undefined || !isVisible(user, view(), "volumes", row)) {
-        throw notFoundError(user, `volume ${name} not found`, row !== undefined);
-      }
+      requireVisible(name);
       return present(await volumes.get(name));
     },
   };

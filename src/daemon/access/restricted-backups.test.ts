@@ -1,9 +1,12 @@
 /** Checks the backups of a deployer's volumes through the API. The list of snapshots is faked. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { failure } from "../../lib/errors.ts";
+import { checkActions } from "../../manager/access/check.ts";
 import { getBackupOwner } from "../../manager/backups/owner.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
+import { adoptKeptCopy } from "../../manager/control/volumes.ts";
 import { findVolume, requireVolume } from "../../manager/volumes/lookup.ts";
+import { newTransfer } from "../../manager/volumes/transfers.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import { currentLevel } from "../../model/feature-level.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
@@ -104,6 +107,10 @@ test.for<[string, string, number, string]>([
   ["deployer", "blog_a/verify", 404, "not found"],
   ["deployer", "blog_a/restore?as=shop_copy", 404, "not found"],
   ["deployer", "blog_gone/restore?as=shop_copy", 404, "not found"],
+  ["deployer", "blog_a/cancel", 404, "not found"],
+  ["deployer", "shop_a/adopt?copy=blog_a", 404, "not found"],
+  ["deployer", "shop_a/adopt?node=w1&force=1", 403, "role admin"],
+  ["operator", "shop_a/cancel", 403, "role deployer"],
   ["deployer", "shop_a/restore?secret=offsite", 403, "choose the secret"],
   ["deployer", "shop_a/restore?node=m1", 403, "grant managers"],
   ["deployer", "shop_a/restore?as=blog_a", 403, "its name must begin with"],
@@ -112,6 +119,30 @@ test.for<[string, string, number, string]>([
 ])("a %s may not send %s", async ([user, path, status, reason]) => {
   expect(await post(path, user)).toEqual({ status, text: expect.stringContaining(reason) });
   expect(usedSecrets).toEqual([]);
+});
+
+test("a deployer cancels its backup and its restore, but no move", async () => {
+  for (const operation of ["backup", "cancel", "restore", "cancel"]) {
+    expect(await post(`shop_a/${operation}`)).toMatchObject({ status: 200 });
+  }
+  expect(volume()).toMatchObject({ transfer: null, backup: { requestId: null } });
+  const transfer = newTransfer({ id: "t", kind: "move", nodeId: "m1", copyId: "incoming" }, []);
+  change("shop_a", { transfer });
+  expect((await post("shop_a/cancel")).status).toBe(403);
+});
+
+test.for<[string, Partial<ManagedVolume>, string | null]>([
+  ["its own kept copy", {}, null],
+  ["a kept copy of another stack", { stack: "blog" }, "permission denied"],
+  ["a kept copy on a manager", { nodeId: "m1" }, "grant managers"],
+])("the access check of a deployer's switch to %s", ([, changes, refusal]) => {
+  const keptFrom = { name: "shop_a", at: instant(0) };
+  change("blog_a", { name: "kept", copyId: "former", stack: "shop", keptFrom, ...changes });
+  const { spec } = lookUp(view(), "users", "deployer");
+  const { group } = adoptKeptCopy(view(), "shop_a", "kept");
+  const check = expect(() => checkActions(spec, view(), group));
+  if (refusal === null) check.not.toThrow();
+  else check.toThrow(refusal);
 });
 
 test("rights follow the recorded stack of a volume, not its name or a share", async () => {

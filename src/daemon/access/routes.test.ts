@@ -29,6 +29,8 @@ const unauditedPosts = /\/(wait|resize|plan)$|\/exec\/:id\//;
 const needsUpdate = /services\/:id\/(resume|promote|abort)$/;
 /** These do the same, because no volume of the fixture is backed up. */
 const needsBackups = /volumes\/:name\/(backup|snapshots|restore|verify)$/;
+/** These do the same, because no volume of the fixture has a restore in progress or a kept copy. */
+const needsRestore = /volumes\/:name\/(cancel|adopt)$/;
 
 let fixture: AccessFixture;
 beforeAll(async () => {
@@ -82,7 +84,7 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
   const table =
     resource === "secret" || resource === "config" ? (`${resource}s` as const) : "services";
   const { version } = lookUp(fixture.store.view(), table, `${stack}_a`).meta;
-  const query = `version=${version}&path=/a&stdout=1&h=1&w=1&stream=0&since=0&until=2&verbose=1&all=1&to=1`;
+  const query = `version=${version}&path=/a&stdout=1&h=1&w=1&stream=0&since=0&until=2&verbose=1&all=1&to=1&copy=${Name}`;
   const url = path.replace(/:\w+/g, references[resource] ?? Name).replace("*", "shop/web/json");
   const reach = path.endsWith("/reach") ? `&source=shop_a&target=${Name}` : "";
   return {
@@ -123,6 +125,9 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
         if (route.method !== "HEAD") expect(text, name).toMatch(/the role \w+|stacks/);
       } else if (needsUpdate.test(name)) {
         expect(text, name).toMatch(/cannot \w+ the update of service shop_a/);
+        expect(results, name).toEqual([`${role} failed`]);
+      } else if (needsRestore.test(name)) {
+        expect(text, name).toMatch(/none is in progress|is not a kept copy/);
         expect(results, name).toEqual([`${role} failed`]);
       } else if (needsBackups.test(name)) {
         expect([text, results], name).toEqual([

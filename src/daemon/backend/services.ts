@@ -18,6 +18,10 @@ import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { assessServices } from "../../manager/health/service-health.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
+import {
+  lostLabelWarnings,
+  missingSecretWarnings,
+} from "../../manager/volumes/protection-warnings.ts";
 import { writerWarnings } from "../../manager/volumes/writer-warnings.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { parseConstraints } from "../../model/constraint.ts";
@@ -131,5 +135,7 @@ function collectWarnings(view: View, spec: ServiceSpec): string[] {
     ...serviceLabelWarnings(view, spec),
     ...constraintWarnings(constraints),
     ...writerWarnings(spec, view),
+    ...lostLabelWarnings(spec, view),
+    ...missingSecretWarnings(spec, view),
   ];
 }

@@ -46,16 +46,16 @@ export function createVolumeDataBackend({
   }
 
   return {
-    async adopt(name, reference) {
+    async adopt(name, reference, isForced) {
       const { view } = await store.linearizedState();
       // The other reasons for a refusal come first.
-      adoptVolume(view, name, reference, random);
+      adoptVolume(view, name, reference, random, isForced);
       const node = lookUp(view, "nodes", reference);
       const found = await probe(node, name);
       if (found?.result === "none" || (found?.result === "empty" && found.copyId === undefined)) {
         throw refusal("adopt", name, `node ${hostnameOf(node)} has no data under this name`);
       }
-      await change(name, (current) => adoptVolume(current, name, node.id, random));
+      await change(name, (current) => adoptVolume(current, name, node.id, random, isForced));
     },
     async adoptCopy(name, keptName) {
       const { view } = await store.linearizedState();

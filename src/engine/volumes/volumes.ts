@@ -22,6 +22,7 @@ import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
 import { VolumeAdmission } from "./admission.ts";
 import { PluginVolumes, type PluginVolumesOptions } from "./plugin-volumes.ts";
+import { isPrunable, VolumeProtection } from "./protection.ts";
 import type { PopulateRequest, VolumeStore } from "./volume-store.ts";
 
 /**
@@ -50,6 +51,7 @@ export class Volumes {
   /** The volumes of plugins. `list`, `get`, `prune` and `diskUsage` cover only local volumes. */
   readonly plugins: PluginVolumes | undefined;
   readonly admission: VolumeAdmission;
+  readonly protection: VolumeProtection = new VolumeProtection();
   readonly #options: VolumesOptions;
   readonly #volumes = new Map<string, Volume>();
   /**
@@ -147,7 +149,7 @@ export class Volumes {
         throw failure("conflict", `remove ${name}: volume is in use - [${ids}]`);
       }
       refuseIfSealed(volume);
-      if (!force) refuseIfKept(volume);
+      if (!force) this.protection.refuseRemoval(volume);
       await this.#delete(volume);
     });
   }
@@ -207,8 +209,7 @@ export class Volumes {
       await this.#volumeLocks.run(name, async () => {
         const volume = this.#volumes.get(name);
         if (volume === undefined || this.#containersUsing(name).length > 0) return;
-        // A managed volume may be unused only because its service is stopped or is about to start.
-        if (typeof volume.copyId === "string" || volume.keptFrom !== undefined) return;
+        if (!isPrunable(volume)) return;
         const size = await this.#options.store.diskUsage(volume);
         try {
           await this.#delete(volume);
@@ -493,13 +494,5 @@ function refuseIfSealed(volume: Volume | undefined): void {
   throw failure(
     "conflict",
     `volume ${volume.name} cannot be used here, because it is being moved or has been replaced; "shoal volume ls" shows its node`,
-  );
-}
-
-function refuseIfKept({ name, keptFrom }: Volume): void {
-  if (keptFrom === undefined) return;
-  throw failure(
-    "conflict",
-    `remove ${name}: it is the former data of volume ${keptFrom.name}, and may have writes that no other copy has; to delete them, run "docker volume rm --force ${name}"`,
   );
 }

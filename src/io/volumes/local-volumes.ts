@@ -113,7 +113,7 @@ export class LocalVolumes {
       refuseIfUsed(users);
       if (isPlainDirectory(volume) && (await isEmpty(volume))) return;
       throw problem(
-        `the target node has another volume named ${name}, which is not empty; remove it there or choose another node`,
+        `the target node has another volume named ${name}, which is not empty and may have data that you need; choose another node, or see "shoal volume ls"`,
       );
     });
   }

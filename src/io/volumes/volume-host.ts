@@ -115,6 +115,13 @@ export class DiskVolumeHost implements VolumeHost {
     return this.#local.hold(assignment);
   }
 
+  protect(holders: readonly HolderAssignment[]): void {
+    const entries = holders.flatMap(({ copyId, state, serviceName }) =>
+      state === "ready" && serviceName ? [[copyId, serviceName] as const] : [],
+    );
+    this.#options.engine.volumes.protection.setServices(new Map(entries));
+  }
+
   verify(name: string, copyId: string): Promise<void> {
     return this.#local.verify(name, copyId);
   }

@@ -69,17 +69,25 @@ export function mayReadSnapshot(user: UserSpec, { origin, relation }: RelatedSna
 }
 
 /**
- * Returns true if an action only queues a backup or a verification, or starts a restore. Throws if
- * the user may not do that to this volume.
+ * Returns true if an action only starts or cancels a backup, a verification or a restore, or switches
+ * back to a kept copy. Throws if the user may not do that to this volume.
  */
 export function checkBackupAction(user: UserSpec, view: View, action: Action): boolean {
   if (action.table !== "volumes" || action.kind !== "put") return false;
   const { row } = action;
   const before = view.table("volumes").get(row.id);
   const isRestore = row.transfer?.kind === "restore" && before?.transfer == null;
-  const allowed = isRestore ? /^(?:transfer|standby\.runId$)/ : /^backup\b/;
+  const isCancel = before?.transfer?.kind === "restore" && row.transfer === null;
+  const isSwitch = [...view.table("volumes").by("kept-from", row.name)].some(
+    (kept) => kept.copyId === row.copyId && ownsVolume(user, view, kept),
+  );
+  const allowed = isRestore
+    ? /^(?:transfer|standby\.runId$)/
+    : isCancel
+      ? /^(?:transfer|failures|pauses)\b/
+      : /^backup\b/;
   const paths = before && findChangedPaths({ ...before, meta: null }, { ...row, meta: null });
-  if (!(paths?.every((path) => allowed.test(path)) ?? isRestore)) return false;
+  if (!isSwitch && !(paths?.every((path) => allowed.test(path)) ?? isRestore)) return false;
   const { name } = row;
   requireRole(user, "deployer", `back up or restore volume ${name}`);
   const isOwn =
@@ -93,6 +101,7 @@ export function checkBackupAction(user: UserSpec, view: View, action: Action): b
       `back up or restore volume ${name}, which is not in the user's stacks`,
     );
   if (isRestore) requireRestoreNode(user, view, name, row.transfer?.nodeId ?? "");
+  if (isSwitch) requireRestoreNode(user, view, name, row.nodeId ?? "");
   return true;
 }
 

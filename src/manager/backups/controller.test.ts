@@ -10,6 +10,7 @@ import type { ActionGroup } from "../../store/types.ts";
 import type { BackupOutcome } from "../../wire/backups.ts";
 import { lookUp } from "../control/lookup.ts";
 import { checkServiceLabels } from "../control/service-labels.ts";
+import { cancelTransfer } from "../control/volumes.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
@@ -69,6 +70,7 @@ function setUp(...names: string[]) {
     job,
     notice: (name: string) => volumeNotice(volume(name), store.view()),
     request: (name: string) => commit(requestBackup(store.view(), name, now, random).group),
+    cancel: (name: string) => commit(cancelTransfer(store.view(), name, now).group),
     isOverdue: () => backupFamilies(store.view(), now)[1]?.samples[0]?.value === 1,
     isCheckFailed: () => backupFamilies(store.view(), now)[3]?.samples[0]?.value === 1,
     finish: (name: string, error: string | null = null, nodeId = "n1") =>
@@ -105,9 +107,25 @@ test("volumes that share a repository are backed up one after another, on schedu
   finish("a", null, "another-node");
   expect(job("b")).toBeUndefined();
   finish("a");
+  expect(job("b")?.createsRepository).toBe(false);
   finish("b");
   advance(dayMs);
   expect(job("a")).toMatchObject({ kind: "backup", createsRepository: false });
+});
+
+test("a canceled backup ends, whether it runs or waits, and is not tried again", () => {
+  const { advance, job, request, cancel, notice } = setUp("a", "b");
+  request("a");
+  request("b");
+  cancel("b");
+  cancel("a");
+  expect([job("a"), job("b")]).toEqual([undefined, undefined]);
+  expect(() => cancel("a")).toThrow("none is in progress");
+  advance(150 * minuteMs);
+  cancel("a");
+  cancel("b");
+  advance(60 * minuteMs);
+  expect([job("a"), notice("a")]).toEqual([undefined, expect.stringContaining("it was canceled")]);
 });
 
 test("a node of an earlier release is told to limit its tags and its retention to the lineage", () => {

@@ -46,9 +46,17 @@ export function assignBackup(volume: ManagedVolume, view: View): AssignedBackup 
     owner,
     retention: readBackupPolicy(volume.labels)?.retention ?? null,
     // A repository that has vanished is usually on a disk that is not mounted.
-    createsRepository: volume.backup?.last?.secretId !== secret.id,
+    createsRepository: !hasBackups(secret, view),
     isStarted: job.progress !== null,
   };
+}
+
+/** Returns true if the last backup of any volume went to the secret's repository. */
+function hasBackups({ id }: Secret, view: View): boolean {
+  for (const { backup } of view.table("volumes").all()) {
+    if (backup?.last?.secretId === id) return true;
+  }
+  return false;
 }
 
 export function assignRestore(volume: ManagedVolume, view: View): AssignedRestore | undefined {
@@ -110,6 +118,24 @@ export function failJob(
   const count = (backup.failure?.count ?? 0) + 1;
   const retryAt = job.isScheduled && count < backupAttemptsMax ? after(at, backupRetryMs) : null;
   return { ...backup, job: null, failure: { jobId: job.id, reason, at, count, retryAt } };
+}
+
+/** Returns the state without the backups and verifications that run or wait, or null if there are none. */
+export function cancelJobs(backup: VolumeBackup, at: InstantMs): VolumeBackup | null {
+  const { job, requestId, verificationRequest } = backup;
+  const isMaintained = job?.kind === "maintenance";
+  const canceled = [
+    ...(job === null || isMaintained ? [] : [job]),
+    ...(requestId === null ? [] : [{ id: requestId, kind: "backup" } as const]),
+    ...(verificationRequest ? [{ id: verificationRequest.id, kind: "verification" } as const] : []),
+  ];
+  if (canceled.length === 0) return null;
+  const failed = canceled.reduce(
+    (state, { id, kind }) =>
+      failJob(state, { id, kind, isScheduled: false }, "it was canceled", at),
+    backup,
+  );
+  return { ...failed, job: isMaintained ? job : null, requestId: null, verificationRequest: null };
 }
 
 /** Returns the time at which two scheduled backups after `from` have been missed. */

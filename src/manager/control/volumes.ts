@@ -20,6 +20,7 @@ import {
 import { declaresOneWriter } from "../../model/volume-writers.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import { cancelJobs } from "../backups/jobs.ts";
 import { requireLevel } from "../feature-levels.ts";
 import { cancelActivation } from "../volumes/activation.ts";
 import { startMove } from "../volumes/controller.ts";
@@ -30,6 +31,7 @@ import {
   servicesUsing,
   serviceVolumes,
 } from "../volumes/lookup.ts";
+import { describeForcedAdoption, findNamesakeNodeIds } from "../volumes/namesakes.ts";
 import { isDataAvailable, listKeptCopies, unavailableReason } from "../volumes/status.ts";
 import { withNewCopy } from "../volumes/switch.ts";
 import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volumes/targets.ts";
@@ -68,13 +70,20 @@ export function moveVolume(
   return { group: startMove(group, nodeId, false, random) };
 }
 
-/** Cancels a transfer before its new copy is ready. The tasks continue on the previous copy. */
+/**
+ * Cancels a transfer before its new copy is ready. The tasks continue on the previous copy. Without
+ * a transfer, it cancels the volume's backup or verification.
+ */
 export function cancelTransfer(view: View, name: string, now: InstantMs): VolumeChange {
   const named = requireVolume(view, name);
   const { transfer } = named;
   if (transfer === null && isActivating(named))
     return { group: cancelActivation(named, view, now) };
-  if (transfer === null) throw refusal("cancel the transfer of", name, "none is in progress");
+  if (transfer === null) {
+    const backup = named.backup && cancelJobs(named.backup, now);
+    if (backup) return { group: [updateRow("volumes", named, { backup })] };
+    throw refusal("cancel the transfer or backup of", name, "none is in progress");
+  }
   const members = [...view.table("volumes").by("node", transfer.nodeId)]
     .filter(isTransferred)
     .filter((volume) => volume.transfer.id === transfer.id);
@@ -85,12 +94,12 @@ export function cancelTransfer(view: View, name: string, now: InstantMs): Volume
 export function promoteStandby(view: View, name: string, random: Random): VolumeChange {
   const volume = requireVolume(view, name);
   requireNoTransfer(volume, "promote", view);
+  requireUnusable(volume, "promote", view);
   const copy = findSpareCopy(volume);
   if (copy === null) {
     const advice = "set the label shoal.volume.standby, or restore a backup";
     throw refusal("promote", name, `it has no complete standby copy; ${advice}`);
   }
-  requireUnusable(volume, "promote", view);
   const { nodeId, copyId } = copy;
   if (view.table("nodes").get(nodeId)?.state !== "ready") {
     const reason = `its standby copy is on ${nodeName(view, nodeId)}, which is not ready`;
@@ -101,17 +110,22 @@ export function promoteStandby(view: View, name: string, random: Random): Volume
   return { group: [updateRow("volumes", volume, { transfer, standby })] };
 }
 
-/** Makes the volume of this name on a node the valid copy. */
+/** Makes the volume of this name on a node the valid copy. Replacing data that is available needs force. */
 export function adoptVolume(
   view: View,
   name: string,
   nodeReference: string,
   random: Random,
+  isForced = false,
 ): VolumeChange {
   const volume = requireVolume(view, name);
   requireNoTransfer(volume, "adopt", view);
-  requireUnusable(volume, "adopt", view);
   const node = lookUp(view, "nodes", nodeReference);
+  if (!findNamesakeNodeIds(volume, view).includes(node.id)) requireUnusable(volume, "adopt", view);
+  else if (!isForced && isDataAvailable(volume, view)) {
+    const advice = describeForcedAdoption(volume, nodeName(view, node.id));
+    throw refusal("adopt", name, `its data is available on ${volume.nodeName}; ${advice}`);
+  }
   if (node.state !== "ready" || !hasLevel(node, featureLevels.storage)) {
     const reason = `node ${nodeName(view, node.id)} is not ready, or runs an earlier release`;
     throw refusal("adopt", name, reason);

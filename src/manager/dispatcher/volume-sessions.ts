@@ -4,6 +4,7 @@ import type { Random } from "../../lib/random.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { involvedNodeIds, isInDoubt } from "../../model/managed-volume.ts";
 import type { VolumeList } from "../../model/node-volumes.ts";
+import type { Service } from "../../model/service.ts";
 import { isVolumeName } from "../../model/volume.ts";
 import type { Action, Change, Store, View } from "../../store/types.ts";
 import type { VolumeProbe, VolumeReport } from "../../wire/volumes.ts";
@@ -62,6 +63,7 @@ export class VolumeSessions {
     if (change.table === "nodes" && change.before?.manager != null) {
       for (const [nodeId, list] of [...this.#heldLists]) this.#storeList(nodeId, list);
     }
+    if (change.table === "services") this.#observeService(change.before, change.after);
     if (change.table !== "volumes") return;
     const { before, after } = change;
     if (after?.state !== "locating") this.#probes.delete(before?.id ?? "");
@@ -101,6 +103,15 @@ export class VolumeSessions {
 
   stop(): void {
     this.#cancelFlush?.();
+  }
+
+  /** The holder of a volume knows whether a service still mounts it. */
+  #observeService(before: Service | null, after: Service | null): void {
+    if (before === null || before.specVersion === after?.specVersion) return;
+    if ([before, after].every((service) => !service?.spec.task.container.mounts.length)) return;
+    for (const { labelSource, nodeId } of this.#options.store.view().table("volumes").all()) {
+      if (labelSource?.serviceId === before.id && nodeId !== null) this.#markStale(nodeId);
+    }
   }
 
   #storeList(nodeId: string, list: VolumeList): void {

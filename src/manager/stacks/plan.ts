@@ -22,6 +22,7 @@ import { serviceLabelWarnings } from "../label-warnings.ts";
 import { findHold } from "../placement/holds.ts";
 import { nodeName } from "../volumes/lookup.ts";
 import { planVolumePlacement } from "../volumes/placement.ts";
+import { lostLabelWarnings } from "../volumes/protection-warnings.ts";
 import { writerWarnings } from "../volumes/writer-warnings.ts";
 import { type DeploymentStep, listFileChanges, type StepContext } from "./deployment-steps.ts";
 import {
@@ -148,10 +149,12 @@ function* describeService(change: ServiceChange, rehearsal: Rehearsal): Steps<Se
   const comparable = (view: View, { spec }: Service) => normalizeSpec(archiveSpec(view, spec));
   const isSame = before !== null && after !== null && isEquivalentSpec(before.spec, after.spec);
   const warnings: PlanWarningJson[] = [];
-  for (const Message of after
-    ? writerWarnings(after.spec, rehearsal.before, rehearsal.after)
-    : []) {
-    warnings.push({ Kind: "data", Message });
+  if (after !== null) {
+    const messages = [
+      ...writerWarnings(after.spec, rehearsal.before, rehearsal.after),
+      ...lostLabelWarnings(after.spec, rehearsal.before),
+    ];
+    for (const Message of messages) warnings.push({ Kind: "data", Message });
   }
   if (before !== null && after !== null) {
     warnings.push(

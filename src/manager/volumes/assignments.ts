@@ -7,10 +7,14 @@ import {
   type OldCopy,
   type Transfer,
 } from "../../model/managed-volume.ts";
+import type { Service } from "../../model/service.ts";
+import { isPerSlot } from "../../model/task-volumes.ts";
+import { mountedVolumes } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
 import type { CopySource, OldAssignment, VolumeAssignment } from "../../wire/volumes.ts";
 import { assignBackup, assignRestore } from "../backups/jobs.ts";
 import { isFallbackReused } from "./fallback.ts";
+import { templateTask } from "./lookup.ts";
 
 export function volumeAssignments(view: View, nodeId: string): readonly VolumeAssignment[] {
   const volumes = view.table("volumes");
@@ -48,7 +52,19 @@ function holderAssignments(
   const history = { volumeId, generation: volume.generation, lineage: lineageOf(volume) };
   const { stack } = volume;
   const job = { state, labels, isSealed, startsEmpty, history, stack, readers, backup };
-  return [{ role: "holder", volumeId, name, copyId, ...job }];
+  const serviceName = findSourceService(volume, view)?.spec.name;
+  return [{ role: "holder", volumeId, name, copyId, ...job, serviceName }];
+}
+
+/** The volume of a slot does not count, because the slot ends without a change to either row. */
+function findSourceService({ name, labelSource }: ManagedVolume, view: View): Service | undefined {
+  const service = view.table("services").get(labelSource?.serviceId ?? "");
+  if (service === undefined) return undefined;
+  const mounts = service.spec.task.container.mounts.filter(
+    ({ source }) => !isPerSlot(source ?? ""),
+  );
+  const mounted = mountedVolumes({ mounts }, templateTask(service, 1));
+  return mounted.some((volume) => volume.name === name) ? service : undefined;
 }
 
 function targetAssignments(

@@ -41,7 +41,7 @@ export const volumeDeclarationController: Controller = {
       if (volume !== undefined) {
         return (
           updateLabels(volume, declaration, service, view) ??
-          updateWriters(volume, view) ??
+          applyRemaining(volume, declaration, view) ??
           recordOwner(volume, service, view) ??
           []
         );
@@ -55,18 +55,16 @@ export const volumeDeclarationController: Controller = {
 };
 
 function keysForChange(change: Change, view: View): Iterable<string> {
-  if (change.table === "services" && change.after !== null) {
-    const hasNewSpec = change.before?.specVersion !== change.after.specVersion;
-    return hasNewSpec && change.after.spec.task.container.mounts.length > 0
-      ? [change.after.id]
-      : [];
-  }
   if (change.table === "services") {
-    const mounts = change.before?.spec.task.container.mounts ?? [];
-    const allowedMany = mounts.some(
-      ({ volume }) => declaredWriters(volume?.labels ?? {}) === "many",
+    const { before, after } = change;
+    if (before?.specVersion === after?.specVersion) return [];
+    const mounts = after?.spec.task.container.mounts ?? [];
+    const endsDeclaration = before?.spec.task.container.mounts.some(
+      ({ source, volume }) =>
+        setsVolumeLabels(volume?.labels ?? {}) && !mounts.some((mount) => mount.source === source),
     );
-    return allowedMany ? servicesWithVolumes(view) : [];
+    if (endsDeclaration === true) return servicesWithVolumes(view);
+    return after !== null && mounts.length > 0 ? [after.id] : [];
   }
   if (change.table === "tasks" && change.before === null && change.after !== null) {
     return declaresVolumes(change.after.spec.container) ? [change.after.serviceId] : [];
@@ -137,11 +135,36 @@ function updateLabels(
   });
 }
 
-/** Applies the remaining declarations after a service has been removed. */
-function updateWriters(volume: ManagedVolume, view: View): Action | null {
-  if (volume.labelSource === null) return null;
-  const labels = withWriters(volume.labels, volume.name, view);
-  return isDeepEqual(labels, volume.labels) ? null : updateRow("volumes", volume, { labels });
+/**
+ * Applies the remaining declarations after a service has been removed. A label that none of them has
+ * stays, so that backups continue, unless it is an option of the backups that they declare.
+ */
+function applyRemaining(
+  volume: ManagedVolume,
+  declaration: VolumeDeclaration,
+  view: View,
+): Action | null {
+  const { name, labelSource: source } = volume;
+  if (source === null) return null;
+  const isSame = isDeepEqual(declaration.labels, volume.labels);
+  const sourceService = view.table("services").get(source.serviceId);
+  const hasSource =
+    sourceService !== undefined &&
+    serviceVolumes(sourceService, view).some((mounted) => mounted.name === name);
+  if (isSame && hasSource) return null;
+  const remaining = findDeclaringServices(name, view).sort((a, b) => b.specVersion - a.specVersion);
+  const valuesOf = (key: string) => remaining.flatMap(({ labels }) => labels[key] ?? []);
+  const backupKey = shoalLabels.backup.key;
+  const entries = Object.entries(volume.labels).flatMap(([key, value]) => {
+    const values = valuesOf(key);
+    if (!isManagedLabel(key) || values.includes(value)) return [[key, value]];
+    if (values.length > 0) return [[key, values[0]]];
+    return key.startsWith(backupKey) && valuesOf(backupKey).length > 0 ? [] : [[key, value]];
+  });
+  const labels = withWriters(Object.fromEntries(entries), name, view);
+  const serviceId = hasSource ? source.serviceId : (remaining[0]?.serviceId ?? source.serviceId);
+  if (serviceId === source.serviceId && isDeepEqual(labels, volume.labels)) return null;
+  return updateRow("volumes", volume, { labels, labelSource: { ...source, serviceId } });
 }
 
 /** `many` holds only while a service declares it, and none declares `one`. */
@@ -182,10 +205,13 @@ function findNamingStack(name: string, view: View): string {
   return stacks.find((stack) => name.startsWith(`${stack}_`)) ?? "";
 }
 
-function findDeclaringServices(volumeName: string, view: View) {
+export function findDeclaringServices(
+  volumeName: string,
+  view: View,
+): { readonly serviceId: string; readonly specVersion: number; readonly labels: Labels }[] {
   return [...view.table("services").by("mounts-volumes", "yes")].flatMap((service) =>
     serviceVolumes(service, view)
       .filter(({ name, labels }) => name === volumeName && setsVolumeLabels(labels))
-      .map(({ labels }) => ({ serviceId: service.id, labels })),
+      .map(({ labels }) => ({ serviceId: service.id, specVersion: service.specVersion, labels })),
   );
 }

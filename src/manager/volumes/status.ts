@@ -14,6 +14,7 @@ import type { View } from "../../store/types.ts";
 import { backupNotices } from "../backups/status.ts";
 import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
 import { awaitsVolumeMove, canGoBack, nodeName, tasksOnVolume } from "./lookup.ts";
+import { namesakeNotice } from "./namesakes.ts";
 import { findSilentNodes } from "./node-lists.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
@@ -45,7 +46,7 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
   if (node.state === "down") {
     if (volume.transfer !== null) return describeTransfer(volume, view);
     if (node.silence?.hasLeft === true) {
-      return `volume ${name} is on ${holder}, which has left the swarm; ${rejoinAdvice(volume)}`;
+      return `volume ${name} is on ${holder}, which has left the swarm; remove its entry with "docker node rm ${nodeId}"; ${rejoinAdvice(volume)}`;
     }
     return `volume ${name} is on ${holder}, which is down; if the node does not return, ${recoveryAdvice(volume)}`;
   }
@@ -88,6 +89,7 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
     notices.push(`the standby copy of volume ${name} was not updated: ${standby.error}`);
   }
   notices.push(...backupNotices(volume, view), keptCopyNotice(volume, view));
+  if (unavailableReason(volume, view) === null) notices.push(namesakeNotice(volume, view));
   return notices.filter((text) => text !== null).join("; ") || null;
 }
 

@@ -108,10 +108,12 @@ export class VolumeReconciler {
   /** Replaces the assignments. A job whose assignment has changed is aborted and started again. */
   assign(received: readonly VolumeAssignment[]): void {
     if (this.#isStopped) return;
-    this.#backups?.apply(received.filter((item) => item.role === "holder"));
-    // A change of the backup job must not restart the job that holds the volume.
+    const holders = received.filter((item) => item.role === "holder");
+    this.#backups?.apply(holders);
+    this.#options.host.protect?.(holders);
+    // A change of the backup job or the service must not restart the job that holds the volume.
     const assignments = received.map((item) =>
-      item.role === "holder" ? { ...item, backup: undefined } : item,
+      item.role === "holder" ? { ...item, backup: undefined, serviceName: undefined } : item,
     );
     const wanted = new Map(assignments.map((assignment) => [jobKey(assignment), assignment]));
     this.#holders = new Map(
@@ -170,6 +172,7 @@ export class VolumeReconciler {
 
   async stop(): Promise<void> {
     this.#isStopped = true;
+    this.#options.host.protect?.([]);
     this.#unsubscribe();
     this.#cancelAnnounceDelay?.();
     this.#unsubscribePauses?.();

@@ -41,6 +41,8 @@ export interface VolumeHost {
    * does not have the copy.
    */
   hold(assignment: HolderAssignment): Promise<string | undefined>;
+  /** Makes the removal of the volumes that a service declares need force. Absent in a simulated node. */
+  protect?(holders: readonly HolderAssignment[]): void;
   /** Rejects with the reason unless the volume is this copy and is not sealed. */
   verify(name: string, copyId: string): Promise<void>;
   /** Returns the disk usage in bytes. */
