@@ -103,6 +103,21 @@ describe.runIf(isLong)("with --long", () => {
     expect(await readFile("queue-copy", "exit")).toBe("clean");
   });
 
+  test("canceling a backup that has stopped the tasks starts them again", async () => {
+    // The task ignores this signal, so the backup waits for the end of the grace period.
+    const slowStop = ["--stop-signal=WINCH", "--stop-grace-period=5s", "--update-monitor=1s"];
+    await swarm.docker(manager, "service", "update", ...slowStop, "queue");
+    await shoal.volume("backup", "--detach", "queue");
+    const advice = await until("the advice", async () => {
+      const { Notice } = await shoal.inspect("queue");
+      return /for at most 30m0s; "shoal volume (cancel queue)"/.exec(Notice)?.[1] ?? null;
+    });
+    await shoal.volume(...advice.split(" "));
+    expect((await shoal.inspect("queue")).Notice).toContain("failed: it was canceled");
+    await until("the new task", () => exec("queue", "true"));
+    expect(await shoal.volume("backup", "queue")).toContain("created snapshot");
+  });
+
   test("the schedule starts backups, and retention removes the older ones", async () => {
     const labels = ["shoal.backup.schedule=* * * * *", "shoal.backup.keep=1"];
     await createService("files", "shoal.backup=offsite", "shoal.backup.mode=live", ...labels);

@@ -190,7 +190,14 @@ test("data that a task left behind before its volume was managed can be chosen",
   await volumes.follow(stray.Notice, /rm --node/);
   await volumes.until("ov", ({ Notice }) => !Notice.includes(`${manager} has another`));
   await removeWithData("ov");
-  await volumes.shoal("volume", "rm", "--force", kept);
+  const switchBack = ["volume", "adopt", "--copy", kept, "ov"];
+  expect(await refusal(...switchBack)).toContain("deploy its service again first");
+  await services.create("ov", managedMount("ov", follow));
+  await services.settled("ov", 1);
+  await volumes.shoal(...switchBack);
+  await services.placedOn("ov", [second]);
+  expect(await readRows(second, "ov")).toEqual(["started empty"]);
+  await removeWithData("ov");
 });
 
 test("docker volume rm needs force while a stopped service declares the volume", async () => {

@@ -25,6 +25,8 @@ export interface RestoreQuery extends RepositoryQuery {
   readonly at: string | InstantMs | null;
   /** The volume that receives the data, if it is not the one that was backed up. */
   readonly as: string | null;
+  /** Nothing starts once it is aborted, because a slow repository may outlast the user's decision. */
+  readonly signal: AbortSignal;
 }
 
 export interface VolumeBackupBackend {
@@ -39,7 +41,7 @@ export interface VolumeBackupBackend {
   /** Queues the restore of a snapshot to scratch space. */
   verify(
     name: string,
-    query: Pick<RestoreQuery, "at" | "limits">,
+    query: Pick<RestoreQuery, "at" | "limits" | "signal">,
   ): Promise<{ readonly jobId: string; readonly snapshot: RelatedSnapshot }>;
 }
 

@@ -3,9 +3,10 @@ import type { FastifyRequest } from "fastify";
 import type { RepositoryQuery, RestoreQuery } from "../../backend/volume-backups.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
+import type { ApiContext } from "../context.ts";
 import { parseTimestamp } from "../convert/time.ts";
 import { writeRelatedSnapshot } from "../convert/volume-backup.ts";
-import { sendJson } from "../reply.ts";
+import { clientSignal, sendJson } from "../reply.ts";
 import { getQuery, pathParameter } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
@@ -15,7 +16,7 @@ import { writeStartedTransfer } from "./managed-volumes.ts";
 const administer = { action: "administer", resource: "volume" } as const;
 const getBackups = (request: FastifyRequest) => getBackend(request).volumeBackups;
 
-export function volumeBackupRoutes(routes: RouteTable): void {
+export function volumeBackupRoutes(routes: RouteTable, { closing }: ApiContext): void {
   routes.post("/shoal/v1/volumes/:name/backup", administer, async (request, reply) =>
     sendJson(reply, { JobID: await getBackups(request).backUp(pathParameter(request, "name")) }),
   );
@@ -26,13 +27,22 @@ export function volumeBackupRoutes(routes: RouteTable): void {
   });
   routes.post("/shoal/v1/volumes/:name/restore", administer, async (request, reply) => {
     const as = getQuery(request).get("as") || null;
-    const query = { ...readRepositoryQuery(request), at: readSnapshotSelector(request), as };
+    const signal = clientSignal(request, reply, closing);
+    const query = {
+      ...readRepositoryQuery(request),
+      at: readSnapshotSelector(request),
+      as,
+      signal,
+    };
     const started = await getBackups(request).restore(pathParameter(request, "name"), query);
     const snapshot = writeRelatedSnapshot(started.snapshot);
     return sendJson(reply, { ...writeStartedTransfer(started), Snapshot: snapshot });
   });
   routes.post("/shoal/v1/volumes/:name/verify", administer, async (request, reply) => {
-    const query = { at: readSnapshotSelector(request) };
+    const query = {
+      at: readSnapshotSelector(request),
+      signal: clientSignal(request, reply, closing),
+    };
     const started = await getBackups(request).verify(pathParameter(request, "name"), query);
     return sendJson(reply, {
       JobID: started.jobId,

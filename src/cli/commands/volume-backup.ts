@@ -12,7 +12,7 @@ import type { FlagSpec, Flags } from "../flag.ts";
 import { escapeLine } from "../output/escape.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { humanSize, timeAgo } from "../output/units.ts";
-import { volumePath, waitForTransfer, watchVolume } from "../volume-transfer.ts";
+import { getVolume, volumePath, waitForTransfer, watchVolume } from "../volume-transfer.ts";
 import { listFormatFlag, quietFlag } from "./common-flags.ts";
 
 /** The number of digits with which restic abbreviates the ID of a snapshot. */
@@ -108,14 +108,13 @@ export const restore: CommandSpec = {
       node: flags.text("node") ?? "",
       secret: flags.text("secret") ?? "",
     };
-    const started = await cli
-      .engine()
-      .unversionedJson<StartedTransferJson & { Snapshot: SnapshotJson }>(
-        "POST",
-        volumePath(source, "restore"),
-        { query },
-      );
+    const replaced = await getVolume(cli, name).catch(() => null);
+    const started = await startJob<StartedTransferJson>(cli, source, "restore", query);
     printLine(cli, `restoring ${describeSnapshot(started.Snapshot)}`);
+    if (replaced?.State === "ready") {
+      const effect = `its tasks restart, and its current data becomes a kept copy on ${replaced.Node}`;
+      warn(cli, escapeLine(`this replaces volume ${name}: ${effect}`));
+    }
     if (flags.isEnabled("detach")) return 0;
     const { Node: node } = await waitForTransfer(cli, name, started);
     printLine(cli, escapeLine(`volume ${name} is restored on ${node}`));
@@ -139,13 +138,8 @@ async function verify(cli: Cli, name: string, flags: Flags): Promise<number> {
     throw failure("invalid", `--verify cannot be combined with --${conflicting}: ${reason}`);
   }
   const query = toSnapshotQuery(flags.text("at"), cli.now());
-  const { JobID: jobId, Snapshot: snapshot } = await cli
-    .engine()
-    .unversionedJson<{ JobID: string; Snapshot: SnapshotJson }>(
-      "POST",
-      volumePath(name, "verify"),
-      { query },
-    );
+  const started = await startJob<{ JobID: string }>(cli, name, "verify", query);
+  const { JobID: jobId, Snapshot: snapshot } = started;
   printLine(cli, `verifying ${describeSnapshot(snapshot)}`);
   if (flags.isEnabled("detach")) return 0;
   const state = await waitForJob(cli, name, jobId, `verifying volume ${name}`);
@@ -160,6 +154,25 @@ async function verify(cli: Cli, name: string, flags: Flags): Promise<number> {
     throw failure("failed-precondition", escapeLine(`${subject} does not restore: ${error}`));
   printLine(cli, `${subject} restores without errors`);
   return 0;
+}
+
+/** The manager first lists the snapshots, and starts nothing if Ctrl-C closes the connection meanwhile. */
+async function startJob<T>(
+  cli: Cli,
+  name: string,
+  operation: "restore" | "verify",
+  query: Record<string, string>,
+): Promise<T & { readonly Snapshot: SnapshotJson }> {
+  const { signal } = cli;
+  try {
+    return await cli
+      .engine()
+      .unversionedJson("POST", volumePath(name, operation), { query, signal });
+  } catch (error) {
+    if (signal.aborted)
+      warn(cli, 'canceled, unless it had just started; "shoal volume ls" shows that');
+    throw error;
+  }
 }
 
 /** Unix seconds have 10 digits, so they are not mistaken for an abbreviated ID. */

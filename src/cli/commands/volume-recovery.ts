@@ -32,7 +32,7 @@ export const adopt: CommandSpec = {
     const isDone = ({ State }: ManagedVolumeJson) =>
       (State !== "adopting" && State !== "activating") || cli.now() > deadline;
     const volume = await watchVolume(cli, name, isDone);
-    if (volume.State !== "ready" && volume.Transfer === null) {
+    if (!["ready", "kept"].includes(volume.State) && volume.Transfer === null) {
       const reason = volume.Notice || `volume ${name} is still ${volume.State} on ${volume.Node}`;
       throw failure("failed-precondition", escapeLine(reason));
     }

@@ -19,6 +19,7 @@ import { type AccessFixture, marker, openAccessFixture } from "./testing/access-
 let fixture: AccessFixture;
 let snapshots: readonly BackupSnapshot[] | Error = [];
 let usedSecrets: string[] = [];
+let whileListing = async () => {};
 
 const view = () => fixture.store.view();
 const volume = (name = "shop_a") => requireVolume(view(), name);
@@ -45,6 +46,7 @@ beforeAll(async () => {
   fixture = await openAccessFixture({
     async listSnapshots(_node, { secret }) {
       usedSecrets.push(secret.name);
+      await whileListing();
       if (snapshots instanceof Error) throw snapshots;
       return snapshots;
     },
@@ -73,6 +75,7 @@ beforeEach(async () => {
     [{ ...own, clusterId: "production" }, 4],
   ).map((snapshot, index) => (index === 0 ? { ...snapshot, time: instant(-1) } : snapshot));
   usedSecrets = [];
+  whileListing = async () => {};
   fixture.audit.length = 0;
 });
 
@@ -119,6 +122,20 @@ test.for<[string, string, number, string]>([
 ])("a %s may not send %s", async ([user, path, status, reason]) => {
   expect(await post(path, user)).toEqual({ status, text: expect.stringContaining(reason) });
   expect(usedSecrets).toEqual([]);
+});
+
+test.for(["restore", "verify"])("a %s does not start after its client has left", async (verb) => {
+  const before = volume();
+  const client = new AbortController();
+  whileListing = async () => {
+    client.abort();
+    // The server notices the closed connection before it has served a new one.
+    await fixture.call("root", "GET", "/_ping");
+  };
+  const path = `/shoal/v1/volumes/shop_a/${verb}`;
+  await expect(fixture.open("deployer", "POST", path, {}, client.signal)).rejects.toThrow("abort");
+  await expect.poll(() => fixture.audit).toMatchObject([{ Result: "failed" }]);
+  expect(volume()).toEqual(before);
 });
 
 test("a deployer cancels its backup and its restore, but no move", async () => {

@@ -19,7 +19,7 @@ import { assessServices } from "../../manager/health/service-health.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import {
-  lostLabelWarnings,
+  labelChangeWarnings,
   missingSecretWarnings,
 } from "../../manager/volumes/protection-warnings.ts";
 import { writerWarnings } from "../../manager/volumes/writer-warnings.ts";
@@ -135,7 +135,7 @@ function collectWarnings(view: View, spec: ServiceSpec): string[] {
     ...serviceLabelWarnings(view, spec),
     ...constraintWarnings(constraints),
     ...writerWarnings(spec, view),
-    ...lostLabelWarnings(spec, view),
+    ...labelChangeWarnings(spec, view),
     ...missingSecretWarnings(spec, view),
   ];
 }

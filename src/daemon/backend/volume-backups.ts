@@ -95,6 +95,7 @@ export function createVolumeBackupBackend(
       const node = chooseRestoreNode(view, target, query.node, clock.now());
       const snapshots = await list(sourceName, secret, node);
       const started = await change(name, (current) => {
+        refuseIfAbandoned(query.signal, name);
         const related = relateToVolume(current, sourceName, snapshots);
         const snapshot = chooseSnapshot(current, sourceName, related, query);
         const lineage = chooseLineage(snapshot, sourceName, name);
@@ -111,6 +112,7 @@ export function createVolumeBackupBackend(
       const defaults = { ...query, as: null, node: null, secret: null, isVerification: true };
       const snapshots = await list(name, findSecret(view, name, defaults), node);
       const { jobId, snapshot } = await change(name, (current) => {
+        refuseIfAbandoned(query.signal, name);
         const related = relateToVolume(current, name, snapshots);
         const snapshot = chooseSnapshot(current, name, related, defaults);
         return { ...requestVerification(current, name, snapshot, clock.now(), random), snapshot };
@@ -122,4 +124,8 @@ export function createVolumeBackupBackend(
 
 function findSecret(view: View, name: string, { secret, limits }: RepositoryQuery): Secret {
   return chooseSecret(view, name, limits?.secretId ?? secret);
+}
+
+function refuseIfAbandoned({ aborted }: AbortSignal, name: string): void {
+  if (aborted) throw failure("unavailable", `restoring volume ${name}: the request was canceled`);
 }

@@ -143,12 +143,13 @@ export function adoptVolume(
 
 /** Makes a kept copy the valid one again. The current data becomes a kept copy in turn. */
 export function adoptKeptCopy(view: View, name: string, keptName: string): VolumeChange {
-  const [volume, kept] = [requireVolume(view, name), requireVolume(view, keptName)];
+  const [volume, kept] = [findVolume(view, name), requireVolume(view, keptName)];
   const refuse = (reason: string) => refusal("adopt", name, reason);
   if (kept.keptFrom?.name !== name) throw refuse(`${keptName} is not a kept copy of it`);
+  if (volume === undefined) throw refuse("it no longer exists; deploy its service again first");
   for (const row of [volume, kept]) requireNoTransfer(row, "adopt", view);
   if (kept.state !== "ready" || view.table("nodes").get(kept.nodeId ?? "")?.state !== "ready") {
-    throw refuse(`${keptName} is on ${kept.nodeName}, and is not ready`);
+    throw refuse(unavailableReason(kept, view) ?? `${keptName} on ${kept.nodeName} is not ready`);
   }
   const [service] = servicesUsing(keptName, view);
   if (service !== undefined) {

@@ -22,7 +22,7 @@ import { serviceLabelWarnings } from "../label-warnings.ts";
 import { findHold } from "../placement/holds.ts";
 import { nodeName } from "../volumes/lookup.ts";
 import { planVolumePlacement } from "../volumes/placement.ts";
-import { lostLabelWarnings } from "../volumes/protection-warnings.ts";
+import { labelChangeWarnings } from "../volumes/protection-warnings.ts";
 import { writerWarnings } from "../volumes/writer-warnings.ts";
 import { type DeploymentStep, listFileChanges, type StepContext } from "./deployment-steps.ts";
 import {
@@ -152,7 +152,7 @@ function* describeService(change: ServiceChange, rehearsal: Rehearsal): Steps<Se
   if (after !== null) {
     const messages = [
       ...writerWarnings(after.spec, rehearsal.before, rehearsal.after),
-      ...lostLabelWarnings(after.spec, rehearsal.before),
+      ...labelChangeWarnings(after.spec, rehearsal.before, rehearsal.after),
     ];
     for (const Message of messages) warnings.push({ Kind: "data", Message });
   }

@@ -6,7 +6,7 @@ import { swarmLabelWarnings } from "../label-warnings.ts";
 import { createCluster, follow, spec } from "../testing/volume-cluster.ts";
 import { testVolumeMount } from "../testing/volume-fixture.ts";
 import { volumeAssignments } from "./assignments.ts";
-import { lostLabelWarnings } from "./protection-warnings.ts";
+import { labelChangeWarnings } from "./protection-warnings.ts";
 
 const backup = { ...follow, "shoal.backup": "offsite", "shoal.backup.keep": "2" };
 const declare = (name: string, labels: Labels) => spec([testVolumeMount("db", labels)], { name });
@@ -56,11 +56,24 @@ test("an update warns about the labels that no service declares any longer", asy
   const standby = { ...follow, "shoal.volume.standby": "1h" };
   const all = { ...backup, ...standby, "shoal.volume.writers": "one" };
   const { view } = await start({ tool: standby, db: all });
-  expect(lostLabelWarnings(declare("db", all), view())).toEqual([]);
-  expect(lostLabelWarnings(declare("tool", {}), view())).toEqual([]);
-  expect(lostLabelWarnings(declare("db", {}), view())).toEqual([
+  expect(labelChangeWarnings(declare("db", all), view())).toEqual([]);
+  expect(labelChangeWarnings(declare("tool", {}), view())).toEqual([]);
+  expect(labelChangeWarnings(declare("db", {}), view())).toEqual([
     "volume db is no longer backed up, because the label shoal.backup is removed",
     "volume db is no longer limited to one writer, because the label shoal.volume.writers is removed",
+  ]);
+});
+
+test("a service warns when it overrides another one, or leaves the volume to many writers", async () => {
+  const writers = (value: string) => ({ ...backup, "shoal.volume.writers": value });
+  const { view } = await start({ db: writers("one"), tool: writers("many") });
+  expect(labelChangeWarnings(declare("db", {}), view())).toEqual([
+    expect.stringContaining("no longer limited to one writer"),
+  ]);
+  expect(
+    labelChangeWarnings(declare("new", { ...backup, "shoal.backup.keep": "1" }), view()),
+  ).toEqual([
+    "the label shoal.backup.keep=1 of volume db replaces the value 2, which another service declares",
   ]);
 });
 

@@ -1,9 +1,13 @@
 /** Warns when the labels of a service's volumes do not protect the data as the user may expect. */
 import { labelText, shoalLabels } from "../../model/labels.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { ServiceSpec } from "../../model/service.ts";
+import type { Labels } from "../../model/stored.ts";
+import { isManagedLabel, mountedVolumes } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
 import { findSecret } from "../backups/jobs.ts";
 import { describeMissingSecret } from "../backups/status.ts";
+import { isDeepEqual } from "../orchestrator/dirty.ts";
 import { findDeclaringServices } from "./declare.ts";
 import { findVolume, serviceVolumes } from "./lookup.ts";
 
@@ -13,22 +17,55 @@ const protections = [
   [shoalLabels.volumeWriters, "is no longer limited to one writer"],
 ] as const;
 
-/** Returns a warning for each protection that ends because `spec` mounts a volume without its label. */
-export function lostLabelWarnings(spec: ServiceSpec, view: View): string[] {
+/**
+ * Returns a warning for each protection that ends because `spec` mounts a volume without its label,
+ * and for each label whose value replaces that of another service.
+ */
+export function labelChangeWarnings(spec: ServiceSpec, view: View, after: View = view): string[] {
   const [previous] = view.table("services").by("name", spec.name.toLowerCase());
-  if (previous === undefined) return [];
-  return serviceVolumes({ ...previous, spec }, view).flatMap(({ name, labels }) => {
+  const names = { serviceId: previous?.id ?? "", serviceName: spec.name };
+  const slot = { id: "", ...names, serviceLabels: spec.labels, slot: 1, nodeId: null };
+  const mounted = previous
+    ? serviceVolumes({ ...previous, spec }, view)
+    : mountedVolumes(spec.task.container, slot);
+  return mounted.flatMap(({ name, labels }) => {
     const volume = findVolume(view, name);
-    if (volume?.labelSource?.serviceId !== previous.id) return [];
-    return protections.flatMap(([{ key }, effect]) => {
-      const value = volume.labels[key];
-      if (value === undefined || labels[key] !== undefined) return [];
-      if (key === shoalLabels.volumeWriters.key && value !== "one") return [];
-      const isKept = findDeclaringServices(name, view).some(
-        (other) => other.serviceId !== previous.id && other.labels[key] !== undefined,
-      );
-      return isKept ? [] : `volume ${name} ${effect}, because the label ${key} is removed`;
-    });
+    if (volume === undefined || isDeepEqual(labels, volume.labels)) return [];
+    const [planned] = after.table("services").by("name", spec.name.toLowerCase());
+    const others = findDeclaringServices(name, after)
+      .filter(({ serviceId }) => serviceId !== planned?.id)
+      .map((other) => other.labels);
+    const isSource = volume.labelSource?.serviceId === names.serviceId;
+    return [...findLost(volume, labels, others, isSource), ...findReplaced(volume, labels, others)];
+  });
+}
+
+function findLost(
+  volume: ManagedVolume,
+  labels: Labels,
+  others: readonly Labels[],
+  isSource: boolean,
+): string[] {
+  return protections.flatMap(([{ key }, effect]) => {
+    const value = volume.labels[key];
+    if (value === undefined || labels[key] !== undefined) return [];
+    const values = others.flatMap((other) => other[key] ?? []);
+    const isLost =
+      key === shoalLabels.volumeWriters.key
+        ? value === "one" && !values.includes("one") && (isSource || values.includes("many"))
+        : isSource && values.length === 0;
+    return isLost ? `volume ${volume.name} ${effect}, because the label ${key} is removed` : [];
+  });
+}
+
+function findReplaced(volume: ManagedVolume, labels: Labels, others: readonly Labels[]): string[] {
+  // The value `one` prevails over `many`, and the list of stacks is internal.
+  const ignored: readonly string[] = [shoalLabels.volumeWriters.key, shoalLabels.volumeStacks.key];
+  return Object.entries(volume.labels).flatMap(([key, value]) => {
+    if (!isManagedLabel(key) || ignored.includes(key) || (labels[key] ?? value) === value)
+      return [];
+    if (!others.some((other) => other[key] === value)) return [];
+    return `the label ${key}=${labels[key]} of volume ${volume.name} replaces the value ${value}, which another service declares`;
   });
 }
 

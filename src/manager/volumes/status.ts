@@ -11,6 +11,7 @@ import {
 import { isStoppedForBackup } from "../../model/volume-backup.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
+import { stoppedMsMax } from "../backups/limits.ts";
 import { backupNotices } from "../backups/status.ts";
 import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
 import { awaitsVolumeMove, canGoBack, nodeName, tasksOnVolume } from "./lookup.ts";
@@ -53,7 +54,9 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
   if (isBelowLevel(node, featureLevels.storage)) {
     return `volume ${name} is on ${holder}, which runs an earlier release; upgrade that node`;
   }
-  if (isStoppedForBackup(volume)) return `the tasks of volume ${name} are stopped for a backup`;
+  if (isStoppedForBackup(volume)) {
+    return `the tasks of volume ${name} are stopped for a backup, for at most ${formatLimit(stoppedMsMax)}; "shoal volume cancel ${name}" ends it`;
+  }
   if (state === "missing") {
     return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run "shoal volume adopt ${name} NODE"; otherwise, ${recoveryAdvice(volume)}`;
   }
@@ -100,6 +103,13 @@ export function listKeptCopies({ name }: ManagedVolume, view: View): readonly Ma
 }
 
 function keptCopyNotice(volume: ManagedVolume, view: View): string | null {
+  // Until the newest copy is listed, the advice would name an older one.
+  const pending = volume.oldCopies.find(
+    ({ isMoved, nodeId }) => !isMoved && view.table("nodes").get(nodeId)?.state === "ready",
+  );
+  if (pending !== undefined) {
+    return `the former data of volume ${volume.name} is being set aside on ${nodeName(view, pending.nodeId)}`;
+  }
   const [newest, ...older] = listKeptCopies(volume, view);
   if (newest === undefined) return null;
   const others = older.length === 0 ? "" : ` (and ${older.length} more)`;

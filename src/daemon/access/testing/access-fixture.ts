@@ -54,7 +54,13 @@ export interface AccessFixture {
   readonly state: FakeState;
   readonly audit: Omit<AuditEntry, "Node">[];
   /** Sends a request as `user`, which is `root`, the name of a role, `TASK@NODE` or `TASK@local`. */
-  open(user: string, method: string, path: string, body?: unknown): Promise<IncomingMessage>;
+  open(
+    user: string,
+    method: string,
+    path: string,
+    body?: unknown,
+    signal?: AbortSignal,
+  ): Promise<IncomingMessage>;
   call(user: string, method: string, path: string, body?: unknown): Promise<Reply>;
   /** Replaces all rows with those that the fixture started with. */
   reset(): void;
@@ -90,9 +96,9 @@ export async function openAccessFixture(
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
   const agent = new Agent({ keepAlive: true });
-  const open: AccessFixture["open"] = async (user, method, path, body) => {
+  const open: AccessFixture["open"] = async (user, method, path, body, signal) => {
     const headers = { "x-user": user, "content-type": "application/json" };
-    const outgoing = request({ host: "127.0.0.1", port, method, path, headers, agent });
+    const outgoing = request({ host: "127.0.0.1", port, method, path, headers, agent, signal });
     outgoing.end(body === undefined ? undefined : JSON.stringify(body));
     return (await once(outgoing, "response"))[0];
   };
