@@ -153,6 +153,10 @@ test("init creates a single-node cluster only once, and a restart resumes it", a
     managerCount: 1,
   });
   await expect(init(node)).rejects.toThrow("This node is already part of a swarm");
+  // The allocation of this address is the last write that follows an init.
+  await eventually(
+    () => node.manager().store.view().table("nodes").get(nodeId)?.ingressAddress != null,
+  );
   const before = node.manager().store.digest();
   await node.stop();
   const again = open(root);
