@@ -29,6 +29,7 @@ export async function watchVolume(
   describe: (volume: ManagedVolumeJson) => string = ({ Notice }) => Notice,
 ): Promise<ManagedVolumeJson> {
   let lastNotice = "";
+  let isCancelable = false;
   let respondedAt = cli.now();
   for (;;) {
     const volume = await getVolume(cli, name).catch((error: unknown) => {
@@ -41,13 +42,16 @@ export async function watchVolume(
     if (volume !== null) {
       respondedAt = cli.now();
       if (isDone(volume)) return volume;
+      const { Transfer, Backup } = volume;
+      isCancelable = Transfer !== null || (Backup?.Job?.Kind ?? "maintenance") !== "maintenance";
       const notice = describe(volume);
       if (notice !== "" && notice !== lastNotice) printLine(cli, escapeLine(notice));
       lastNotice = notice;
     }
     if (await pauseOrAbort(pollIntervalMs, cli.signal)) {
       // The error of an interrupted command is not printed.
-      const advice = `"shoal volume ls" shows its progress, and "shoal volume cancel ${name}" cancels it`;
+      const cancel = isCancelable ? `, and "shoal volume cancel ${name}" cancels it` : "";
+      const advice = `"shoal volume ls" shows its progress${cancel}`;
       warn(cli, escapeLine(`the operation continues; ${advice}`));
       throw failure("unavailable", "stopped waiting");
     }

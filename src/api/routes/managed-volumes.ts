@@ -44,7 +44,11 @@ export function managedVolumeRoutes(routes: RouteTable): void {
     const [node] = getQuery(request).all("node");
     const [copy] = getQuery(request).all("copy");
     const name = pathParameter(request, "name");
-    if (node && !copy) await getVolumes(request).adopt(name, node, getQuery(request).flag("force"));
+    const isForced = getQuery(request).flag("force");
+    if (copy && isForced) {
+      throw failure("invalid", `adopting kept copy ${copy}: force applies only to a node; omit it`);
+    }
+    if (node && !copy) await getVolumes(request).adopt(name, node, isForced);
     else if (copy && !node) await getVolumes(request).adoptCopy(name, copy);
     else throw failure("invalid", "adopting a volume: specify either the parameter node or copy");
     return sendEmpty(reply, 200);

@@ -113,6 +113,7 @@ test.for<[string, string, number, string]>([
   ["deployer", "blog_a/cancel", 404, "not found"],
   ["deployer", "shop_a/adopt?copy=blog_a", 404, "not found"],
   ["deployer", "shop_a/adopt?node=w1&force=1", 403, "role admin"],
+  ["admin", "shop_a/adopt?copy=blog_a&force=1", 400, "force applies only to a node"],
   ["operator", "shop_a/cancel", 403, "role deployer"],
   ["deployer", "shop_a/restore?secret=offsite", 403, "choose the secret"],
   ["deployer", "shop_a/restore?node=m1", 403, "grant managers"],
