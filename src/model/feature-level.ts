@@ -25,11 +25,13 @@ export const featureLevels = {
   delivery: 7,
   /** Volumes with one writer, an owner and a lineage, kept copies, and verified backups. */
   dataSafety: 8,
+  /** Node conditions, garbage collection and limits on the run time of jobs. */
+  housekeeping: 9,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.dataSafety;
+export const currentLevel: FeatureLevel = featureLevels.housekeeping;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {
