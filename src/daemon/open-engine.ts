@@ -34,6 +34,7 @@ import type { NodeNetworkContext } from "../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { defaultAppArmorProfile } from "../model/apparmor.ts";
 import { nsPerSecond } from "../model/defaults.ts";
+import type { DiskUsage } from "../model/disk-usage.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { NodeDescription } from "../model/node.ts";
 import { ManagedFirewall } from "../overlay-net/firewall/host-firewall.ts";
@@ -45,6 +46,8 @@ import { findApiSocket } from "./api-sockets.ts";
 import { createAttachmentClient } from "./attachment-managers.ts";
 import { type Config, version } from "./config/config.ts";
 import { scanDataRoot } from "./data-root-warnings.ts";
+import { createDiskMeter } from "./housekeeping/disk-usage.ts";
+import { createLargestDiskUse } from "./housekeeping/largest-disk-use.ts";
 import { NodePlugins } from "./node-plugins.ts";
 import { openNetworks } from "./open-networks.ts";
 
@@ -77,6 +80,9 @@ export interface NodeEngine {
   readonly files: ContainerFiles;
   readonly commit: ContainerBackend["commit"];
   readonly publish: EventLog["publish"];
+  measureDisk(): Promise<DiskUsage>;
+  /** Returns a phrase such as `volume pgdata (3.1 GB)`. It never rejects, and can take 15 seconds. */
+  largestDiskUse(): Promise<string | null>;
   /** Returns the warnings for `docker info`. */
   warnings(): Promise<readonly string[]>;
 }
@@ -188,7 +194,10 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     engine,
     containerDirectory: records.containerDirectory,
   });
+  const measureDisk = createDiskMeter({ dataRoot, engine });
   return {
+    measureDisk,
+    largestDiskUse: createLargestDiskUse(measureDisk, clock, log),
     supervisor,
     native,
     retryingNative,

@@ -1,0 +1,49 @@
+/** Reads the free space of a disk, and measures directories off the event loop. Neither writes anything. */
+import { existsSync } from "node:fs";
+import { realpath, statfs } from "node:fs/promises";
+import { join } from "node:path";
+import { Worker } from "node:worker_threads";
+import { failure } from "../../lib/errors.ts";
+import type { DiskSpace } from "../../model/disk-level.ts";
+import { mountsBelow } from "../files/mount.ts";
+import type { WalkRequest, WalkResult } from "./walk.ts";
+
+/** The time that the thread gets to start and to reply, in addition to its walk. */
+const replyMsMax = 5_000;
+const heapMibMax = 256;
+
+export async function readDiskSpace(
+  path: string,
+): Promise<DiskSpace & { readonly usedBytes: number }> {
+  const { blocks, bfree, bavail, bsize } = await statfs(path);
+  const usedBytes = (blocks - bfree) * bsize;
+  return { sizeBytes: blocks * bsize, availableBytes: bavail * bsize, usedBytes };
+}
+
+/** Measures paths below `request.root`. It enters no mount point and follows no symbolic link. */
+export async function measurePaths(request: WalkRequest): Promise<WalkResult> {
+  const root = await realpath(request.root);
+  const mountPoints = (await mountsBelow(root)).map(({ point }) => point.slice(root.length + 1));
+  const worker = new Worker(threadScriptPath(), {
+    workerData: { ...request, root, skipped: [...request.skipped, ...mountPoints] },
+    resourceLimits: { maxOldGenerationSizeMb: heapMibMax },
+  });
+  let timer: NodeJS.Timeout | undefined;
+  try {
+    return await new Promise<WalkResult>((resolve, reject) => {
+      const timeout = failure("unavailable", `measuring ${root}: the disk did not respond in time`);
+      timer = setTimeout(() => reject(timeout), request.durationMsMax + replyMsMax);
+      worker.once("message", resolve).once("error", reject);
+    });
+  } finally {
+    clearTimeout(timer);
+    // A thread that waits for the disk ends only when the disk responds.
+    void worker.terminate();
+  }
+}
+
+/** The script is next to this file: `.js` in a checkout and a `.cjs` bundle in a package. */
+function threadScriptPath(): string {
+  const path = join(import.meta.dirname, "disk-usage-thread");
+  return existsSync(`${path}.cjs`) ? `${path}.cjs` : `${path}.js`;
+}
