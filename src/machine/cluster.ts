@@ -31,6 +31,7 @@ export interface ClusterRequest {
   readonly daemonEnvironment: readonly string[];
   readonly size?: MachineSize | null;
   readonly diskMb?: number | null;
+  readonly fakeClock?: boolean;
   /** Settings that apply only to managers or only to workers. */
   readonly roles?: Readonly<Record<"manager" | "worker", RoleSettings>>;
 }
@@ -106,6 +107,7 @@ export async function createCluster(
       host: host ?? null,
       size: settings?.size ?? request.size ?? null,
       diskMb: request.diskMb ?? null,
+      fakeClock: request.fakeClock ?? false,
       subnet: request.subnet,
       swarm: null,
       cluster: request.name,

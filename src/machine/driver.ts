@@ -62,9 +62,15 @@ export interface DriverDependencies {
  * Injects and heals one kind of fault in a running machine. `heal` does nothing if there is no
  * fault.
  */
-export interface FaultInjector {
-  inject(machine: MachineRecord, fault: Fault): Promise<void>;
-  heal(machine: MachineRecord): Promise<void>;
+export interface FaultInjector<F extends Fault = Fault> {
+  /** Throws `failed-precondition` if this machine cannot have the fault. Has no side effects. */
+  check?(machine: MachineRecord): void;
+  inject(machine: MachineRecord, fault: F): Promise<void>;
+  heal(machine: MachineRecord, fault: F): Promise<void>;
+  /** Whether the fault lasts while the machine is stopped, and can be injected then. */
+  readonly persists?: boolean;
+  /** Whether only a restart of the machine ends the fault. */
+  readonly endsWithRestart?: boolean;
 }
 
 /**
@@ -79,7 +85,7 @@ export interface Driver {
    * The machine-level faults that this driver can inject. Network faults are injected at the
    * machine's switch port.
    */
-  readonly faults: Readonly<Partial<Record<FaultKind, FaultInjector>>>;
+  readonly faults: { readonly [K in FaultKind]?: FaultInjector<Fault & { kind: K }> };
   /**
    * Throws `invalid` or `failed-precondition` if this host cannot run the machine. Has no side
    * effects.

@@ -60,6 +60,7 @@ export interface CreateRequest {
   readonly daemonEnvironment: readonly string[];
   readonly size?: MachineSize | null;
   readonly diskMb?: number | null;
+  readonly fakeClock?: boolean;
   /** The access details of an existing host. In that case, `address` is its address or hostname. */
   readonly host?: HostAccess | null;
   readonly stock?: StockGuest | null;
@@ -105,7 +106,11 @@ export class Machines {
     this.store = dependencies.store;
     this.api = dependencies.api;
     this.#drivers = dependencies.drivers;
-    this.faults = new Faults(dependencies.store, (name) => this.driver(name));
+    this.faults = new Faults(
+      dependencies.store,
+      (name) => this.driver(name),
+      (name) => this.restart(name),
+    );
   }
 
   /**
@@ -256,6 +261,7 @@ export class Machines {
         await this.store.rejectForeignDirectory(name);
       } else {
         try {
+          await this.faults.beforePowerOff(name);
           await this.faults.heal([name]);
           await this.driver(record.driver).remove(record);
         } catch (error) {
@@ -369,6 +375,7 @@ export class Machines {
         daemonEnvironment: request.daemonEnvironment,
         size: request.size ?? null,
         diskMb: request.diskMb ?? null,
+        fakeClock: request.fakeClock ?? false,
         host: request.host ?? null,
         stock: request.stock ?? null,
       };

@@ -53,13 +53,15 @@ export interface MachineRecord {
   readonly daemonArguments: readonly string[];
   /** Environment variables for shoald, as `NAME=VALUE`. */
   readonly daemonEnvironment: readonly string[];
-  /** The CPUs and memory of a virtual machine. If null or absent, the driver's defaults apply. */
+  /** The machine's CPUs and memory. If null or absent, the driver's defaults apply. */
   readonly size?: MachineSize | null;
   /**
    * The disk size of a netns machine. If null or absent, its state is stored on the host's
    * filesystem.
    */
   readonly diskMb?: number | null;
+  /** Whether a netns machine has a wall clock that the clock fault can shift. */
+  readonly fakeClock?: boolean;
   /** The SSH access details of an existing host. Null or absent for all other machines. */
   readonly host?: HostAccess | null;
   /** Set for a virtual machine that boots a stock operating system; null or absent for all others. */

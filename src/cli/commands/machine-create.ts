@@ -75,7 +75,7 @@ export const sizeFlags: readonly FlagSpec[] = [
     name: "memory",
     kind: "string",
     shown: "SIZE",
-    help: "Memory size of a qemu machine, such as 1g or 768m (default 512m)",
+    help: "Memory size of the machine, such as 1g or 768m (default 512m for qemu, no limit for netns)",
   },
   {
     name: "cpus",
@@ -87,7 +87,12 @@ export const sizeFlags: readonly FlagSpec[] = [
     name: "disk",
     kind: "string",
     shown: "SIZE",
-    help: "Size of a dedicated disk for a netns machine, such as 2g (required for the full-disk fault)",
+    help: "Size of a dedicated disk for a netns machine, such as 2g (required for disk faults)",
+  },
+  {
+    name: "fake-clock",
+    kind: "bool",
+    help: "Give a netns machine its own wall clock (required for the clock fault)",
   },
 ];
 const packageFlag: FlagSpec = {
@@ -187,7 +192,7 @@ export const machineFlags: Readonly<
   subnet: subnetFlag,
   package: packageFlag,
 };
-/** Parses the --engine-* flags, --memory, --cpus and --disk into fields of the machine record. */
+/** Parses the --engine-* flags and the flags of `sizeFlags` into fields of the machine record. */
 export function engineSettings(
   cli: Cli,
   flags: Flags,
@@ -196,6 +201,7 @@ export function engineSettings(
   readonly daemonEnvironment: readonly string[];
   readonly size: MachineSize | null;
   readonly diskMb: number | null;
+  readonly fakeClock: boolean;
 } {
   for (const variable of flags.list("engine-env")) {
     if (!/^[A-Za-z_]\w*=/.test(variable)) {
@@ -212,6 +218,7 @@ export function engineSettings(
     daemonEnvironment: flags.list("engine-env"),
     size: parseSizeFlags(cli, flags),
     diskMb: parseDiskFlag(cli, flags),
+    fakeClock: parseFakeClockFlag(cli, flags),
   };
 }
 
@@ -222,11 +229,22 @@ function parseDiskFlag(cli: Cli, flags: Flags): number | null {
   throw failure("invalid", `--disk requires the netns driver, not ${driver}`);
 }
 
+function parseFakeClockFlag(cli: Cli, flags: Flags): boolean {
+  const isEnabled = flags.isEnabled("fake-clock");
+  const driver = driverName(cli, flags);
+  if (!isEnabled || driver === "netns") return isEnabled;
+  throw failure("invalid", `--fake-clock requires the netns driver, not ${driver}`);
+}
+
 function parseSizeFlags(cli: Cli, flags: Flags): MachineSize | null {
   const size = parseSize(flags.text("memory"), flags.number("cpus"));
   const driver = driverName(cli, flags);
   if (size === null || driver === "qemu") return size;
-  throw failure("invalid", `--memory and --cpus require the qemu driver, not ${driver}`);
+  if (flags.number("cpus") !== null) {
+    throw failure("invalid", `--cpus requires the qemu driver, not ${driver}`);
+  }
+  if (driver === "netns") return size;
+  throw failure("invalid", `--memory requires the netns or qemu driver, not ${driver}`);
 }
 
 function swarmPlan(flags: Flags): SwarmPlan | null {

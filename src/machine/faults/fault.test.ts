@@ -18,6 +18,12 @@ test.each([
   ["failing-sync", "failing-sync"],
   ["clock +5m", "clock +300s"],
   ["clock -2s", "clock -2s"],
+  ["clock +90d", "clock +90d"],
+  ["clock -48h", "clock -2d"],
+  ["no-inodes", "no-inodes"],
+  ["slow-disk", "slow-disk 3000ms"],
+  ["slow-disk 500ms", "slow-disk 500ms"],
+  ["dead-mount /run//nas/", "dead-mount /run/nas"],
 ])("parses %s, formats it as %s, and parses that to the same fault", (said, shown) => {
   const fault = parseFault(alone, said.split(" "));
   expect(faultText(fault)).toBe(shown);
@@ -37,6 +43,12 @@ test.each([
   ["delay 1s 1s 1s", "TIME [JITTER]"],
   ["bandwidth 8", "RATE"],
   ["bandwidth 1kbit", "RATE"],
+  ["slow-disk 0s", "[TIME]"],
+  ["slow-disk 2m", "[TIME]"],
+  ["dead-mount", "/PATH"],
+  ["dead-mount nas", "/PATH"],
+  ["dead-mount /", "/PATH"],
+  ["clock -99999d", "+TIME|-TIME"],
   ["clock 5m", "+TIME|-TIME"],
   ["clock +5ms", "+TIME|-TIME"],
 ])("rejects %s with %s", (said, words) => {

@@ -1,4 +1,5 @@
 /** Parses and formats machine faults, and generates the switch's nftables rules for them. */
+import { posix } from "node:path";
 import { failure } from "../../lib/errors.ts";
 
 /**
@@ -14,6 +15,10 @@ export interface Link {
 export type Fault = Link &
   (
     | { readonly kind: "partition" | "freeze" | "full-disk" | "failing-sync" }
+    | { readonly kind: "no-inodes" | "read-only-disk" | "no-pids" | "memory-pressure" }
+    /** `delayMs` is the time that the disk needs to write one block. */
+    | { readonly kind: "slow-disk"; readonly delayMs: number }
+    | { readonly kind: "dead-mount"; readonly path: string }
     /**
      * Drops packets from `machine` to `other`. If `other` is null, it drops packets to `machine`.
      */
@@ -36,13 +41,21 @@ const usages: Readonly<Record<FaultKind, string>> = {
   bandwidth: " RATE",
   freeze: "",
   "full-disk": "",
+  "no-inodes": "",
+  "read-only-disk": "",
+  "slow-disk": " [TIME]",
   "failing-sync": "",
+  "no-pids": "",
+  "memory-pressure": "",
+  "dead-mount": " /PATH",
   clock: " +TIME|-TIME",
 };
 /** The kinds that can apply to a link between two machines. */
 const linkKinds: readonly FaultKind[] = ["partition", "one-way", "loss", "bandwidth"];
-/** The maximum packet delay. */
+/** The maximum delay of a packet or a disk write. */
 const delayMsMax = 60_000;
+/** A clock that is further behind would be before 1970. */
+const clockOffsetMsMax = 50 * 365 * 86_400_000;
 
 /** Parses the arguments that follow the machine name. Throws `invalid` with the expected syntax. */
 export function parseFault(link: Link, args: readonly string[]): Fault {
@@ -93,9 +106,15 @@ function parseArguments(link: Link, kind: FaultKind, values: readonly string[]):
       const kilobitsPerSecond = Math.round(Number(number) * scale);
       return kilobitsPerSecond >= 8 ? { ...link, kind, kilobitsPerSecond } : null;
     }
+    case "slow-disk": {
+      const delayMs = parseDurationMs(values[0] ?? "3s") ?? 0;
+      return delayMs > 0 && delayMs <= delayMsMax ? { ...link, kind, delayMs } : null;
+    }
+    case "dead-mount":
+      return /^\/.+$/.test(first) ? { ...link, kind, path: posix.resolve(first) } : null;
     case "clock": {
       const ms = /^[+-]/.test(first) ? parseDurationMs(first.slice(1)) : null;
-      if (ms === null || ms < 1_000) return null;
+      if (ms === null || ms < 1_000 || ms > clockOffsetMsMax) return null;
       return { ...link, kind, seconds: Math.round(ms / 1_000) * (first.startsWith("-") ? -1 : 1) };
     }
     default:
@@ -103,11 +122,12 @@ function parseArguments(link: Link, kind: FaultKind, values: readonly string[]):
   }
 }
 
-/** Parses a duration such as `50ms`, `2s`, `5m` or `1h` into milliseconds. */
+/** Parses a duration such as `50ms`, `2s`, `5m`, `1h` or `90d` into milliseconds. */
 function parseDurationMs(text: string): number | null {
-  const match = /^(\d{1,9})(ms|s|m|h)$/.exec(text);
+  const match = /^(\d{1,9})(ms|s|m|h|d)$/.exec(text);
   if (match === null) return null;
-  return Number(match[1]) * ({ ms: 1, s: 1_000, m: 60_000, h: 3_600_000 }[match[2] ?? ""] ?? 0);
+  const unitMs = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 }[match[2] ?? ""];
+  return Number(match[1]) * (unitMs ?? 0);
 }
 
 /** Formats a fault as the command arguments that would inject it. */
@@ -119,20 +139,31 @@ export function faultText(fault: Fault): string {
       return `delay ${fault.delayMs}ms${fault.jitterMs === 0 ? "" : ` ${fault.jitterMs}ms`}`;
     case "bandwidth":
       return `bandwidth ${fault.kilobitsPerSecond}kbit`;
-    case "clock":
-      return `clock ${fault.seconds < 0 ? "" : "+"}${fault.seconds}s`;
+    case "slow-disk":
+      return `slow-disk ${fault.delayMs}ms`;
+    case "dead-mount":
+      return `dead-mount ${fault.path}`;
+    case "clock": {
+      const days = fault.seconds / 86_400;
+      const offset = Number.isInteger(days) ? `${days}d` : `${fault.seconds}s`;
+      return `clock ${fault.seconds < 0 ? "" : "+"}${offset}`;
+    }
     default:
       return fault.kind;
   }
 }
 
-/** Returns the list with `fault` added. It replaces any fault of the same kind on the same link. */
+/** Returns the list with `fault` added. It replaces any fault of the same kind in the same place. */
 export function addFault(faults: readonly Fault[], fault: Fault): readonly Fault[] {
-  const isSame = (existing: Fault): boolean =>
-    existing.kind === fault.kind &&
-    existing.machine === fault.machine &&
-    existing.other === fault.other;
-  return [...faults.filter((existing) => !isSame(existing)), fault];
+  return [...faults.filter((existing) => !isSameFault(existing, fault)), fault];
+}
+
+/** Returns whether two faults have the same kind, link and path. */
+export function isSameFault(a: Fault, b: Fault): boolean {
+  const pathOf = (fault: Fault): string => (fault.kind === "dead-mount" ? fault.path : "");
+  return (
+    a.kind === b.kind && a.machine === b.machine && a.other === b.other && pathOf(a) === pathOf(b)
+  );
 }
 
 /** The name of the switch port that connects to this host. */

@@ -5,21 +5,29 @@
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import type { Driver } from "../driver.ts";
+import type { Driver, FaultInjector } from "../driver.ts";
 import { isPinned, runInNamespace, switchName } from "../netns/network.ts";
 import type { MachineRecord } from "../record.ts";
 import { isNotFoundError, type MachineStore, saveAtomically } from "../store.ts";
 import { type DelayedPort, delayedPortName, startDelay, stopDelay } from "./delay.ts";
-import { addFault, type Fault, type FaultKind, switchRules } from "./fault.ts";
+import { addFault, type Fault, type FaultKind, isSameFault, switchRules } from "./fault.ts";
 
 /** The kinds that are implemented by switch rules, which persist while a machine is off. */
 const ruleKinds: readonly FaultKind[] = ["partition", "one-way", "loss", "bandwidth"];
+/** The kinds that are healed by removing files, which a read-only disk prevents. */
+const fileKinds: readonly FaultKind[] = ["full-disk", "no-inodes"];
 
 export class Faults {
   readonly #store: MachineStore;
   readonly #driver: (name: string) => Driver;
+  readonly #restart: (name: string) => Promise<void>;
 
-  constructor(store: MachineStore, driver: (name: string) => Driver) {
+  constructor(
+    store: MachineStore,
+    driver: (name: string) => Driver,
+    restart: (name: string) => Promise<void>,
+  ) {
+    this.#restart = restart;
     this.#store = store;
     this.#driver = driver;
   }
@@ -47,14 +55,25 @@ export class Faults {
    * support it.
    */
   async inject(fault: Fault): Promise<void> {
-    const record = await this.#requireRunning(fault.machine);
+    const record = await this.#store.get(fault.machine);
+    const injector = this.#injector(record, fault);
+    if (injector?.persists !== true) await this.#requireRunning(fault.machine);
     const others = fault.other === null ? [] : [await this.#requireRunning(fault.other)];
     if (fault.kind !== "delay" && !ruleKinds.includes(fault.kind)) {
-      const injector = this.#driver(record.driver).faults[fault.kind];
       if (injector === undefined) throw unsupportedFault(record, fault.kind);
+      injector.check?.(record);
+      const active = await this.list();
+      rejectConflict(active, fault);
       // Save the fault first, so that a partially injected fault can be healed.
       await this.#updateFaults((faults) => addFault(faults, fault));
-      await injector.inject(record, fault);
+      try {
+        await injector.inject(record, fault);
+      } catch (error) {
+        const isNew = !active.some((entry) => isSameFault(entry, fault));
+        // If this fails as well, the fault stays in the list.
+        if (isNew) await this.#healAll([fault]).catch(() => {});
+        throw error;
+      }
       return;
     }
     for (const entry of [record, ...others]) {
@@ -72,10 +91,20 @@ export class Faults {
    * healed faults.
    */
   async heal(names: readonly string[] | null): Promise<readonly Fault[]> {
-    return await this.#healMatching(
+    const faults = (await this.list()).filter(
       ({ machine, other }) =>
         names === null || names.includes(machine) || (other !== null && names.includes(other)),
     );
+    const needRestart: Fault[] = [];
+    for (const fault of faults) {
+      const record = await this.#store.find(fault.machine);
+      if (record === null || this.#injector(record, fault)?.endsWithRestart !== true) continue;
+      if ((await this.#driver(record.driver).state(record)) !== "Stopped") needRestart.push(fault);
+    }
+    await this.#healAll(faults.filter((fault) => !needRestart.includes(fault)));
+    // The restart removes the fault from the list.
+    for (const { machine } of needRestart) await this.#restart(machine);
+    return faults;
   }
 
   /**
@@ -83,20 +112,35 @@ export class Faults {
    * stopped, because a frozen process would not exit.
    */
   async beforePowerOff(name: string): Promise<void> {
-    await this.#healMatching(({ machine, kind }) => machine === name && !ruleKinds.includes(kind));
+    const record = await this.#store.get(name);
+    await this.#healAll(
+      (await this.list()).filter(
+        (fault) =>
+          fault.machine === name &&
+          !ruleKinds.includes(fault.kind) &&
+          this.#injector(record, fault)?.persists !== true,
+      ),
+    );
   }
 
-  async #healMatching(matches: (fault: Fault) => boolean): Promise<readonly Fault[]> {
-    const healed = (await this.list()).filter(matches);
-    for (const fault of healed) {
+  async #healAll(faults: readonly Fault[]): Promise<void> {
+    // A frozen process cannot be killed, and a slow disk delays the removal of files.
+    const rank = ({ kind }: Fault): number => ["slow-disk", "freeze"].indexOf(kind);
+    // Later faults come first, because one mount can hide another.
+    for (const fault of faults.toReversed().sort((a, b) => rank(b) - rank(a))) {
       const record = await this.#store.find(fault.machine);
       if (record === null) continue;
       if (fault.kind === "delay") await stopDelay(this.#delayedPort(record));
-      await this.#driver(record.driver).faults[fault.kind]?.heal(record);
+      await this.#injector(record, fault)?.heal(record, fault);
     }
-    if (healed.length > 0)
-      await this.#updateFaults((faults) => faults.filter((entry) => !matches(entry)));
-    return healed;
+    if (faults.length === 0) return;
+    await this.#updateFaults((all) =>
+      all.filter((entry) => !faults.some((fault) => isSameFault(entry, fault))),
+    );
+  }
+
+  #injector(record: MachineRecord, fault: Fault): FaultInjector | undefined {
+    return this.#driver(record.driver).faults[fault.kind];
   }
 
   async #updateFaults(change: (faults: readonly Fault[]) => readonly Fault[]): Promise<void> {
@@ -150,6 +194,20 @@ export class Faults {
   #file(): string {
     return join(this.#store.path, "faults.json");
   }
+}
+
+function rejectConflict(active: readonly Fault[], fault: Fault): void {
+  const conflict = active.find(
+    ({ machine, kind }) =>
+      machine === fault.machine &&
+      ((kind === "read-only-disk" && fileKinds.includes(fault.kind)) ||
+        (fault.kind === "read-only-disk" && fileKinds.includes(kind))),
+  );
+  if (conflict === undefined) return;
+  throw failure(
+    "failed-precondition",
+    `machine ${fault.machine}: the fault ${fault.kind} cannot be combined with ${conflict.kind}; run "shoal machine heal ${fault.machine}" first`,
+  );
 }
 
 function unsupportedFault(record: MachineRecord, kind: string): Error {

@@ -8,3 +8,11 @@ for size in 1024M 64M 4M 1M 64K 4K; do
 done`;
 
 export const freeDiskScript = "rm -f .full.*";
+
+/** Creates empty files until no inode is left, and fails if it stops for another reason. */
+export const fillInodesScript = `n=0
+mkdir -p .no-inodes 2> /dev/null
+while true 2> /dev/null > ".no-inodes/$$.$n"; do n=$((n + 1)); done
+[ "$(stat -f -c %d .)" -lt 100 ] || { echo "the disk has no space for more files" >&2; exit 1; }`;
+
+export const freeInodesScript = "rm -rf .no-inodes";

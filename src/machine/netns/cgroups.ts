@@ -158,6 +158,78 @@ export function freezeCgroup(path: string, frozen: boolean): void {
   for (const { file, on, off } of files) writeFileSync(file, frozen ? on : off);
 }
 
+export interface MemoryFiles {
+  readonly limit: string;
+  readonly usage: string;
+  readonly stat: string;
+  /** The entry of `stat` that counts the inactive page cache of the cgroup and its descendants. */
+  readonly inactiveKey: string;
+}
+
+/** Returns the files of the memory controller for `path`, or null if there is no such controller. */
+export function findMemoryFiles(path: string): MemoryFiles | null {
+  const candidates = hierarchies().map(({ mountPoint, version }) => ({
+    limit: join(mountPoint, path, version === 1 ? "memory.limit_in_bytes" : "memory.max"),
+    usage: join(mountPoint, path, version === 1 ? "memory.usage_in_bytes" : "memory.current"),
+    stat: join(mountPoint, path, "memory.stat"),
+    inactiveKey: version === 1 ? "total_inactive_file" : "inactive_file",
+  }));
+  return candidates.find(({ limit }) => existsSync(limit)) ?? null;
+}
+
+/** Limits the memory of `path`, which then cannot use the host's swap space either. */
+export function limitMemory(path: string, bytes: number): void {
+  if (!writeExisting(path, { "memory.limit_in_bytes": bytes, "memory.max": bytes })) {
+    throw missingController("memory");
+  }
+  writeExisting(path, { "memory.memsw.limit_in_bytes": bytes, "memory.swap.max": 0 });
+}
+
+/** Limits the number of processes and threads in `path`. Null removes the limit. */
+export function limitProcesses(path: string, count: number | null): void {
+  if (!writeExisting(path, { "pids.max": count ?? "max" }) && count !== null) {
+    throw missingController("pids");
+  }
+}
+
+/** Limits the writes of `path` to the block device `MAJOR:MINOR`. Null removes the limit. */
+export function limitWrites(path: string, device: string, bytesPerSecond: number | null): void {
+  let isSet = writeExisting(path, { "io.max": `${device} wbps=${bytesPerSecond ?? "max"}` });
+  // With v1, the limit of a cgroup does not apply to its descendants.
+  for (const { mountPoint } of hierarchies()) {
+    for (const directory of listTree(join(mountPoint, path))) {
+      const file = join(directory, "blkio.throttle.write_bps_device");
+      if (writeIfPresent(file, `${device} ${bytesPerSecond ?? 0}`)) isSet = true;
+    }
+  }
+  if (!isSet && bytesPerSecond !== null) throw missingController("io or blkio");
+}
+
+/** Writes the files of `path` that exist in any hierarchy, and returns whether there was one. */
+function writeExisting(path: string, values: Readonly<Record<string, string | number>>): boolean {
+  return hierarchies()
+    .flatMap(({ mountPoint }) =>
+      Object.entries(values).map(([name, value]) =>
+        writeIfPresent(join(mountPoint, path, name), String(value)),
+      ),
+    )
+    .includes(true);
+}
+
+function writeIfPresent(file: string, value: string): boolean {
+  try {
+    writeFileSync(file, value, { flag: "r+" });
+    return true;
+  } catch (error) {
+    if (["ENOENT", "ENODEV"].includes((error as NodeJS.ErrnoException).code ?? "")) return false;
+    throw error;
+  }
+}
+
+function missingController(name: string): Error {
+  return failure("failed-precondition", `this host has no ${name} cgroup controller mounted`);
+}
+
 export function isFrozen(path: string): boolean {
   return freezerFiles(path).some(({ file, on }) => readFileOrDefault(file, "").trim() === on);
 }

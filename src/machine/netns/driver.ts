@@ -9,8 +9,7 @@ import { dirname, join } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { parseAddress } from "../address-pool.ts";
 import type { Driver, DriverFeatures, SpawnOptions } from "../driver.ts";
-import { endFailingSyncs, failSyncs } from "../faults/failing-sync.ts";
-import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
+import { fakeClockEnvironment, findFakeTimeLibrary, setClockOffset } from "../faults/clock.ts";
 import {
   apiReadyMs,
   bootTimeoutMs,
@@ -22,7 +21,7 @@ import {
   stopGraceMs,
 } from "../limits.ts";
 import { logTail } from "../log-tail.ts";
-import { exitCode, pause, run, runOrThrow } from "../process.ts";
+import { pause, run, runOrThrow } from "../process.ts";
 import type { MachineRecord, MachineState } from "../record.ts";
 import { shellQuote } from "../shell-quote.ts";
 import { isNotFoundError, type MachineStore } from "../store.ts";
@@ -37,14 +36,15 @@ import {
 import {
   cgroupCpuSeconds,
   createCgroup,
-  freezeCgroup,
   isFrozen,
   killAll,
+  limitMemory,
   membershipFiles,
   processesIn,
   removeCgroup,
   updateCpuWeights,
 } from "./cgroups.ts";
+import { netnsFaults } from "./faults.ts";
 import {
   connectHost,
   connectMachine,
@@ -92,34 +92,12 @@ export class NetnsDriver implements Driver {
     slow: false,
     concurrentStarts: concurrentStartsMax,
   };
-  readonly faults: Driver["faults"] = {
-    freeze: {
-      inject: async (machine) => freezeCgroup(this.#cgroup(machine), true),
-      heal: async (machine) => {
-        if (isFrozen(this.#cgroup(machine))) freezeCgroup(this.#cgroup(machine), false);
-      },
-    },
-    "full-disk": {
-      inject: async (machine) => {
-        if (!machine.diskMb) {
-          throw failure(
-            "failed-precondition",
-            `machine ${machine.name} has no disk of its own to fill: create it with --disk SIZE`,
-          );
-        }
-        await this.#runInDataDirectory(machine, "filling its disk", fillDiskScript);
-      },
-      heal: async (machine) => {
-        if (this.#findRunningInit(machine) === null) return;
-        await this.#runInDataDirectory(machine, "freeing its disk", freeDiskScript);
-      },
-    },
-    "failing-sync": {
-      inject: async (machine) =>
-        await failSyncs(this.#file(machine, "failing-sync.pid"), await this.daemonPid(machine)),
-      heal: async (machine) => await endFailingSyncs(this.#file(machine, "failing-sync.pid")),
-    },
-  };
+  readonly faults: Driver["faults"] = netnsFaults({
+    cgroup: (machine) => this.#cgroup(machine),
+    file: (machine, name) => this.#file(machine, name),
+    initPid: (machine) => this.#findRunningInit(machine)?.pid ?? null,
+    daemonPid: (machine) => this.daemonPid(machine),
+  });
   readonly #store: MachineStore;
   readonly #programs: NetnsPrograms;
 
@@ -157,6 +135,7 @@ export class NetnsDriver implements Driver {
         );
       }
     }
+    if (machine.fakeClock) findFakeTimeLibrary();
     for (const [program] of [this.#programs.init, this.#programs.daemon]) {
       if (program?.startsWith("/") !== true) continue;
       try {
@@ -175,6 +154,8 @@ export class NetnsDriver implements Driver {
     await mkdir(this.#file(machine, "data"), { recursive: true, mode: 0o711 });
     await mkdir(this.#file(machine, "run"), { recursive: true, mode: 0o711 });
     await this.#createDisk(machine);
+    const clock = this.#file(machine, "clock");
+    if (machine.fakeClock && !existsSync(clock)) await setClockOffset(clock, 0, false);
     await this.#store.withNetworkLock(async () => {
       const { hash } = this.#store;
       await createSwitch(switchName(hash), machine.gateway, machine.prefixLength);
@@ -202,6 +183,7 @@ export class NetnsDriver implements Driver {
     );
     createCgroup(`${this.#cgroup(machine)}/init`);
     createCgroup(`${this.#cgroup(machine)}/containers`);
+    if (machine.size) limitMemory(this.#cgroup(machine), machine.size.memoryMb * 1024 * 1024);
     updateCpuWeights(machinesCgroup);
     await this.#boot(machine);
   }
@@ -388,17 +370,6 @@ export class NetnsDriver implements Driver {
     await rename(`${disk}.new`, disk);
   }
 
-  async #runInDataDirectory(
-    machine: MachineRecord,
-    operation: string,
-    script: string,
-  ): Promise<void> {
-    const directory = this.#file(machine, "data");
-    const options = { stdio: "ignore", tty: false, directory } as const;
-    const code = await exitCode(this.spawn(machine, ["sh", "-c", script], options));
-    if (code !== 0) throw failure("internal", `machine ${machine.name}: ${operation} failed`);
-  }
-
   async #boot(machine: MachineRecord): Promise<void> {
     const identity = this.#file(machine, "init.identity");
     const logFile = this.#file(machine, "machine.log");
@@ -513,6 +484,7 @@ export class NetnsDriver implements Driver {
       `HOSTNAME=${machine.name}`,
       ...inheritedVariables.map(([name, value]) => `${name}=${value ?? ""}`),
       `SHOAL_MACHINE=${machine.name}`,
+      ...(machine.fakeClock ? fakeClockEnvironment(this.#file(machine, "clock")) : []),
       ...machine.daemonEnvironment,
     ];
   }

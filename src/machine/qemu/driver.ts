@@ -101,10 +101,7 @@ export class QemuDriver implements Driver {
         ),
     },
     clock: {
-      inject: async (machine, fault) => {
-        const seconds = fault.kind === "clock" ? fault.seconds : 0;
-        await this.#setClock(machine, seconds);
-      },
+      inject: async (machine, fault) => await this.#setClock(machine, fault.seconds),
       heal: async (machine) => await this.#setClock(machine, 0),
     },
   };
