@@ -175,10 +175,7 @@ export class LoneNode {
   async stop(signal = "TERM"): Promise<void> {
     const child = this.#daemon;
     if (child === null || this.exitCode !== null) return;
-    const { pid } = JSON.parse(await this.inside("cat", join(this.dataRoot, "lock"))) as {
-      pid: number;
-    };
-    await this.inside("kill", `-${signal}`, String(pid));
+    this.#signalDaemon(signal);
     await until(`shoald of ${this.name} to end`, async () =>
       this.exitCode === null ? null : true,
     );
@@ -187,12 +184,16 @@ export class LoneNode {
 
   /** Freezes the daemon, or lets it continue. */
   async signal(signal: "STOP" | "CONT"): Promise<void> {
-    const { pid } = JSON.parse(readFileSync(join(this.dataRoot, "lock"), "utf8")) as {
-      pid: number;
-    };
-    await this.inside("kill", `-${signal}`, String(pid));
+    this.#signalDaemon(signal);
     // nsenter stops with its child, and must continue in order to reap it.
     if (signal === "CONT") this.#daemon?.kill("SIGCONT");
+  }
+
+  /** The daemon is the only child of nsenter. */
+  #signalDaemon(signal: string): void {
+    const pid = this.#daemon?.pid;
+    const child = Number.parseInt(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"), 10);
+    process.kill(child, `SIG${signal}`);
   }
 
   /** Sends an Engine API request with a JSON or binary body. */

@@ -17,6 +17,7 @@ import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limi
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
+import { keepSpareFiles } from "../io/files/spare-files.ts";
 import { type HostInfo, hostInfo } from "../io/host/info.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
@@ -84,7 +85,8 @@ export async function startDaemon(
   const startedAtMs = clock.now();
   for (const root of [dataRoot, execRoot]) await mkdir(root, { recursive: true, mode: 0o711 });
   const unlock = await lockDirectory(dataRoot);
-  const [engineId, host] = await Promise.all([
+  const [stopRefills, engineId, host] = await Promise.all([
+    keepSpareFiles(dataRoot, clock),
     loadEngineId(dataRoot),
     hostInfo(dataRoot, config.coreBinary),
   ]);
@@ -140,6 +142,7 @@ export async function startDaemon(
       await registries.close();
       nodeEngine.native.close();
       nodeEngine.supervisor.close();
+      stopRefills();
       await unlock();
       await removePidFile();
     },

@@ -91,7 +91,10 @@ export function createWorkerOpener(dependencies: {
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
     refreshDescription: () => agent?.describe(),
     async openAgent(options) {
-      const db = await openWorkerDb(options.databaseDirectory);
+      const db = await openWorkerDb(options.databaseDirectory, {
+        scratchDirectory: dependencies.roots.execRoot,
+        log,
+      });
       let resolveConnected: () => void = () => {};
       const connected = new Promise<void>((resolve) => {
         resolveConnected = resolve;

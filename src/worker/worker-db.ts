@@ -29,7 +29,10 @@ export interface AssignmentChange {
   readonly putEndpoints: readonly ServiceEndpoint[];
   readonly removeEndpoints: readonly string[];
 }
-/** Each call is atomic, and calls take effect in the order in which they were made. */
+/**
+ * Each call is atomic, and calls take effect in the order in which they were made. While the disk
+ * cannot be written, calls succeed and their changes are saved later.
+ */
 export interface WorkerDb {
   load(): Promise<WorkerState>;
   saveAssignment(change: AssignmentChange): Promise<void>;

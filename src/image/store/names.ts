@@ -4,6 +4,7 @@
  */
 
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
+import { isDiskFull } from "../../io/files/disk-full.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Image } from "../../model/image.ts";
 import type { Digest } from "../format/content-store.ts";
@@ -73,7 +74,27 @@ export class ImageNames {
     this.#digests.set(name, id);
   }
 
-  /** Removes a name. Returns true if it existed. */
+  /**
+   * Removes a name durably, or throws and keeps it. If its image is about to be deleted, a full disk
+   * is no obstacle, because `open` drops the names of deleted images.
+   */
+  async remove(name: string, isImageDeleted: boolean): Promise<void> {
+    const tag = this.#tags.get(name);
+    const digest = this.#digests.get(name);
+    const isLocal = this.#localDigests.has(name);
+    this.delete(name);
+    try {
+      await this.save();
+    } catch (error) {
+      if (isImageDeleted && isDiskFull(error)) return;
+      if (tag !== undefined) this.#tags.set(name, tag);
+      if (digest !== undefined) this.#digests.set(name, digest);
+      if (isLocal) this.#localDigests.add(name);
+      throw error;
+    }
+  }
+
+  /** Removes a name from memory. Returns true if it existed. */
   delete(name: string): boolean {
     this.#localDigests.delete(name);
     return this.#tags.delete(name) || this.#digests.delete(name);

@@ -482,10 +482,11 @@ class DiskImageStore implements ImageStore {
           ? familiarReference(withDefaultTag(effectiveReference))
           : null;
       const removed: RemovedImage[] = [];
-      for (const step of planRemoval(catalog.relations, { id, name, reference, ...options })) {
+      const steps = planRemoval(catalog.relations, { id, name, reference, ...options });
+      for (const step of steps) {
         if ("untag" in step) {
-          catalog.names.delete(step.untag);
-          await catalog.names.save();
+          const isDeleted = steps.some((other) => "remove" in other && other.remove === step.id);
+          await catalog.names.remove(step.untag, isDeleted);
           removed.push({ untagged: step.untag });
           this.#listener({ action: "untag", imageId: step.id, name: step.untag });
         } else {

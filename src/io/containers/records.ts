@@ -17,6 +17,7 @@ import {
   writeChecked,
   writeCheckedUnsynced,
 } from "../files/checked-json.ts";
+import { isDiskFull } from "../files/disk-full.ts";
 import { listDirectory, listManagedEntries } from "../files/own-files.ts";
 import { refuseIfMounted, removeRecursively, removeTree } from "../files/remove-tree.ts";
 import { createBaseLayer } from "./base-layer.ts";
@@ -128,6 +129,8 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
         await rename(directory, removingPath);
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code === "ENOENT") return;
+        // The new name may need another block for the parent directory.
+        if (isDiskFull(error)) return await removeInPlace(directory);
         throw failure("internal", `removing ${directory}: ${String(error)}`, error);
       }
       await removeRecursively(removingPath);
@@ -142,6 +145,14 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       runSerially(containerId, () => records.writeInMemory(containerId, files)),
     remove: (containerId) => runSerially(containerId, () => records.remove(containerId)),
   };
+}
+
+/** Removes a container's directory. Its record goes last, so that an interrupted removal can be repeated. */
+async function removeInPlace(directory: string): Promise<void> {
+  for (const name of await listDirectory(directory)) {
+    if (name !== "config.json") await removeRecursively(join(directory, name));
+  }
+  await removeRecursively(directory);
 }
 
 async function removeLeftover(path: string): Promise<void> {

@@ -12,6 +12,7 @@ import { isVolumeName, type Volume } from "../../model/volume.ts";
 import { readJson } from "../files/atomic-files.ts";
 import { directorySize } from "../files/bytes-below.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
+import { isDiskFull } from "../files/disk-full.ts";
 import { unmountAllBelow } from "../files/mount.ts";
 import { listDirectory, pathExists } from "../files/own-files.ts";
 import { refuseIfMounted, removeIfEmpty, removeTree } from "../files/remove-tree.ts";
@@ -121,8 +122,14 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       // Remove only the symlink. Its target belongs to the operator who created it.
       if (stats === null || stats.isSymbolicLink()) return await rm(directory, { force: true });
       const [record, removal] = [join(directory, recordName), join(directory, removalName)];
-      if (!(await pathExists(record))) await writeChecked(record, volume);
-      await rename(record, removal);
+      try {
+        if (!(await pathExists(record))) await writeChecked(record, volume);
+        await rename(record, removal);
+      } catch (error) {
+        if (!isDiskFull(error)) throw error;
+        // Without space for the marker, an interrupted removal leaves the volume listed.
+        return await removeContent(directory);
+      }
       try {
         await removeContent(directory);
       } catch (error) {
@@ -193,6 +200,6 @@ async function removeContent(directory: string): Promise<void> {
   for (const name of await listDirectory(directory)) {
     if (metadataFile.test(name)) await rm(join(directory, name), { recursive: true });
   }
-  await rm(join(directory, removalName));
+  await rm(join(directory, removalName), { force: true });
   await removeIfEmpty(directory);
 }

@@ -7,12 +7,15 @@ import { rename, rm, writeFile } from "node:fs/promises";
 import { failure } from "../../lib/errors.ts";
 import { readJson, writeFileAtomic } from "./atomic-files.ts";
 import { isDiskFull } from "./disk-full.ts";
+import { replaceUsingSpareFile } from "./spare-files.ts";
 
-/** Writes `value` to `path`, durably and atomically. */
+/** Writes `value` to `path`, durably and atomically. Replacing a record needs no free space. */
 export async function writeChecked(path: string, value: unknown): Promise<void> {
+  const text = serializeRecord(value);
   try {
-    await writeFileAtomic(path, serializeRecord(value));
+    await writeFileAtomic(path, text);
   } catch (error) {
+    if (isDiskFull(error) && (await replaceUsingSpareFile(path, text).catch(() => false))) return;
     throw toWriteError(error, path);
   }
 }

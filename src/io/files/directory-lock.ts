@@ -1,18 +1,67 @@
 /**
  * Locks a directory for one process at a time. A lock is recovered if its owner dies without
- * releasing it.
+ * releasing it. The lock has two parts: flock(2) on the directory, which needs no disk space, and
+ * a file that names the owner, which is the only part that earlier releases know.
  */
-import { link, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { link, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
+import { execute } from "../programs/execute.ts";
+import { isDiskUnwritable } from "./disk-full.ts";
 
 const lockFileName = "lock";
+const flockTimeoutMs = 10_000;
+/** The kernel releases the lock of a killed process only when its last thread has exited. */
+const flockAttemptsMax = 10;
+const flockRetryMs = 50;
 
 /**
  * Locks `directory` and returns a function that releases the lock. Throws ShoalError("conflict")
  * with the owner's PID if a running process holds it. A stale lock is taken over.
  */
 export async function lockDirectory(directory: string): Promise<() => Promise<void>> {
+  await refuseIfLockFileIsHeld(directory);
+  const unlock = await takeKernelLock(directory);
+  try {
+    const removeFile = await writeLockFile(directory).catch((error: unknown) => {
+      if (unlock === null || !isDiskUnwritable(error)) throw error;
+      return null;
+    });
+    return async () => {
+      // A lock file that cannot be removed becomes stale when this process exits.
+      await removeFile?.().catch(() => {});
+      await unlock?.();
+    };
+  } catch (error) {
+    await unlock?.();
+    throw error;
+  }
+}
+
+/**
+ * Locks the directory with flock(1), because Node.js has no flock(2). The lock belongs to the open
+ * directory, so it outlasts that program. Returns null if the host or the file system lacks flock.
+ */
+async function takeKernelLock(directory: string): Promise<(() => Promise<void>) | null> {
+  const handle = await open(directory, "r");
+  const options = { timeoutMs: flockTimeoutMs, inheritedFd: handle.fd };
+  for (let attempt = 1; ; attempt += 1) {
+    const { exitCode, stderr } = await execute("flock", ["-n", "3"], options);
+    if (exitCode === 0) return () => handle.close();
+    const isHeld = exitCode === 1 && stderr === "";
+    if (isHeld && attempt < flockAttemptsMax) {
+      await setTimeout(flockRetryMs);
+      continue;
+    }
+    await handle.close();
+    if (!isHeld) return null;
+    await refuseIfLockFileIsHeld(directory);
+    throw inUseError(directory, "another process");
+  }
+}
+
+async function writeLockFile(directory: string): Promise<() => Promise<void>> {
   const path = join(directory, lockFileName);
   const ownerRecord = JSON.stringify({
     pid: process.pid,
@@ -59,6 +108,12 @@ async function removeStale(directory: string, path: string): Promise<void> {
  * write anything.
  */
 export async function refuseIfLocked(directory: string): Promise<void> {
+  await refuseIfLockFileIsHeld(directory);
+  const unlock = await takeKernelLock(directory).catch(nullIfMissing);
+  await unlock?.();
+}
+
+async function refuseIfLockFileIsHeld(directory: string): Promise<void> {
   const owner = await readFile(join(directory, lockFileName), "utf8").catch(nullIfMissing);
   if (owner !== null) await refuseIfOwnerRuns(directory, owner);
 }
@@ -66,9 +121,13 @@ export async function refuseIfLocked(directory: string): Promise<void> {
 async function refuseIfOwnerRuns(directory: string, owner: string): Promise<void> {
   const { pid, started } = parseOwner(owner);
   if (pid === null || (await processStartTime(pid)) !== started) return;
-  throw failure(
+  throw inUseError(directory, `process ${pid}`);
+}
+
+function inUseError(directory: string, owner: string): Error {
+  return failure(
     "conflict",
-    `opening ${directory}: process ${pid} is using it; stop that process first, or give a second daemon its own --data-root`,
+    `opening ${directory}: ${owner} is using it; stop that process first, or give a second daemon its own --data-root`,
   );
 }
 

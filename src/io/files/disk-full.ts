@@ -1,6 +1,10 @@
 /** Detects and reports disk-full errors. */
+import { statfs } from "node:fs/promises";
 import { isNativeError } from "../../engine/native-core.ts";
 import { failure } from "../../lib/errors.ts";
+
+/** A database or a log needs a few new files at the same time. */
+const freeInodesMin = 8;
 
 /** Returns true if the error, or any error in its chain of causes, indicates a full disk. */
 export function isDiskFull(error: unknown): boolean {
@@ -12,6 +16,21 @@ export function isDiskFull(error: unknown): boolean {
     isNativeError(error, "full") ||
     isDiskFull(error.cause)
   );
+}
+
+/** Returns true if the error is that of a file system that is full or read-only. */
+export function isDiskUnwritable(error: unknown): boolean {
+  return isDiskFull(error) || (error as NodeJS.ErrnoException | null)?.code === "EROFS";
+}
+
+/**
+ * Returns the space that an unprivileged process can use for new files below `path`, which is 0 if
+ * the file system has run out of inodes.
+ */
+export async function usableBytes(path: string): Promise<number> {
+  const { bavail, bsize, files, ffree } = await statfs(path);
+  // File systems without a fixed number of inodes report a total of 0.
+  return files > 0 && ffree < freeInodesMin ? 0 : bavail * bsize;
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Runs another program to completion, with a deadline and a limit on its output. */
-import { spawn } from "node:child_process";
+import { type StdioOptions, spawn } from "node:child_process";
 import { constants } from "node:os";
 
 const defaultOutputBytesMax: number = 1024 * 1024;
@@ -11,6 +11,8 @@ export interface ProgramOptions {
   readonly env?: NodeJS.ProcessEnv;
   readonly directory?: string;
   readonly signal?: AbortSignal;
+  /** An open file that the program receives as its file descriptor 3. */
+  readonly inheritedFd?: number;
   /** The limit for standard output and standard error together. */
   readonly outputBytesMax?: number;
   /**
@@ -56,7 +58,9 @@ export function execute(
 
   return new Promise<ProgramResult>((resolve) => {
     const { env, directory: cwd } = options;
-    const child = spawn(program, args, { env, cwd, detached: usesTerminal !== true });
+    const inherited = options.inheritedFd === undefined ? [] : [options.inheritedFd];
+    const stdio: StdioOptions = ["pipe", "pipe", "pipe", ...inherited];
+    const child = spawn(program, args, { env, cwd, stdio, detached: usesTerminal !== true });
     const finish = (result: ProgramResult): void => {
       clearTimeout(timer);
       signal?.removeEventListener("abort", onAbort);

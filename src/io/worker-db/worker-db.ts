@@ -1,14 +1,16 @@
 /**
  * The worker's LevelDB database in DATA_ROOT/worker. Writes are atomic batches, with a checksum for
- * each record and one for the whole database.
+ * each record and one for the whole database. While the disk is full or read-only, changes are kept
+ * in memory, and they are written together once it accepts them.
  */
 import { createHash } from "node:crypto";
 import { constants } from "node:fs";
-import { access, mkdir, open, readFile, statfs } from "node:fs/promises";
+import { access, cp, mkdir, open, readFile, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Level } from "level";
-import { present } from "../../lib/assert.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { type Log, silentLog } from "../../lib/log.ts";
 import { completeTask } from "../../model/complete.ts";
 import { defaultDataPathPort } from "../../model/defaults.ts";
 import type { Network } from "../../model/network.ts";
@@ -17,6 +19,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { completePeer } from "../../wire/complete-assignments.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import type { WorkerDb, WorkerState } from "../../worker/worker-db.ts";
+import { isDiskUnwritable, usableBytes } from "../files/disk-full.ts";
 
 /**
  * The free space that a write requires, which is enough for LevelDB's next table. LevelDB must
@@ -29,6 +32,8 @@ const workerDbReserveBytes: number = 8 * 1024 * 1024;
  * written in that time.
  */
 const spaceCheckValidMs = 100;
+/** The interval between attempts to write changes that are only in memory. */
+const retryIntervalMs = 2_000;
 /** The size of the checksum over all records. */
 const checksumBytes = 16;
 /**
@@ -39,12 +44,21 @@ const headKey = "head";
 const kinds = ["task", "status", "network", "peer", "endpoint", "setting"] as const;
 type Kind = (typeof kinds)[number];
 
+export interface WorkerDbOptions {
+  /** A directory on another file system, in which a copy of an unwritable database is read. */
+  readonly scratchDirectory?: string;
+  readonly log?: Log;
+}
+
 /**
  * Opens the database in `directory`. If it is corrupt, throws ShoalError("internal") with the path
  * and a remedy instead of loading partial data.
  */
-export async function openWorkerDb(directory: string): Promise<WorkerDb> {
-  const db = new LevelWorkerDb(directory);
+export async function openWorkerDb(
+  directory: string,
+  options: WorkerDbOptions = {},
+): Promise<WorkerDb> {
+  const db = new LevelWorkerDb(directory, options);
   await db.open();
   return db;
 }
@@ -64,7 +78,14 @@ interface Batch {
 
 class LevelWorkerDb implements WorkerDb {
   readonly #directory: string;
+  readonly #scratchDirectory: string;
+  readonly #log: Log;
+  /** Null while the database cannot be written. */
   #database: Level<string, string> | null = null;
+  /** The keys whose current values are only in memory. */
+  readonly #unsavedKeys = new Set<string>();
+  #isDeferring = false;
+  #retryTimer: NodeJS.Timeout | undefined;
   /**
    * The text of every record, so that the checksum can be updated without reading from the
    * database.
@@ -78,28 +99,52 @@ class LevelWorkerDb implements WorkerDb {
   /** The time, from performance.now(), until which the last free space check is valid. */
   #spaceCheckedUntil = 0;
 
-  constructor(directory: string) {
+  constructor(directory: string, options: WorkerDbOptions) {
     this.#directory = directory;
+    this.#scratchDirectory = options.scratchDirectory ?? tmpdir();
+    this.#log = options.log ?? silentLog;
   }
 
   async open(): Promise<void> {
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     const sequenceRecord = await this.#readSequenceFile();
-    const exists = await access(join(this.#directory, "db", "CURRENT")).then(
+    const path = join(this.#directory, "db");
+    const exists = await access(join(path, "CURRENT")).then(
       () => true,
       () => false,
     );
-    await this.#requireFreeSpace("opening");
     if (sequenceRecord !== null && sequenceRecord.sequence > 0 && !exists)
       throw this.#corruptionError("its files are missing");
-    // Construct the database only after these checks, because it opens and creates its files
-    // immediately.
-    this.#database = new Level(join(this.#directory, "db"), { valueEncoding: "utf8" });
     try {
-      await this.#level.open();
-      await this.#readAll();
+      await this.#requireFreeSpace();
+      this.#database = await this.#openAndRead(path);
     } catch (error) {
-      if (this.#level.status === "open") await this.#level.close();
+      if (!(error instanceof ShoalError && error.code === "unavailable")) throw error;
+      if (exists) await this.#readCopy(path);
+      this.#deferWrites(error);
+    }
+    if (sequenceRecord !== null && sequenceRecord.sequence > this.#sequence) {
+      const missing = sequenceRecord.sequence - this.#sequence;
+      // A power loss can drop the newest unsynced writes. Within one boot or after a clean
+      // shutdown, no write may be missing.
+      if (sequenceRecord.clean || sequenceRecord.boot === (await bootId())) {
+        clearTimeout(this.#retryTimer);
+        await this.#database?.close();
+        throw this.#corruptionError(`its last ${missing} writes are missing`);
+      }
+    }
+    if (this.#database !== null) await this.#writeSequenceFile(false);
+  }
+
+  /** Throws ShoalError("unavailable") if LevelDB cannot write the files that it creates on opening. */
+  async #openAndRead(path: string): Promise<Level<string, string>> {
+    const level = new Level(path, { valueEncoding: "utf8" });
+    try {
+      await level.open();
+      await this.#readAll(level);
+      return level;
+    } catch (error) {
+      if (level.status === "open") await level.close();
       const cause = error instanceof Error ? error.cause : undefined;
       if ((cause as { code?: unknown } | undefined)?.code === "LEVEL_LOCKED") {
         throw failure(
@@ -109,21 +154,24 @@ class LevelWorkerDb implements WorkerDb {
         );
       }
       if (error instanceof ShoalError) throw error;
-      throw this.#corruptionError(
-        cause === undefined ? errorMessage(error) : errorMessage(cause),
-        error,
-      );
+      const reason = errorMessage(cause ?? error);
+      if (/No space left|Read-only file system|quota exceeded|Input\/output error/i.test(reason))
+        throw failure("unavailable", `opening ${path}: ${reason}`, error);
+      throw this.#corruptionError(reason, error);
     }
-    if (sequenceRecord !== null && sequenceRecord.sequence > this.#sequence) {
-      const missing = sequenceRecord.sequence - this.#sequence;
-      // A power loss can drop the newest unsynced writes. Within one boot or after a clean
-      // shutdown, no write may be missing.
-      if (sequenceRecord.clean || sequenceRecord.boot === (await bootId())) {
-        await this.#level.close();
-        throw this.#corruptionError(`its last ${missing} writes are missing`);
-      }
+  }
+
+  /** Reads the records from a copy, because LevelDB cannot open a database without writing to it. */
+  async #readCopy(path: string): Promise<void> {
+    const scratch = join(this.#scratchDirectory, "shoal-worker-db");
+    await rm(scratch, { recursive: true, force: true });
+    await mkdir(scratch, { mode: 0o700 });
+    try {
+      await cp(path, join(scratch, "db"), { recursive: true });
+      await (await this.#openAndRead(join(scratch, "db"))).close();
+    } finally {
+      await rm(scratch, { recursive: true, force: true });
     }
-    await this.#writeSequenceFile(false);
   }
 
   async load(): Promise<WorkerState> {
@@ -183,12 +231,19 @@ class LevelWorkerDb implements WorkerDb {
   }
 
   async close(): Promise<void> {
-    await this.#lastWrite;
-    await this.#level.close();
-    await this.#writeSequenceFile(true);
-    await this.#sequenceFile?.sync();
-    await this.#sequenceFile?.close();
-    this.#sequenceFile = null;
+    await this.#write([], true);
+    clearTimeout(this.#retryTimer);
+    try {
+      if (this.#database === null) return;
+      await this.#database.close();
+      await this.#writeSequenceFile(true);
+      await this.#sequenceFile?.sync();
+    } catch (error) {
+      if (!isDiskUnwritable(error)) throw error;
+    } finally {
+      await this.#sequenceFile?.close();
+      this.#sequenceFile = null;
+    }
   }
 
   #sequenceFile: Awaited<ReturnType<typeof open>> | null = null;
@@ -216,30 +271,53 @@ class LevelWorkerDb implements WorkerDb {
   }
 
   async #writeBatch({ values, sync }: Batch): Promise<void> {
-    await this.#requireFreeSpace("writing to");
-    const previousRecords = [...values.keys()].map((key) => [key, this.#records.get(key)] as const);
-    const operations = [...values].map(([key, value]) => {
-      const text = value === null ? undefined : JSON.stringify(value);
-      this.#setRecord(key, text);
+    for (const [key, value] of values) {
+      this.#setRecord(key, value === null ? undefined : JSON.stringify(value));
+      this.#unsavedKeys.add(key);
+    }
+    if (this.#unsavedKeys.size === 0) return;
+    try {
+      await this.#saveUnsavedKeys(sync || this.#isDeferring);
+    } catch (error) {
+      // LevelDB must not append to a log whose last write is incomplete, so it is opened again.
+      await this.#database?.close().catch(() => {});
+      this.#database = null;
+      this.#deferWrites(error);
+      return;
+    }
+    if (this.#isDeferring) this.#log.info({}, "the worker's database is up to date again");
+    this.#isDeferring = false;
+  }
+
+  async #saveUnsavedKeys(sync: boolean): Promise<void> {
+    await this.#requireFreeSpace();
+    this.#database ??= new Level(join(this.#directory, "db"), { valueEncoding: "utf8" });
+    if (this.#database.status !== "open") await this.#database.open();
+    const operations = [...this.#unsavedKeys].map((key) => {
+      const text = this.#records.get(key);
       return text === undefined
         ? ({ type: "del", key } as const)
         : ({ type: "put", key, value: `${shortChecksum(key, text)}${text}` } as const);
     });
     const head = `${this.#sequence + 1} ${this.#checksum.toString("hex")}`;
-    try {
-      await this.#level.batch([...operations, { type: "put", key: headKey, value: head }], {
-        sync,
-      });
-    } catch (error) {
-      for (const [key, text] of previousRecords) this.#setRecord(key, text);
-      throw failure(
-        "internal",
-        `writing to ${this.#directory}: ${errorMessage(error)}; is its disk full?`,
-        error,
-      );
-    }
+    await this.#database.batch([...operations, { type: "put", key: headKey, value: head }], {
+      sync,
+    });
+    this.#unsavedKeys.clear();
     this.#sequence++;
     await this.#writeSequenceFile(false);
+  }
+
+  #deferWrites(error: unknown): void {
+    if (!this.#isDeferring) {
+      this.#log.warn(
+        { directory: this.#directory, error: errorMessage(error) },
+        "the worker's database cannot be written; its changes stay in memory until it can",
+      );
+    }
+    this.#isDeferring = true;
+    clearTimeout(this.#retryTimer);
+    this.#retryTimer = setTimeout(() => void this.#write([], true), retryIntervalMs).unref();
   }
 
   /**
@@ -257,9 +335,9 @@ class LevelWorkerDb implements WorkerDb {
     this.#checksum = xor(this.#checksum, recordChecksum(key, text));
   }
 
-  async #readAll(): Promise<void> {
+  async #readAll(level: Level<string, string>): Promise<void> {
     let head = "";
-    for await (const [key, value] of this.#level.iterator()) {
+    for await (const [key, value] of level.iterator()) {
       if (key === headKey) {
         head = value;
         continue;
@@ -282,21 +360,17 @@ class LevelWorkerDb implements WorkerDb {
     this.#sequence = Number(sequence);
   }
 
-  async #requireFreeSpace(operation: string): Promise<void> {
+  async #requireFreeSpace(): Promise<void> {
     if (performance.now() < this.#spaceCheckedUntil) return;
-    const { bavail, bsize } = await statfs(this.#directory);
-    if (bavail * bsize >= workerDbReserveBytes) {
+    const freeBytes = await usableBytes(this.#directory);
+    if (freeBytes >= workerDbReserveBytes) {
       this.#spaceCheckedUntil = performance.now() + spaceCheckValidMs;
       return;
     }
     throw failure(
       "unavailable",
-      `${operation} ${this.#directory}: no space left on device: ${bavail * bsize} bytes are free, and ${workerDbReserveBytes} are needed; free some space`,
+      `no space left on device: ${freeBytes} bytes are free, and ${workerDbReserveBytes} are needed`,
     );
-  }
-
-  get #level(): Level<string, string> {
-    return present(this.#database, "an open database");
   }
 
   get #sequenceFilePath(): string {
