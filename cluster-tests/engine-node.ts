@@ -125,6 +125,7 @@ export async function open(root: string): Promise<EngineNode> {
 /** Returns an executor for this engine. Its tasks stop without waiting for open connections. */
 export function executorOf({ engine }: EngineNode): Executor {
   return createEngineExecutor({
+    memoryBytes: 2 ** 33,
     sockets: {
       open: () => Promise.reject(new Error("this test node has no API")),
       remove: async () => {},

@@ -26,6 +26,7 @@ export type Fault =
   | "long-pause"
   | "cut-off"
   | "flap"
+  | "node-condition"
   | "promote-demote";
 
 export interface FaultMix {

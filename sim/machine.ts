@@ -14,6 +14,7 @@ import { clusterPaths, type ToAgent, type ToManager } from "../src/wire/session.
 import { type Agent, type AgentMembership, createAgent } from "../src/worker/agent.ts";
 import type { BackendChecker } from "./checkers/backends.ts";
 import type { SafetyChecker } from "./checkers/safety.ts";
+import { SimConditions } from "./conditions.ts";
 import { createDisk, type SimDisk } from "./disk.ts";
 import { SimMachineExecutor } from "./executor.ts";
 import { openManager, type SimManager } from "./manager-host.ts";
@@ -54,6 +55,7 @@ export class Machine {
   readonly disk: SimDisk;
   readonly executor: SimMachineExecutor;
   readonly volumeDisk: SimVolumeDisk;
+  readonly conditions: SimConditions = new SimConditions();
   #powered = true;
   readonly #options: MachineOptions;
   readonly #db: SimWorkerDb;
@@ -254,6 +256,7 @@ export class Machine {
         backends.applied(nodeId, taskIds),
       ),
       db: this.#db.open(process),
+      conditions: this.conditions.open(process),
       clock: world.clock(process),
       random: random.fork(`agent ${this.#startCount}`),
       log: silentLog,

@@ -72,6 +72,7 @@ export class Nemesis {
       machine.executor.chaos = noTaskChaos;
       machine.disk.cancelSyncFailure();
       machine.setClockOffset(0);
+      machine.conditions.set(null);
       if (machine.process !== null) machine.process.pausedUntil = 0;
       machine.start();
     }
@@ -202,6 +203,13 @@ export class Nemesis {
         leader.raft.transferLeadership(this.#random.pick(voters));
         return;
       }
+      case "node-condition":
+        this.counts.others += 1;
+        machine.conditions.set(this.#random.pick(["avoid", "block", "block"]));
+        this.#schedule(this.#random.between(100, silenceMsMax), "node-well", () =>
+          machine.conditions.set(null),
+        );
+        return;
       case "promote-demote":
         // The workload performs role changes, because they are user requests.
         return;

@@ -14,6 +14,7 @@ const does: Readonly<Record<string, (result: RunResult) => number>> = {
   bridge: ({ faults }) => faults.partitions,
   "worker-power-off": ({ faults }) => faults.powerOffs,
   moves: ({ faults }) => faults.powerOffs,
+  "sick-moves": ({ faults }) => faults.others,
   priorities: ({ preemptedTasks }) => preemptedTasks,
   "promote-demote": ({ faults }) => faults.crashes + faults.powerOffs + faults.partitions,
 };

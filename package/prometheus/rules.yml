@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: "Node {{ $labels.node_name }} is down"
           description: Its tasks are replaced on other nodes that have capacity.
+      - alert: SwarmNodeCondition
+        expr: max without (cause, effect) (shoal_node_condition) and on (instance) swarm_manager_leader == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node_name }} has the condition {{ $labels.condition }}"
+          description: docker info on a manager names the cause.
       - alert: SwarmServiceShort
         expr: shoal_service_tasks_running < shoal_service_tasks_wanted and on (instance) swarm_manager_leader == 1
         for: 5m

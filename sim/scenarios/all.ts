@@ -9,7 +9,7 @@ function scenario(name: string, about: string, mix: (base: FaultMix) => FaultMix
 
 export const fullChaos: Scenario = scenario("full-chaos", "a random mix of faults", (base) => base);
 
-export const scenarios: readonly Scenario[] = [
+const basicScenarios: readonly Scenario[] = [
   fullChaos,
   scenario(
     "leader-crash",
@@ -166,6 +166,21 @@ export const scenarios: readonly Scenario[] = [
     faultMs: 120_000,
     faultIntervalMs: Math.max(base.faultIntervalMs, 1_000),
   })),
+];
+
+/** Adds nodes with conditions to a scenario, as every other fault. */
+function withSickNodes(name: string, original: Scenario): Scenario {
+  return scenario(name, `${original.name}, and nodes that cannot start tasks`, (base) => {
+    const mix = original.mix(base);
+    return { ...mix, faults: mix.faults.flatMap((fault) => [fault, "node-condition" as const]) };
+  });
+}
+
+export const scenarios: readonly Scenario[] = [
+  ...basicScenarios,
+  ...basicScenarios
+    .filter(({ name }) => ["moves", "priorities", "silence", "exclusive", "volumes"].includes(name))
+    .map((original) => withSickNodes(`sick-${original.name}`, original)),
 ];
 
 /** Returns the scenario with this name, if any. */

@@ -148,6 +148,7 @@ describe.skipIf(!existsSync(recordings))(
 it("explain calls Shoal's own endpoint and shows one line per task, plus the nodes with --verbose", async () => {
   await engine.close();
   engine = await FixtureEngine.open({
+    "GET /nodes": { json: [] },
     "GET /shoal/v1/services/web/explain": {
       json: {
         Tasks: [

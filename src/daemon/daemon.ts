@@ -47,6 +47,7 @@ import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
 import { createVolumeEvents } from "./backend/volume-events.ts";
+import { openConditions } from "./conditions/open-conditions.ts";
 import { type Config, version } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
@@ -126,6 +127,7 @@ export async function startDaemon(
   return {
     async stop() {
       autoJoin?.stop();
+      node.conditions.stop();
       closeShutdownSocket();
       await removeSocketLink();
       await closeRegistry();
@@ -173,7 +175,10 @@ async function openNode(
   const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
   const { execRoot } = config;
   const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
+  const { largestDiskUse } = nodeEngine;
+  const conditions = await openConditions({ config, engine, largestDiskUse, clock, log });
   const worker = createWorkerOpener({
+    conditions,
     sockets: taskSockets,
     images: sources.forTasks,
     roots: config,
@@ -194,7 +199,10 @@ async function openNode(
     clock,
     random,
     log,
-    describe: (place) => describeNode(config, host, place, encryption, nodeEngine),
+    describe: async (place) => ({
+      ...(await describeNode(config, host, place, encryption, nodeEngine)),
+      reservedMemoryBytes: host.memoryBytes - conditions.containerMemoryBytes,
+    }),
     openAgent: (options) => worker.openAgent(sources.withImageLookup(options)),
     taskLogs: (query, signal) => taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.handleRequest(...request),
@@ -223,6 +231,7 @@ async function openNode(
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
+    conditions,
     taskSockets,
     userListener,
     audit,
@@ -256,7 +265,7 @@ async function createBackend(
     ]);
     const warnings = [
       ...(autoJoin?.warnings() ?? []),
-      ...[shutdown, userListener, audit, node.taskSockets].flatMap((component) =>
+      ...[node.conditions, shutdown, userListener, audit, node.taskSockets].flatMap((component) =>
         component.warnings(),
       ),
       ...engineWarnings,

@@ -30,6 +30,7 @@ import { clusterPaths } from "../wire/session.ts";
 import type { VolumeProbe, VolumeRequest } from "../wire/volumes.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor, type TaskSocketProvider } from "../worker/engine-executor.ts";
+import type { ConditionMonitor } from "./conditions/monitor.ts";
 
 export interface WorkerOpener {
   /**
@@ -50,6 +51,7 @@ export interface WorkerOpener {
 
 /** Nothing runs until the agent returned by openAgent() is started. */
 export function createWorkerOpener(dependencies: {
+  readonly conditions: ConditionMonitor;
   readonly networks: NodeNetworks;
   readonly engine: Engine;
   readonly images: TaskImages;
@@ -109,6 +111,7 @@ export function createWorkerOpener(dependencies: {
           engine,
           images: dependencies.images,
           sockets: dependencies.sockets,
+          memoryBytes: dependencies.conditions.containerMemoryBytes,
           clock,
           corePath: dependencies.corePath,
           runReadinessProbe: (...args) => watchReadiness(dependencies.corePath, ...args),
@@ -122,6 +125,7 @@ export function createWorkerOpener(dependencies: {
         log: log.child({ part: "agent" }),
         describe: options.describe,
         load: createLoadMeter(clock),
+        conditions: dependencies.conditions,
         onMembership: (membership) => options.onMembership({ kind: "membership", ...membership }),
         onRegistered() {
           resolveConnected();

@@ -9,6 +9,7 @@ import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
+import { currentConditions, describeCondition } from "../model/node-conditions.ts";
 import type { Secret } from "../model/secret.ts";
 import { isJob, type RolloutOperation, type Service } from "../model/service.ts";
 import { healthStates, type ServiceHealth } from "../model/service-health.ts";
@@ -150,6 +151,11 @@ function nodeRow(node: Node, manager: ManagerStatus | undefined): NodeRow {
     availability: node.spec.availability,
     state: node.state,
     stateMessage: node.stateMessage,
+    conditions: currentConditions(node).map((condition) => ({
+      kind: condition.kind,
+      isSevere: condition.effect !== "warn",
+      text: describeCondition(condition),
+    })),
     address: node.address,
     engineVersion: description?.engineVersion ?? "",
     platform: description === null ? "" : `${description.os}/${description.architecture}`,

@@ -15,6 +15,7 @@ import { Timeouts } from "../lib/timeouts.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { parseUnlockKey } from "../manager/ca/unlock-key.ts";
+import { conditionWarnings } from "../manager/condition-warnings.ts";
 import { requireCluster } from "../manager/control/swarm.ts";
 import { encryptionWarnings } from "../manager/encryption-warnings.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
@@ -357,6 +358,7 @@ class DefaultSwarmNode implements SwarmNode {
         const view = manager?.store.view();
         if (view === undefined) return [];
         return [
+          ...conditionWarnings(view, state?.nodeId ?? ""),
           ...massOutageWarnings(view),
           ...rotationWarnings(view, clock.now()),
           ...swarmLabelWarnings(view),

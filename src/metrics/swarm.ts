@@ -8,6 +8,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import { Histogram } from "../lib/histogram.ts";
 import { eachInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import { assessServices } from "../manager/health/service-health.ts";
+import { currentConditions } from "../model/node-conditions.ts";
 import type { Service } from "../model/service.ts";
 import { taskStates } from "../model/task-state.ts";
 import type { RaftStatus } from "../raft/types.ts";
@@ -121,6 +122,24 @@ function nodeFamilies(view: View): readonly Family[] {
         }),
         Number(state === "ready"),
       ]),
+    ),
+    family(
+      "gauge",
+      "shoal_node_condition",
+      "A condition that the node has. The cause is its largest consumer, if that is known.",
+      nodes.flatMap((node) =>
+        currentConditions(node).map(({ kind, effect, cause = "" }): [string, number] => [
+          writeLabels({
+            node_id: node.id,
+            node_name: node.description?.hostname ?? "",
+            condition: kind,
+            effect,
+            // The amount would start a new series each time it changes.
+            cause: cause.replace(/ \([^()]*\)$/, ""),
+          }),
+          1,
+        ]),
+      ),
     ),
   ];
 }

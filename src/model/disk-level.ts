@@ -3,6 +3,9 @@
 const mebibyte = 1024 * 1024;
 const gibibyte = 1024 * mebibyte;
 
+/** No task starts with less free space, which is kept for the records and logs of running containers. */
+export const taskStartBytesMin: number = 16 * mebibyte;
+
 export interface DiskSpace {
   readonly sizeBytes: number;
   readonly availableBytes: number;

@@ -2,7 +2,7 @@
  * A node of the swarm: the description that it reports, and the state that the managers keep for
  * it.
  */
-import type { GenericResource, Resources } from "./resources.ts";
+import { type GenericResource, noResources, type Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
 import type { VolumeDriverStatus } from "./volume-driver.ts";
 
@@ -16,6 +16,21 @@ export interface CertificateDigests {
   readonly issuerKey: string;
   /** SHA-256 of the node's own public key, hexadecimal. */
   readonly key: string;
+}
+/**
+ * What a condition means for placement. An avoided node gets only the tasks that fit nowhere else,
+ * and a blocked node gets none. No condition stops a running task.
+ */
+export type ConditionEffect = "warn" | "avoid" | "block";
+/** A problem of a node that is alive. See node-conditions.ts. */
+export interface NodeCondition {
+  /** One of `conditionKinds`, or a kind that a later release has added. */
+  readonly kind: string;
+  readonly effect: ConditionEffect;
+  /** The measurement, such as "the disk has 12 MB of 600 MB free". */
+  readonly message: string;
+  /** The largest consumer of what is short. It can name any stack's objects, so users do not see it. */
+  readonly cause?: string;
 }
 /** The description that a node sends in its session. */
 export interface NodeDescription {
@@ -53,6 +68,10 @@ export interface NodeDescription {
   readonly featureLevel?: number;
   /** The volume plugins on the node. Absent if it has none. */
   readonly volumeDrivers?: readonly VolumeDriverStatus[];
+  /** Absent if the node has none, or runs an earlier release. */
+  readonly conditions?: readonly NodeCondition[];
+  /** The part of `resources.memoryBytes` that tasks cannot reserve. Absent in earlier releases. */
+  readonly reservedMemoryBytes?: number;
 }
 /** A node's resource utilization. Each value is between 0 and 1. */
 export interface NodeLoad {
@@ -129,4 +148,12 @@ export function isShuttingDown(node: Node | undefined): boolean {
 export function withoutManager(node: Node): Pick<Node, "role" | "manager" | "demotedKey"> {
   const demotedKey = node.description?.certificate?.key;
   return { role: "worker", manager: null, ...(demotedKey !== undefined && { demotedKey }) };
+}
+
+/** Returns the resources that the scheduler may give to tasks. */
+export function allocatableResources({ description }: Pick<Node, "description">): Resources {
+  if (description === null) return noResources;
+  const { resources, reservedMemoryBytes } = description;
+  if (reservedMemoryBytes === undefined) return resources;
+  return { ...resources, memoryBytes: resources.memoryBytes - reservedMemoryBytes };
 }

@@ -2,6 +2,10 @@
 import { displaySlot, isSuspended, type Task } from "./task.ts";
 import { describeVolumes, isSeparatedFromData } from "./task-volumes.ts";
 
+/** The reasons for a kill by the kernel's OOM killer, as they appear in a task's error. */
+export const taskOomText = "killed because it ran out of memory at its own limit of";
+export const nodeOomText = "killed because the node ran out of memory";
+
 /**
  * Returns a notice that explains the managers' decisions about the task, or null if there is none.
  */
@@ -32,6 +36,7 @@ function stopNotice(task: Task): string | null {
   }
   if (task.isEvicted === true) return "assigned node no longer meets constraints";
   if (stopReason === "volume-switch") return "stopped for a transfer or backup of its volume";
+  if (stopReason === "node-blocked") return "withdrawn because a condition blocked its node";
   // A task on a silent node has no notice, so that API clients see the same as with Docker.
   if (stopReason !== "original-returned" || isSuspended(task)) return null;
   return "stopped because the node of the original task came back";

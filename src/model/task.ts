@@ -317,15 +317,18 @@ export interface Task extends Stored {
   /** Use `isSuspended` to read this field, because it can remain set on a task that has ended. */
   readonly suspension?: Suspension | null;
   /**
-   * Set if the task stopped because its node went silent or was shut down, or to release a managed
-   * volume. Such a stop does not count as a restart attempt.
+   * Set if the task stopped because its node went silent, was shut down or could not start it, or to
+   * release a managed volume. Such a stop does not count as a restart attempt.
    */
   readonly stopReason?:
     | "node-silent"
     | "node-shutdown"
+    | "node-blocked"
     | "original-returned"
     | "volume-switch"
     | null;
+  /** When the task was placed, if it had waited for a blocked node. That wait fails no update. */
+  readonly unblockedAt?: InstantMs;
   readonly status: TaskStatus;
   /**
    * When a manager first stored the running state, according to the manager's clock. An update's

@@ -3,8 +3,8 @@
  * is assigned to it.
  */
 import { claimResources, subtractResources } from "../model/generic-resources.ts";
-import type { Node } from "../model/node.ts";
-import { type GenericResource, noResources, type Resources } from "../model/resources.ts";
+import { allocatableResources, type Node } from "../model/node.ts";
+import type { GenericResource, Resources } from "../model/resources.ts";
 import type { NodeView } from "./node-view.ts";
 import type { TaskRequirements } from "./task-requirements.ts";
 
@@ -102,7 +102,7 @@ function packsBefore(a: Candidate, b: Candidate): boolean {
 
 /** Returns the reserved fraction of CPU or memory, whichever is larger. */
 export function reservedShare({ node, free }: Candidate): number {
-  const total = node.description?.resources ?? noResources;
+  const total = allocatableResources(node);
   const share = (available: number, capacity: number): number =>
     capacity > 0 ? 1 - available / capacity : 0;
   return Math.max(share(free.nanoCpus, total.nanoCpus), share(free.memoryBytes, total.memoryBytes));

@@ -1,6 +1,8 @@
 /** Explains placement decisions, as a one-line summary and for each node. */
+import { isAvoided } from "../model/node-conditions.ts";
 import { type Candidate, createCandidate, getNodeOrder, reservedShare } from "./candidate.ts";
-import { filters, findRejectingFilter } from "./filters.ts";
+import { describeConditions } from "./condition-filter.ts";
+import { filters, findRejectingFilter, type NodeFilter } from "./filters.ts";
 import type { NodeView } from "./node-view.ts";
 import { type TaskRequirements, taskRequirements } from "./task-requirements.ts";
 
@@ -35,17 +37,15 @@ export function summarizeRejections(
   requirements: TaskRequirements,
   candidates: readonly Candidate[],
 ): string {
-  const counts = new Map<string, number>();
+  const byFilter = new Map<NodeFilter, Candidate[]>(filters.map((filter) => [filter, []]));
   for (const candidate of candidates) {
-    const rejectingFilter = findRejectingFilter(requirements, candidate);
-    if (rejectingFilter !== null)
-      counts.set(rejectingFilter.name, (counts.get(rejectingFilter.name) ?? 0) + 1);
+    const filter = findRejectingFilter(requirements, candidate);
+    if (filter !== null) byFilter.get(filter)?.push(candidate);
   }
-  return filters
-    .map((filter) => ({ filter, nodes: counts.get(filter.name) ?? 0 }))
-    .filter(({ nodes }) => nodes > 0)
-    .sort((a, b) => b.nodes - a.nodes)
-    .map(({ filter, nodes }) => filter.explain(nodes, requirements))
+  return [...byFilter]
+    .filter(([, rejected]) => rejected.length > 0)
+    .sort(([, a], [, b]) => b.length - a.length)
+    .map(([filter, rejected]) => filter.explain(rejected.length, requirements, rejected))
     .join("; ");
 }
 
@@ -62,7 +62,9 @@ export function explainNodes(
   const candidates = views.map((view) => createCandidate(view, requirements));
   const fitting = candidates
     .filter((candidate) => findRejectingFilter(requirements, candidate) === null)
-    .sort((a, b) => (order(a, b) ? -1 : 1));
+    .sort(
+      (a, b) => Number(isAvoided(a.node)) - Number(isAvoided(b.node)) || (order(a, b) ? -1 : 1),
+    );
   const rejected = candidates
     .filter((candidate) => findRejectingFilter(requirements, candidate) !== null)
     .sort((a, b) => (a.node.id < b.node.id ? -1 : 1));
@@ -82,11 +84,12 @@ function suitableVerdict(
 ): NodeVerdict {
   const reserved = binpack ? `${Math.round(100 * reservedShare(candidate))} % reserved, ` : "";
   const failures = candidate.failures === 0 ? "" : `, ${candidate.failures} recent failures`;
+  const avoided = isAvoided(candidate.node) ? `; avoided for ${describeConditions(candidate)}` : "";
   return {
     ...nodeIdentity(candidate),
     fits: true,
     filter: null,
-    reason: `fits, rank ${position + 1} of ${total}: ${reserved}${candidate.serviceTasks} other tasks of this service, ${candidate.activeTasks} other tasks in all${failures}`,
+    reason: `fits, rank ${position + 1} of ${total}: ${reserved}${candidate.serviceTasks} other tasks of this service, ${candidate.activeTasks} other tasks in all${failures}${avoided}`,
   };
 }
 

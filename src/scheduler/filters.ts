@@ -14,6 +14,7 @@ import {
   subtractResources,
 } from "../model/generic-resources.ts";
 import type { Candidate } from "./candidate.ts";
+import { conditionFilter } from "./condition-filter.ts";
 import { firstUnmet, nodeValue } from "./constraint.ts";
 import type { Platform, TaskRequirements } from "./task-requirements.ts";
 import { volumeDriverFilter } from "./volume-driver-filter.ts";
@@ -22,7 +23,11 @@ export interface NodeFilter {
   readonly name: string;
   admits(requirements: TaskRequirements, candidate: Candidate): boolean;
   /** Summarizes all rejected nodes, for example "insufficient resources on 2 nodes". */
-  explain(nodeCount: number, requirements: TaskRequirements): string;
+  explain(
+    nodeCount: number,
+    requirements: TaskRequirements,
+    rejected: readonly Candidate[],
+  ): string;
   /** Explains why one node is rejected, for example "it reserves 2 CPUs, 0.5 are free". */
   rejectionReason(requirements: TaskRequirements, candidate: Candidate): string;
 }
@@ -170,6 +175,8 @@ export const filters: readonly NodeFilter[] = [
   hostPort,
   maxReplicas,
   affinity,
+  // It comes last, so that it is reported only for a node that would otherwise be suitable.
+  conditionFilter,
 ];
 
 /**

@@ -1,10 +1,10 @@
 /** The scheduler's view of a node, with its free resources and task counts. */
 import { after, type InstantMs } from "../lib/clock.ts";
 import { subtractResources } from "../model/generic-resources.ts";
-import type { Node } from "../model/node.ts";
+import { allocatableResources, type Node } from "../model/node.ts";
 import { parseAffinityRules } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
-import { type GenericResource, noResources, type Resources } from "../model/resources.ts";
+import type { GenericResource, Resources } from "../model/resources.ts";
 import { isSuspended, type Task } from "../model/task.ts";
 import { isBefore, stateRank } from "../model/task-state.ts";
 
@@ -66,7 +66,7 @@ const lastOccupying = stateRank("running");
 
 /** Builds the view of a node. `tasks` must include all tasks that are assigned to it. */
 export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs): NodeView {
-  const total = node.description?.resources ?? noResources;
+  const total = allocatableResources(node);
   const rows = [...tasks];
   if (rows.length === 0) {
     return { node, free: total, freeGeneric: node.description?.genericResources ?? [], ...noTasks };

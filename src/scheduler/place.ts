@@ -2,6 +2,7 @@
 
 import { present } from "../lib/assert.ts";
 import { eachInSteps, filterInSteps, runToCompletion, type Steps } from "../lib/steps.ts";
+import { isAvoided } from "../model/node-conditions.ts";
 import { parseAffinityRules } from "../model/placement-labels.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
@@ -122,11 +123,13 @@ class Plan implements ScheduleResult {
   readonly #pools = new Map<string, PoolTree>();
   /** The services that appear in an affinity or anti-affinity rule. */
   readonly #servicesInRules: ReadonlySet<string>;
+  readonly #hasAvoidedNodes: boolean;
 
   constructor(tasks: readonly Task[], nodes: readonly NodeView[]) {
     this.#nodes = new Map(nodes.map((view) => [view.node.id, view]));
     this.#services = new ServiceTasks(tasks, nodes);
     this.#servicesInRules = servicesInAffinityRules(tasks, nodes);
+    this.#hasAvoidedNodes = nodes.some(({ node }) => isAvoided(node));
   }
 
   placeOnAssignedNode(task: Task, nodeId: string): void {
@@ -161,7 +164,7 @@ class Plan implements ScheduleResult {
     return true;
   }
 
-  /** Places the tasks of one group. */
+  /** Places the tasks of one group. Avoided nodes get only those that fit nowhere else. */
   *spread(group: readonly Task[]): Steps {
     const failures = ({ pastFailures }: Task): number => pastFailures?.length ?? 0;
     // The tasks differ only in their slots' past failures. The task with the most failures
@@ -173,6 +176,18 @@ class Plan implements ScheduleResult {
     });
     if (representative === undefined) return;
     const requirements = taskRequirements(representative);
+    const rest = this.#hasAvoidedNodes
+      ? yield* this.#placeEach(group, { ...requirements, skipsAvoidedNodes: true })
+      : group;
+    const unplaced = rest.length === 0 ? rest : yield* this.#placeEach(rest, requirements);
+    if (unplaced.length === 0) return;
+    // No further task of the group can be placed, so the reason is the same for all of them.
+    const reason = noSuitableNode(requirements, this.#candidates(requirements));
+    yield* eachInSteps(unplaced, (task) => this.unplaced.push({ taskId: task.id, reason }));
+  }
+
+  /** Places the tasks that fit, and returns the others. */
+  *#placeEach(tasks: readonly Task[], requirements: TaskRequirements): Steps<readonly Task[]> {
     const usesPools = this.#canUsePools(requirements);
     const tree = buildDecisionTree({
       requirements,
@@ -182,18 +197,13 @@ class Plan implements ScheduleResult {
       pools: usesPools ? this.#poolsFor(requirements) : null,
       toCandidate: (view) => this.#toCandidate(view, requirements),
     });
-    let reason: string | null = null;
-    yield* eachInSteps(group, (task) => {
+    const unplaced = yield* filterInSteps(tasks, (task) => {
       const chosen = tree.place();
-      if (chosen === null) {
-        // No further task of the group can be placed, so the reason is the same for all of them.
-        reason ??= noSuitableNode(requirements, this.#candidates(requirements));
-        this.unplaced.push({ taskId: task.id, reason });
-      } else {
-        this.#assign(task, chosen, requirements);
-      }
+      if (chosen !== null) this.#assign(task, chosen, requirements);
+      return chosen === null;
     });
     tree.releaseNodes();
+    return unplaced;
   }
 
   /**

@@ -75,7 +75,7 @@ interface MoveResult {
 function bestMove(tasks: readonly Task[], views: ReadonlyMap<string, NodeView>): MoveResult | null {
   const [first] = tasks;
   if (first === undefined) return null;
-  const requirements = taskRequirements(first);
+  const requirements = { ...taskRequirements(first), skipsAvoidedNodes: true };
   const rated = rateNodes(requirements, [...views.values()]);
   const targets = findTargets(requirements, rated);
   const byNode = new Map(tasks.toReversed().map((task) => [task.nodeId, task]));

@@ -35,6 +35,8 @@ export interface TaskRequirements {
   readonly isEncrypted: boolean;
   /** True if a managed volume ties the task to its node, where it runs even during a drain. */
   readonly isTiedToNode: boolean;
+  /** If false, only blocked nodes are rejected for their conditions. */
+  readonly skipsAvoidedNodes: boolean;
   /** The volume plugins that the task's mounts name. */
   readonly volumeDrivers: readonly string[];
   /** The feature that the node's release must support, or null. */
@@ -78,6 +80,7 @@ export function taskRequirements(
     hostPorts: hostPortKeys(task),
     isEncrypted: task.attachments.some(({ encrypted }) => encrypted === true),
     isTiedToNode: task.volumes !== undefined && task.nodeId != null,
+    skipsAvoidedNodes: false,
     feature: findRequiredFeature(task),
     volumeDrivers: listRequiredDrivers(task.spec.container.mounts),
     failuresByNode,
@@ -92,7 +95,8 @@ export function requirementsKey(requirements: TaskRequirements): string {
   const { reservations, constraintError } = requirements;
   const { genericReservations, constraints, platforms, spreadOver, hostPorts } = requirements;
   const level = requirements.feature === null ? "" : ` level ${requirements.feature.level}`;
-  const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${requirements.isEncrypted ? " encrypted" : ""}`;
+  const flags = `${requirements.isEncrypted ? " encrypted" : ""}${requirements.skipsAvoidedNodes ? " healthy" : ""}`;
+  const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${flags}`;
   const lists = [
     requirements.volumeDrivers,
     genericReservations,

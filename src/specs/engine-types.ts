@@ -182,7 +182,12 @@ export interface NodeJson {
       readonly CertIssuerPublicKey?: string;
     };
   };
-  readonly Status: { readonly State: string; readonly Addr?: string; readonly Message?: string };
+  readonly Status: {
+    readonly State: string;
+    readonly Addr?: string;
+    readonly Message?: string;
+    readonly Conditions?: readonly { readonly Kind: string; readonly Effect: string }[];
+  };
   readonly ManagerStatus?: {
     readonly Leader?: boolean;
     readonly Reachability?: string;

@@ -111,6 +111,8 @@ export interface NativeExit {
   readonly exitCodeKnown: boolean;
   readonly signal: string | null;
   readonly oomKilled: boolean;
+  /** After an OOM kill, whether the container had reached its own limit. Absent if that is unknown. */
+  readonly atMemoryLimit?: boolean;
   readonly finishedAtMs: number;
   /** True if the monitor stopped the container because its lease was not renewed. */
   readonly leaseExpired?: true;

@@ -42,11 +42,12 @@ export type ToManager =
       /** All task statuses that the agent has, because the manager may have missed some. */
       readonly statuses: readonly StatusReport[];
     }
-  /** Only some heartbeats include `load`, and agents of earlier releases never send it. */
+  /** Only some heartbeats include `load` and `wallClockMs`. Earlier releases may send neither. */
   | {
       readonly kind: "heartbeat";
       readonly sequence: number;
       readonly load?: NodeLoad;
+      readonly wallClockMs?: number;
       readonly patience?: number;
     }
   /**
@@ -158,6 +159,8 @@ export type ToAgent =
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
   /** All volume assignments of the node. Earlier releases ignore it. */
   | { readonly kind: "volumes"; readonly volumes: readonly VolumeAssignment[] }
+  /** How far the node's clock is ahead of the swarm's. It answers heartbeats with `wallClockMs`. */
+  | { readonly kind: "clock-offset"; readonly offsetMs: number }
   | { readonly kind: "heartbeat-reply"; readonly sequence: number }
   /** The tasks of a `lease-request` that may run. */
   | ({ readonly kind: "lease-grant" } & LeaseMessage)

@@ -4,6 +4,7 @@ import { silentLog } from "../lib/log.ts";
 import { aDescription, aNetwork, aStatus, aTaskSpec, instant } from "../model/testing/rows.ts";
 import type { AssignedTask, AssignmentSet, ToAgent } from "../wire/session.ts";
 import { createAgent } from "./agent.ts";
+import type { ConditionSource } from "./condition-source.ts";
 import { handOverMs, leaderReplyMs } from "./host-shutdown.ts";
 import { describeMs } from "./limits.ts";
 import { FakeClock, settle } from "./testing/fake-clock.ts";
@@ -18,7 +19,12 @@ import {
 import { noVolumes } from "./testing/no-volumes.ts";
 
 function world(
-  over: { executor?: FakeExecutor; db?: MemoryWorkerDb; managers?: readonly string[] } = {},
+  over: {
+    executor?: FakeExecutor;
+    db?: MemoryWorkerDb;
+    managers?: readonly string[];
+    conditions?: ConditionSource;
+  } = {},
 ) {
   const clock = new FakeClock();
   const executor = over.executor ?? new FakeExecutor();
@@ -48,6 +54,7 @@ function world(
     random: { below: () => 0, id: () => "id" },
     log: silentLog,
     describe: () => Promise.resolve(aDescription()),
+    ...(over.conditions && { conditions: over.conditions }),
     onMembership: () => {},
     onRegistered: () => {
       told.registered += 1;
@@ -426,5 +433,65 @@ describe("agent", () => {
     expect(last().received.at(-1)).toEqual({ kind: "stopping", leavesSwarm: true });
     expect(executor.containers.size).toBe(0);
     expect(db.tasks.size).toBe(0);
+  });
+});
+
+describe("conditions", () => {
+  /** The disk is full, but the node notices that only when it is examined. */
+  function fullDisk() {
+    const conditions = [{ kind: "disk-full", effect: "block", message: "0 B" } as const];
+    const state = { isKnown: false, notify: () => {} };
+    const source: ConditionSource = {
+      current: () => (state.isKnown ? conditions : []),
+      async examine() {
+        state.isKnown = true;
+        state.notify();
+      },
+      setClockOffset() {},
+      onChange(listener) {
+        state.notify = listener;
+        return () => {};
+      },
+    };
+    return { conditions, state, source };
+  }
+
+  test.for(["prepare", "create"])(
+    "a task whose %s step meets a full disk waits, and the managers are told",
+    async (step) => {
+      const { conditions, state, source } = fullDisk();
+      const { agent, clock, executor, last } = world({ conditions: source });
+      executor.failures.set(step, [new Error("no space left on device")]);
+      await agent.start();
+      await clock.advance(10);
+      last().welcome();
+      last().sendToAgent(all(1, [anAssignedTask("a")]));
+      await clock.advance(20_000);
+      expect(agent.statusOf("a")?.error).toBe("this node cannot start tasks (disk-full)");
+      expect(last().received.find(({ kind }) => kind === "describe")).toMatchObject({
+        description: { conditions },
+      });
+      state.isKnown = false;
+      state.notify();
+      await clock.advance(10);
+      expect(agent.statusOf("a")).toMatchObject({ state: "running", error: null });
+    },
+  );
+
+  test("a running task whose status was not saved is adopted on a blocked node", async () => {
+    const first = world();
+    first.db.saveStatus = async () => {};
+    await first.agent.start();
+    await first.clock.advance(10);
+    first.last().welcome();
+    first.last().sendToAgent(all(1, [anAssignedTask("a")]));
+    await first.clock.advance(10);
+    await first.agent.stop();
+    const { state, source } = fullDisk();
+    state.isKnown = true;
+    const { agent, clock } = world({ executor: first.executor, db: first.db, conditions: source });
+    await agent.start();
+    await clock.advance(10);
+    expect(agent.statusOf("a")).toMatchObject({ state: "running", error: null });
   });
 });

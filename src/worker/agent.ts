@@ -29,6 +29,7 @@ import {
   noAssignments,
   restoredState,
 } from "./assignments.ts";
+import { blockedReason, type ConditionSource } from "./condition-source.ts";
 import type { Executor } from "./executor.ts";
 import { HostShutdown } from "./host-shutdown.ts";
 import { TaskLeases } from "./leases.ts";
@@ -86,6 +87,8 @@ export interface AgentOptions {
    * reported.
    */
   readonly load?: () => NodeLoad | null;
+  /** If absent, the node reports no conditions. */
+  readonly conditions?: ConditionSource;
   /**
    * Called with the managers' addresses and this node's role, which should be saved for the next
    * start.
@@ -194,6 +197,9 @@ class WorkerAgent implements Agent {
   readonly #stopNoticeStored = new Signal();
   #cancelDescribe: () => void = () => {};
   #unsubscribeAvailable: () => void = () => {};
+  #unsubscribeConditions: () => void = () => {};
+  /** The tasks whose container was started before this agent. No condition holds them up. */
+  readonly #adoptedTasks = new Set<string>();
 
   constructor(options: AgentOptions) {
     this.#options = options;
@@ -282,7 +288,7 @@ class WorkerAgent implements Agent {
     const { db, describe, executor, networks } = this.#options;
     const state = await db.load();
     this.#assignments = restoredState(state);
-    this.#description = await describe(this.#peerAddresses());
+    this.#description = this.#withConditions(await describe(this.#peerAddresses()));
     this.#refreshClusterAddress();
     this.#dataPathPort = state.dataPathPort;
     for (const { taskId, status } of state.statuses) {
@@ -294,7 +300,10 @@ class WorkerAgent implements Agent {
     for (const item of await executor.list()) {
       const task = this.#assignments.tasks.get(item.taskId);
       if (task === undefined) continue;
-      if (item.state !== "created") this.volumes.noteStarted(task.id);
+      if (item.state !== "created") {
+        this.volumes.noteStarted(task.id);
+        this.#adoptedTasks.add(task.id);
+      }
       if (item.state === "exited") {
         // A power failure can lose the saved status of a task that the managers know to be running.
         const { state = "assigned" } = this.#reports.get(task.id) ?? {};
@@ -307,6 +316,13 @@ class WorkerAgent implements Agent {
     this.#unsubscribeAvailable = executor.onAvailable(() => {
       for (const runner of this.#runners.values()) runner.retryNow();
     });
+    this.#unsubscribeConditions =
+      this.#options.conditions?.onChange(() => {
+        // The leader withdraws the unstarted tasks of a blocked node, so it must know which they are.
+        if (this.#session.connected) this.#reports.sendAll();
+        this.#setDescription(this.#requireDescription());
+        for (const runner of this.#runners.values()) runner.retryNow();
+      }) ?? (() => {});
     networks.onApplied((applied) => {
       const revision = applied - this.#revisionBase;
       if (this.#isAssigned && revision > 0) this.#session.send({ kind: "applied", revision });
@@ -332,6 +348,8 @@ class WorkerAgent implements Agent {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#unsubscribeAvailable();
+    this.#unsubscribeConditions();
+    this.#options.conditions?.setClockOffset(0);
     this.#leases.stop();
     this.#cancelDescribe();
     this.#session.stop();
@@ -388,6 +406,9 @@ class WorkerAgent implements Agent {
         return;
       case "suspects":
         this.#setSuspects(message.nodeIds);
+        return;
+      case "clock-offset":
+        this.#options.conditions?.setClockOffset(message.offsetMs);
         return;
       case "lease-grant":
         this.#leases.onGranted(message);
@@ -469,7 +490,7 @@ class WorkerAgent implements Agent {
     }
     // A leader that is unaware of the shutdown still assigns tasks. They start after the next boot.
     if (this.hostShutdown.hasBegun && !isTerminal(task.desired)) return;
-    const { clock, db, executor, log, networks } = this.#options;
+    const { clock, conditions, db, executor, log, networks } = this.#options;
     const report = (taskId: string, status: TaskStatus): void => {
       const shouldRun = this.#assignments.tasks.get(taskId)?.desired === "running";
       const isTransient = shouldRun && status.error === null && isBefore(status.state, "running");
@@ -498,7 +519,12 @@ class WorkerAgent implements Agent {
         resolveContent: (assignedTask) =>
           resolveTaskContent(assignedTask, () => this.#assignments, this.#requireDescription()),
         getWaitReason: (assignedTask, step) =>
+          (this.#adoptedTasks.has(task.id) ? null : blockedReason(conditions)) ??
           findHandoverReason(assignedTask, step, this.#runners.values()),
+        async findNodeFault(error) {
+          await conditions?.examine(error);
+          return blockedReason(conditions);
+        },
         report,
         onRemoved: (taskId) => this.#onRemoved(taskId),
       },
@@ -520,6 +546,7 @@ class WorkerAgent implements Agent {
     const [oldest = ""] = this.#removedTaskStatuses.keys();
     if (this.#removedTaskStatuses.size > removedTasksMax) this.#removedTaskStatuses.delete(oldest);
     this.#runners.delete(taskId);
+    this.#adoptedTasks.delete(taskId);
     this.#reports.forget(taskId);
     this.#forgetTask(taskId);
     if (this.#runners.size === 0) this.#onAllTasksRemoved?.();
@@ -616,12 +643,22 @@ class WorkerAgent implements Agent {
     const description = await this.#options.describe(this.#peerAddresses());
     if (this.#stopped) return;
     const addressChanged = this.#refreshClusterAddress();
-    if (JSON.stringify(description) !== JSON.stringify(this.#description)) {
-      this.#description = description;
-      this.#session.send({ kind: "describe", description });
-      this.#assignNetworks();
-    }
+    this.#setDescription(description);
     if (addressChanged) this.#session.restart("this node's address has changed");
+  }
+
+  #setDescription(base: NodeDescription): void {
+    const description = this.#withConditions(base);
+    if (JSON.stringify(description) === JSON.stringify(this.#description)) return;
+    this.#description = description;
+    this.#session.send({ kind: "describe", description });
+    this.#assignNetworks();
+  }
+
+  /** The conditions are added here, because `describe` starts programs and a sick node may not. */
+  #withConditions({ conditions: _, ...description }: NodeDescription): NodeDescription {
+    const conditions = this.#options.conditions?.current() ?? [];
+    return conditions.length === 0 ? description : { ...description, conditions };
   }
 
   /**

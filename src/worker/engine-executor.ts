@@ -17,6 +17,7 @@ import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
 import { drainMsMax } from "./limits.ts";
+import { oomScore } from "./out-of-memory.ts";
 
 const taskIdLabel = "com.docker.swarm.task.id";
 
@@ -34,6 +35,8 @@ export interface EngineExecutorOptions {
   readonly images: TaskImages;
   readonly sockets: TaskSocketProvider;
   readonly clock: Clock;
+  /** The memory that all containers may use together. */
+  readonly memoryBytes: number;
   /**
    * Resolves when the container with this init PID has no client connections, or after `timeoutMs`.
    */
@@ -70,7 +73,8 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     async create(task, networking, files) {
       const request = await withSocket(toContainerRequest(task, networking, files), task, sockets);
       const spec = withHealthProbe(request.spec, task.serviceLabels, corePath);
-      const container = await engine.create({ ...request, spec });
+      const oomScoreAdj = oomScore(task, options.memoryBytes);
+      const container = await engine.create({ ...request, spec: { ...spec, oomScoreAdj } });
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };
     },
     async start(taskId) {

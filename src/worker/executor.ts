@@ -13,6 +13,8 @@ export interface TaskExit {
   /** False if the exit code could not be determined. */
   readonly known: boolean;
   readonly oomKilled: boolean;
+  /** After an OOM kill, whether the container had reached its own limit. Absent if that is unknown. */
+  readonly atMemoryLimit?: boolean;
   readonly finishedAt: InstantMs;
   /** The reason why the task failed to start or was terminated, or an empty string. */
   readonly error: string;

@@ -243,7 +243,7 @@ export class Session {
         channel.send({
           kind: "heartbeat",
           sequence,
-          ...(load !== null && { load }),
+          ...(load !== null && { load, wallClockMs: this.#options.clock.now() }),
           ...(timeoutMultiplier > 1 && { patience: timeoutMultiplier }),
         });
       },

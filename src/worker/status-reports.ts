@@ -84,6 +84,12 @@ export class StatusReports {
     });
   }
 
+  /** Sends the statuses that are waiting for their delay. */
+  sendAll(): void {
+    for (const id of this.#transientTaskIds) this.#dueTaskIds.add(id);
+    if (this.#dueTaskIds.size > 0) this.#flush();
+  }
+
   /**
    * Call this when a new session starts. Messages from earlier sessions may be lost, but the hello
    * message has resent every status.
@@ -131,8 +137,7 @@ export class StatusReports {
       after(this.#clock.now(), transientStatusMs),
       () => {
         this.#cancelTransientFlush = null;
-        for (const id of this.#transientTaskIds) this.#dueTaskIds.add(id);
-        if (this.#dueTaskIds.size > 0) this.#flush();
+        this.sendAll();
       },
     );
   }

@@ -12,6 +12,7 @@ import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
 import { isExclusive } from "../model/exclusive.ts";
+import { blockedText } from "../model/node-conditions.ts";
 import { readReadinessProbe } from "../model/probes.ts";
 import { type TaskStatus, taskName } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
@@ -21,6 +22,7 @@ import type { Executor, TaskExit } from "./executor.ts";
 import type { TaskLeases } from "./leases.ts";
 import { moveDrainMsMax, retryMsMax, retryMsMin } from "./limits.ts";
 import { nextStep, type Step } from "./next-step.ts";
+import { describeOomKill } from "./out-of-memory.ts";
 import { waitWithReadiness } from "./readiness.ts";
 import type { TaskContent } from "./task-content.ts";
 import type { VolumeReconciler } from "./volumes/reconciler.ts";
@@ -37,6 +39,8 @@ export interface RunnerOptions {
   readonly resolveContent: (task: AssignedTask) => TaskContent;
   /** Returns the reason why the task has to wait before it is prepared or started, or null. */
   readonly getWaitReason?: (task: AssignedTask, step: "prepare" | "start") => string | null;
+  /** Returns the condition of the node that explains why a task did not start, or null. */
+  readonly findNodeFault?: (error: unknown) => Promise<string | null>;
   readonly report: (taskId: string, status: TaskStatus) => void;
   /** Called when the task is no longer assigned and its container has been removed. */
   readonly onRemoved: (taskId: string) => void;
@@ -300,7 +304,7 @@ export class TaskRunner {
     const detail = !exit.known
       ? ": the actual exit code is unknown"
       : exit.oomKilled
-        ? ": killed because it ran out of memory"
+        ? `: ${describeOomKill(this.#task, exit.atMemoryLimit)}`
         : "";
     const error = exit.error || `task: non-zero exit (${exit.exitCode})${detail}`;
     const names = { task: this.#task.id, taskName: taskName(this.#task) };
@@ -312,8 +316,14 @@ export class TaskRunner {
     if (error instanceof AssertionError) throw error;
     // The step was interrupted because the runner stopped or the desired state changed.
     if (this.#stopped || (this.#changeCount !== seenChangeCount && isAbort(error))) return;
-    const errorText = errorMessage(error);
-    const isTransient = error instanceof ShoalError && error.code === "unavailable";
+    // A task that a blocked node cannot start has not failed. It waits until the leader withdraws it.
+    const isStart = step === "prepare" || step === "start";
+    const isExplained = errorMessage(error).includes(blockedText);
+    const nodeFault = isStart && !isExplained ? await this.#options.findNodeFault?.(error) : null;
+    if (this.#stopped) return;
+    const errorText = nodeFault ? `${nodeFault}: ${errorMessage(error)}` : errorMessage(error);
+    const isTransient =
+      Boolean(nodeFault) || (error instanceof ShoalError && error.code === "unavailable");
     const isRetried = isTransient || step === "shutdown" || step === "remove";
     if (isRetried || (isExclusive(this.#task.serviceLabels) && !(await this.#kill()))) {
       this.#options.log.warn(

@@ -5,6 +5,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { logDrivers } from "../../model/log-options.ts";
 import type { Availability, Node, NodeDescription, NodeRole, NodeSpec } from "../../model/node.ts";
+import { currentConditions, describeCondition } from "../../model/node-conditions.ts";
 import { writeNodeTls } from "./certificate.ts";
 import { writeGenericResource } from "./generic-resource.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
@@ -55,6 +56,7 @@ export function writeNode(
   manager: ManagerStatus | undefined,
   cluster: Cluster | null,
 ): object {
+  const conditions = currentConditions(node);
   return {
     ...writeMeta(node),
     Spec: {
@@ -66,7 +68,17 @@ export function writeNode(
     Description: writeDescription(node.description, cluster),
     Status: {
       State: node.state,
-      ...omitEmpty({ Message: node.stateMessage, Addr: node.address }),
+      ...omitEmpty({
+        // The Docker CLI shows no field that it does not know, so the message lists the conditions.
+        Message: node.stateMessage || conditions.map(describeCondition).join(". "),
+        Addr: node.address,
+        Conditions: conditions.map(({ kind, effect, message, cause = "" }) => ({
+          Kind: kind,
+          Effect: effect,
+          Message: message,
+          Cause: cause,
+        })),
+      }),
     },
     ...(manager !== undefined && {
       ManagerStatus: {

@@ -41,7 +41,7 @@ const ls: CommandSpec = {
     const format = { format: flags.text("format"), quiet: isQuiet };
     const isTable = format.format === null || format.format.startsWith("table");
     cli.out.write(
-      renderList(layout(info?.Swarm?.NodeID ?? "", isTable && !isQuiet), nodes, format),
+      renderList(layout(info?.Swarm?.NodeID ?? "", isTable && !isQuiet, nodes), nodes, format),
     );
     return 0;
   },
@@ -285,6 +285,9 @@ async function changeRole(
   else printLine(cli, `Node ${nodeId} ${unchangedMessage}`);
 }
 
+function listConditions({ Status }: NodeJson): string {
+  return (Status.Conditions ?? []).map(({ Kind }) => Kind).join(", ");
+}
 function hostname(node: NodeJson): string {
   return node.Description?.Hostname ?? "";
 }
@@ -293,7 +296,13 @@ function capitalize(text: string): string {
 }
 
 /** Returns the list layout. The local node is marked with an asterisk in table output. */
-function layout(localNodeId: string, isTable: boolean): ListLayout<NodeJson> {
+function layout(
+  localNodeId: string,
+  isTable: boolean,
+  nodes: readonly NodeJson[],
+): ListLayout<NodeJson> {
+  // The output is the same as Docker's while all nodes are well.
+  const hasConditions = nodes.some(({ Status }) => Status.Conditions !== undefined);
   return {
     columns: {
       ID: {
@@ -314,13 +323,22 @@ function layout(localNodeId: string, isTable: boolean): ListLayout<NodeJson> {
               ? "Leader"
               : capitalize(manager.Reachability ?? ""),
       },
+      ...(hasConditions && { Conditions: { header: "CONDITIONS", value: listConditions } }),
       TLSStatus: { header: "TLS STATUS", value: () => "Ready" },
       EngineVersion: {
         header: "ENGINE VERSION",
         value: (node) => node.Description?.Engine?.EngineVersion ?? "",
       },
     },
-    table: ["ID", "Hostname", "Status", "Availability", "ManagerStatus", "EngineVersion"],
+    table: [
+      "ID",
+      "Hostname",
+      "Status",
+      "Availability",
+      "ManagerStatus",
+      "EngineVersion",
+      ...(hasConditions ? ["Conditions"] : []),
+    ],
     quiet: "ID",
   };
 }

@@ -7,6 +7,7 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import type {
   ExplanationJson,
   NetworkJson,
+  NodeJson,
   ServiceHealthJson,
   ServiceJson,
   TaskJson,
@@ -20,7 +21,7 @@ import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
 import { readEnvFile } from "../env-file.ts";
 import type { Flags } from "../flag.ts";
 import { escapeLine, escapeValues } from "../output/escape.ts";
-import { explainText, verdictText } from "../output/explain.ts";
+import { conditionsText, explainText, verdictText } from "../output/explain.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { waitForService } from "../output/progress.ts";
@@ -386,6 +387,7 @@ const explain: CommandSpec = {
       for (const task of Tasks) printLines(cli, template(task));
     } else {
       if (Health !== null) cli.out.write(verdictText(args[0] ?? "", Health));
+      cli.out.write(conditionsText(await cli.engine().json<NodeJson[]>("GET", "/nodes")));
       if (Health !== null && Tasks.length === 0) return 0;
       if (Health !== null) printLine(cli, "");
       cli.out.write(explainText(Tasks, flags.isEnabled("verbose"), cli.now(), terminalWidth(cli)));

@@ -1,8 +1,10 @@
 /** Formats the output of `service explain`: why each task is on its node, or why it is pending. */
-import type { ExplanationJson, ServiceHealthJson } from "../../specs/engine-types.ts";
+import type { ExplanationJson, NodeJson, ServiceHealthJson } from "../../specs/engine-types.ts";
 import { escapeLine } from "./escape.ts";
 import { renderWrappedTable } from "./table.ts";
 import { naturalOrder, timeAgo } from "./units.ts";
+
+const listedNodesMax = 10;
 
 /** Formats the verdict, followed by the last error and the next step if there are any. */
 export function verdictText(name: string, health: ServiceHealthJson): string {
@@ -13,6 +15,16 @@ export function verdictText(name: string, health: ServiceHealthJson): string {
     ...(Advice === "" ? [] : [`Next step: ${Advice}`]),
   ];
   return lines.map((line) => `${escapeLine(line)}\n`).join("");
+}
+
+/** Formats one line for each node that has conditions. */
+export function conditionsText(nodes: readonly NodeJson[]): string {
+  return nodes
+    .filter(({ Status }) => Status.Conditions !== undefined)
+    .slice(0, listedNodesMax)
+    .map(({ Description, Status }) => `Node ${Description?.Hostname}: ${Status.Message}`)
+    .map((line) => `${escapeLine(line)}\n`)
+    .join("");
 }
 
 /**

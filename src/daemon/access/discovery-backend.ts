@@ -14,6 +14,7 @@ import {
 import type { Task } from "../../model/task.ts";
 import { selectDiscoverableTasks } from "../../model/task-api.ts";
 import { AccessDenied } from "../../model/user.ts";
+import { hideCauses } from "./restricted-node.ts";
 
 /** The names of secrets and configs are not needed for discovery. */
 const swarmEventTypes: readonly EngineEvent["type"][] = ["service", "node", "network"];
@@ -50,6 +51,7 @@ export function createSwarmDiscovery(backend: Backend): Backend {
         throw new AccessDenied("not-found", "label shoal.api", `network ${reference} not found`);
       },
     },
+    nodes: hideCauses(backend.nodes),
     containers: { ...containers, list: async () => [] },
     system: limitSystem(system, ({ scope, type }) => {
       return scope === "swarm" && swarmEventTypes.includes(type);

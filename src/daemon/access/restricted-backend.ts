@@ -45,7 +45,7 @@ import type { Task } from "../../model/task.ts";
 import { AccessDenied, deny, hasRole, notFoundError, type UserSpec } from "../../model/user.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
 import { restrictVolumeBackups } from "./restricted-backups.ts";
-import { restrictNodeObjects } from "./restricted-node.ts";
+import { hideCauses, restrictNodeObjects } from "./restricted-node.ts";
 
 /** A user, and the unfiltered rows that the user's requests are checked against. */
 interface Scope {
@@ -77,6 +77,7 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
         await backend.registryLogins.remove(host, stack);
       },
     },
+    nodes: hideCauses(backend.nodes),
     ...restrictNodeObjects(backend, user, view),
   };
 }

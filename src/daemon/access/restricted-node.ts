@@ -1,6 +1,7 @@
 /** Restricts a user's view of the objects that belong to this node instead of the swarm. */
 
 import type { Backend } from "../../backend/backend.ts";
+import type { NodeBackend } from "../../backend/nodes.ts";
 import type { SystemBackend } from "../../backend/system.ts";
 import type { VolumeBackend } from "../../backend/volumes.ts";
 import { ShoalError } from "../../lib/errors.ts";
@@ -10,6 +11,7 @@ import { ownsLabels, restrictView } from "../../manager/access/visibility.ts";
 import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import { isLimitedEvent, toLimitedContainer } from "../../model/limited-views.ts";
+import { withoutCauses } from "../../model/node-conditions.ts";
 import type { Labels } from "../../model/stored.ts";
 import {
   deny,
@@ -47,6 +49,15 @@ export function restrictNodeObjects(
     },
     volumes: restrictVolumes(volumes, user, view),
     system: restrictSystem(system, user, view),
+  };
+}
+
+/** The cause of a node's condition can name a container or a volume of any stack. */
+export function hideCauses(nodes: NodeBackend): NodeBackend {
+  return {
+    ...nodes,
+    list: async () => (await nodes.list()).map(withoutCauses),
+    get: async (reference) => withoutCauses(await nodes.get(reference)),
   };
 }
 

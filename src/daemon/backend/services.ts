@@ -5,6 +5,7 @@ import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps, type Steps } from "../../lib/steps.ts";
+import { blockedNodeWarnings } from "../../manager/condition-warnings.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { controlRollout } from "../../manager/control/rollouts.ts";
 import { withName } from "../../manager/control/service-name.ts";
@@ -137,5 +138,6 @@ function collectWarnings(view: View, spec: ServiceSpec): string[] {
     ...writerWarnings(spec, view),
     ...labelChangeWarnings(spec, view),
     ...missingSecretWarnings(spec, view),
+    ...blockedNodeWarnings(spec, view),
   ];
 }

@@ -116,6 +116,8 @@ export interface Config {
    * slow hosts.
    */
   readonly slowdown: number;
+  /** The memory that is kept for the host. Null means the default. */
+  readonly reservedMemoryBytes: number | null;
 }
 export type ListenAddress = { readonly host: string; readonly port: number };
 export interface RegistryConfig {
@@ -222,7 +224,7 @@ function buildConfig(settings: Settings): Config {
       init: settings.switch("init") ?? false,
       ipcMode: readMode(settings, "default-ipc-mode", ["private", "shareable"]),
       cgroupnsMode: readMode(settings, "default-cgroupns-mode", ["private", "host"]),
-      shmBytes: parseShmSize(settings.text("default-shm-size") ?? "0"),
+      shmBytes: readSize(settings, "default-shm-size") ?? 0,
       noNewPrivileges: settings.switch("no-new-privileges") ?? false,
       hostGatewayIps: readHostGatewayIps(settings),
       ...readNvidiaRuntime(settings),
@@ -248,6 +250,7 @@ function buildConfig(settings: Settings): Config {
     pidFile: settings.text("pidfile"),
     shutdownTimeoutMs: (settings.count("shutdown-timeout") ?? defaultShutdownSeconds) * 1000,
     slowdown: validateSlowdown(settings.count("slowdown") ?? 1),
+    reservedMemoryBytes: readSize(settings, "system-reserved-memory"),
   };
 }
 
@@ -350,12 +353,14 @@ function readMode(settings: Settings, key: string, modes: readonly string[]): st
 }
 
 /** Parses a size such as `64M` or `1.5GiB`. All units are powers of 1024, as in dockerd. */
-function parseShmSize(text: string): number {
+function readSize(settings: Settings, key: string): number | null {
+  const text = settings.text(key);
+  if (text === null) return null;
   const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/i.exec(text) ?? [];
   const power = ["", "k", "m", "g", "t"].indexOf(unit.toLowerCase());
   const bytes = Math.floor(Number(amount) * 1024 ** power);
   if (Number.isSafeInteger(bytes)) return bytes;
-  throw invalid("default-shm-size", text, "use a size such as 64M or 1G");
+  throw invalid(key, text, "use a size such as 64M or 1G");
 }
 
 /** Parses `nofile=SOFT:HARD`. A single number sets both limits. */

@@ -154,6 +154,13 @@ const settings: readonly Setting[] = [
     ...text("slowdown", "Minimum multiplier for heartbeats and timeouts between nodes (default 1)"),
     kind: "count",
   },
+  {
+    ...text(
+      "system-reserved-memory",
+      "Memory that containers cannot use (default 5%, at least 256M)",
+    ),
+    kind: "size",
+  },
   { ...text("tls", "Use TLS on TCP hosts (default true)"), kind: "switch" },
   text("tlscacert", "Trust client certificates signed by this CA"),
   text("tlscert", "Path to the TLS certificate"),

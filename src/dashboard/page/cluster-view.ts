@@ -11,6 +11,7 @@ import {
 } from "./format.ts";
 import { attentionPanel, formatTaskCount, healthBadge } from "./health.ts";
 import { hasRole } from "./identity.ts";
+import { conditionsPanel } from "./node-conditions.ts";
 import type { LoadRow, NodeRow, Overview, TaskRow } from "./overview.ts";
 import { TaskGrid } from "./squares.ts";
 import { type ClusterState, unassignedKey } from "./state.ts";
@@ -39,6 +40,7 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
     const { services } = overview;
     const unassignedTasks = state.byNode.get(unassignedKey) ?? [];
     return h("div", { class: "cluster" }, [
+      conditionsPanel(Object.values(overview.nodes)),
       attentionPanel(overview),
       h("ul", { class: "legend", key: "legend", "aria-label": "Services" }, legend(overview)),
       Object.keys(services).length === 0 &&

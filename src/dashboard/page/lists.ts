@@ -4,6 +4,7 @@ import { type ComponentChild, h } from "preact";
 import { byName, formatAge, formatNodeState, gibibytes, percent } from "./format.ts";
 import { formatState, formatTaskCount, healthCell } from "./health.ts";
 import { hasRole } from "./identity.ts";
+import { conditionBadges } from "./node-conditions.ts";
 import type { Overview, ServiceRow } from "./overview.ts";
 import type { ClusterState } from "./state.ts";
 import { SearchableTable } from "./table.ts";
@@ -73,11 +74,10 @@ export function nodesView(state: ClusterState, overview: Overview): ComponentChi
         facets: { State: nodeState, Availability: node.availability, Role: node.role },
         cells: [
           h("a", { href: `#/nodes/${node.id}` }, node.name),
-          h(
-            "span",
-            { class: nodeState === "ready" ? "" : "short", title: node.stateMessage },
+          h("span", { class: nodeState === "ready" ? "" : "short", title: node.stateMessage }, [
             nodeState,
-          ),
+            conditionBadges(node),
+          ]),
           node.availability,
           node.isLeader ? "leader" : node.role,
           node.address,

@@ -3,6 +3,7 @@ import { type ComponentChild, h } from "preact";
 import type { Propose } from "./dialog.ts";
 import { formatAge, formatNodeState, formatTaskState, gibibytes, percent } from "./format.ts";
 import { hasRole } from "./identity.ts";
+import { conditionsPanel } from "./node-conditions.ts";
 import { type Availability, proposeAvailability } from "./node-proposals.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
 import { table } from "./table.ts";
@@ -39,6 +40,7 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
         h("span", { class: "chip" }, `${key}=${value}`),
       ),
     ]),
+    conditionsPanel([node]),
     hasRole("admin") &&
       h(
         "p",

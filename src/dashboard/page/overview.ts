@@ -20,6 +20,12 @@ export interface NodeRow {
   readonly availability: string;
   readonly state: string;
   readonly stateMessage: string;
+  /** A severe condition keeps new tasks away from the node. */
+  readonly conditions: readonly {
+    readonly kind: string;
+    readonly isSevere: boolean;
+    readonly text: string;
+  }[];
   readonly address: string;
   readonly engineVersion: string;
   readonly platform: string;

@@ -26,6 +26,7 @@ export function toContainerExit(exit: NativeExit, error: string): ContainerExit 
     exitCode: exit.exitCode,
     known: exit.exitCodeKnown,
     oomKilled: exit.oomKilled,
+    ...(exit.atMemoryLimit !== undefined && { atMemoryLimit: exit.atMemoryLimit }),
     finishedAt: exit.finishedAtMs as InstantMs,
     error: exit.leaseExpired ? leaseExpiredError : error,
   };

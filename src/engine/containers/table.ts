@@ -11,6 +11,8 @@ export interface ContainerExit {
   /** False if the real exit code could not be determined. */
   readonly known: boolean;
   readonly oomKilled: boolean;
+  /** After an OOM kill, whether the container had reached its own limit. Absent if that is unknown. */
+  readonly atMemoryLimit?: boolean;
   readonly finishedAt: InstantMs;
   /** The reason why the container failed to start, or an empty string if it started. */
   readonly error: string;

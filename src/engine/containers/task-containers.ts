@@ -7,6 +7,7 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
+import { taskStartBytesMin } from "../../model/disk-level.ts";
 import { withDefaultLog } from "../../model/log-options.ts";
 import type { TaskSpec } from "../../model/task.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
@@ -24,12 +25,6 @@ import {
   type RequestContext,
 } from "./request.ts";
 import type { ContainerTable, Entry } from "./table.ts";
-
-/**
- * The free space that the data root must have before a container is created. It is reserved for the
- * records and logs of running containers.
- */
-const freeBytesMin: number = 16 * 1024 * 1024;
 
 export interface TaskContainersOptions {
   readonly native: NativeCore;
@@ -54,13 +49,15 @@ export class TaskContainers {
   }
 
   async check(originalRequest: ContainerRequest): Promise<void> {
+    // The daemon may have restarted without the task's status, which a full disk did not accept.
+    if (this.#options.table.find(originalRequest.id)?.existsInCore) return;
     const request = withDefaultLog(originalRequest, this.#options.logDriver);
     await prepareContainer(this.#options.requestContext, request);
     const freeBytes = await this.#options.records.freeBytes();
-    if (freeBytes < freeBytesMin) {
+    if (freeBytes < taskStartBytesMin) {
       throw failure(
         "failed-precondition",
-        `no space left on device: ${freeBytes} bytes are free under the data root, but ${freeBytesMin} are reserved for running containers; free some space`,
+        `no space left on device: ${freeBytes} bytes are free under the data root, but ${taskStartBytesMin} are reserved for running containers; free some space`,
       );
     }
     if (!this.#options.native.connected) {

@@ -35,6 +35,18 @@ export function detectCgroupSupport(mountInfo: string): CgroupSupport {
   return v1.length === 0 && unified !== undefined ? detectV2(unified.point) : detectV1(v1);
 }
 
+/** Returns where the hierarchy with a controller is mounted, or null. */
+export function cgroupMountPoint(
+  controller: string,
+  mountInfo: string,
+): { readonly point: string; readonly isV2: boolean } | null {
+  const mounts = parseMounts(mountInfo);
+  const mount =
+    mounts.find(({ type, options }) => type === "cgroup" && options.includes(controller)) ??
+    mounts.find(({ type }) => type === "cgroup2");
+  return mount === undefined ? null : { point: mount.point, isV2: mount.type === "cgroup2" };
+}
+
 /** Returns the mounts, with those below /sys/fs/cgroup first. */
 function parseMounts(mountInfo: string): readonly CgroupMount[] {
   const isStandard = ({ point }: CgroupMount) => Number(point.startsWith("/sys/fs/cgroup"));

@@ -26,6 +26,7 @@ import {
   toAssignmentSet,
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
+import { ClockOffsets } from "./clock-offsets.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { Leases } from "./leases.ts";
 import {
@@ -96,6 +97,7 @@ class LeaderDispatcher implements Dispatcher {
   readonly #options: DispatcherOptions;
   readonly #wallClock: Clock;
   readonly #writer: RowWriter;
+  readonly #clockOffsets: ClockOffsets;
   readonly #notices = new StoredNotices(
     (session) => this.#sessions.get(session.nodeId) === session,
   );
@@ -125,6 +127,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#options = options;
     this.#wallClock = input.clock;
     this.#writer = createRowWriter(options);
+    this.#clockOffsets = new ClockOffsets(options.clock, () => this.#sessions.values());
     this.#leases = new Leases({ ...input, writer: this.#writer });
     this.#volumes = new VolumeSessions({
       ...input,
@@ -299,6 +302,7 @@ class LeaderDispatcher implements Dispatcher {
       case "heartbeat":
         session.load = message.load ?? session.load;
         this.#heartbeats.noteHeartbeat(session, message);
+        this.#clockOffsets.note(session, message.wallClockMs);
         // A follower answers the heartbeats of the sessions that it relays.
         if (session.peer.relay === undefined) {
           session.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });

@@ -1,14 +1,21 @@
 /** Validates the agents' reports and converts them to row changes. */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import type { NodeDescription } from "../../model/node.ts";
+import type { ConditionEffect, NodeDescription } from "../../model/node.ts";
+import { conditionEffects } from "../../model/node-conditions.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Task, TaskStatus } from "../../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import type { StatusReport } from "../../wire/session.ts";
-import { descriptionLengthMax, idLengthMax, portsMax, statusTextLengthMax } from "./limits.ts";
+import {
+  conditionsMax,
+  descriptionLengthMax,
+  idLengthMax,
+  portsMax,
+  statusTextLengthMax,
+} from "./limits.ts";
 
 /** The states that an agent may report. Only managers set the other states. */
 const reportableStates: ReadonlySet<TaskState> = new Set<TaskState>([
@@ -95,6 +102,8 @@ export function isDescription(value: unknown): value is NodeDescription {
     Number.isSafeInteger(value["featureLevel"] ?? 0) &&
     (value["genericResources"] === undefined || isResources(value["genericResources"])) &&
     isVolumeDrivers(value["volumeDrivers"] ?? []) &&
+    isConditions(value["conditions"] ?? []) &&
+    isNumber(value["reservedMemoryBytes"] ?? 0) &&
     JSON.stringify(value).length <= descriptionLengthMax
   );
 }
@@ -114,6 +123,22 @@ function isVolumeDrivers(value: unknown): boolean {
         isRecord(item) &&
         typeof item["name"] === "string" &&
         ["undefined", "string"].includes(typeof item["problem"]),
+    )
+  );
+}
+
+function isConditions(value: unknown): boolean {
+  return (
+    Array.isArray(value) &&
+    value.length <= conditionsMax &&
+    value.every(
+      (item) =>
+        isRecord(item) &&
+        typeof item["kind"] === "string" &&
+        /^[a-z-]{1,32}$/.test(item["kind"]) &&
+        conditionEffects.includes(item["effect"] as ConditionEffect) &&
+        typeof item["message"] === "string" &&
+        ["undefined", "string"].includes(typeof item["cause"]),
     )
   );
 }

@@ -2,10 +2,12 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { heldMessagePrefix } from "../../model/canary.ts";
+import { describeBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
 import type { Task } from "../../model/task.ts";
+import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
 import type { View } from "../../store/types.ts";
 import { surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
@@ -15,6 +17,9 @@ const cacheMs = 1_000;
 const scheduleHorizonMs = 32 * 24 * 60 * 60_000;
 /** A reason to wait is a problem only after this time, because most waits are part of a normal start. */
 const waitToleranceMs = 10_000;
+
+const conditionAdvice =
+  'Remove the cause that "docker info" names on a manager. The service then continues by itself.';
 
 type Verdict = Pick<ServiceHealth, "state" | "summary"> &
   Partial<Pick<ServiceHealth, "error" | "advice">>;
@@ -97,6 +102,14 @@ function judgeService(
     }
     if (service.canary != null) return { state: "updating", summary: `${message}, ${count}` };
     const subject = update.state === "updating" ? "an update" : "a rollback";
+    if (survey.awaitedNode !== null) {
+      return {
+        state: "waiting",
+        summary: `${subject} keeps a running task until its replacement can start, ${count}`,
+        error: describeBlocked(survey.awaitedNode),
+        advice: conditionAdvice,
+      };
+    }
     return { state: "updating", summary: `${subject} is in progress, ${count}` };
   }
   if (running < wanted && (lastFailure !== null || survey.hasLostNode)) {
@@ -163,6 +176,10 @@ function findTrouble(
     };
   }
   if (blocked === null) return null;
+  if (waitsForBlockedNode(blocked)) {
+    const summary = `a task waits for a node with a condition, ${count}`;
+    return { state: "waiting", summary, error: blocked.status.error, advice: conditionAdvice };
+  }
   const isUnplaceable = blocked.status.error?.startsWith("no suitable node") === true;
   if (!isUnplaceable && now - blocked.status.at < waitToleranceMs) return null;
   return {
@@ -209,6 +226,13 @@ function describeEnd(task: Task | null): string | null {
 }
 
 function failureAdvice(task: Task | null, name: string): string {
+  const error = task?.status.error ?? "";
+  if (error.includes(taskOomText)) {
+    return `Raise the limit with "docker service update --limit-memory SIZE ${name}", or reduce the program's use.`;
+  }
+  if (error.includes(nodeOomText)) {
+    return `Reserve what it needs with "docker service update --reserve-memory SIZE ${name}", and limit the other services on its node.`;
+  }
   return task?.status.state === "rejected" || task?.status.exitCode === null
     ? "The container did not start, so correct what the error names."
     : `Read the output of the tasks with "docker service logs ${name}".`;

@@ -1,11 +1,13 @@
 /** Summarizes the task rows of a service for its verdict. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
+import type { Node } from "../../model/node.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
+import { findAwaitedNode } from "../orchestrator/blocked-slots.ts";
 import { isDirty } from "../orchestrator/dirty.ts";
 import { endedAt, isFinished } from "../orchestrator/restart.ts";
 import { groupBySlot, type Slot } from "../orchestrator/slots.ts";
@@ -36,6 +38,8 @@ export interface TaskSurvey {
   nextStartAt: InstantMs | null;
   /** True if a task that is not running replaces one on a silent node. */
   hasLostNode: boolean;
+  /** A blocked node for which the update waits. */
+  awaitedNode: Node | null;
 }
 
 export function* surveyTasks(service: Service, view: View, now: InstantMs): Steps<TaskSurvey> {
@@ -52,6 +56,7 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
     lastFailure: null,
     nextStartAt: null,
     hasLostNode: false,
+    awaitedNode: null,
   };
   const slots = yield* groupBySlot(currentRun(service, view));
   yield* eachInSteps(slots.values(), (slot) => {
@@ -63,6 +68,10 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
       noteFailures(survey, slot, service, view, now);
     }
   });
+  const state = service.updateStatus?.state;
+  if (state === "updating" || state === "rollback_started") {
+    survey.awaitedNode = yield* findAwaitedNode(service, slots.values(), view, now);
+  }
   return survey;
 }
 

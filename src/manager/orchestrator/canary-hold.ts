@@ -2,6 +2,7 @@
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { type CanaryPolicy, heldMessagePrefix } from "../../model/canary.ts";
+import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { type CanaryState, isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
@@ -51,7 +52,11 @@ export function decideHold(
   const isClockBack = isInFuture(state.phaseStartedAt, now);
   if (running < policy.count) {
     const message = `starting ${countCanaries(policy)}`;
-    if (state.phase !== "starting" || isClockBack) {
+    // A wait for a blocked node is no fault of the canaries, so their deadline starts again.
+    const renewAt = after(state.phaseStartedAt, progressDeadlineMs / 2);
+    const isBlocked = current.some((task) => isLive(task) && waitsForBlockedNode(task));
+    if (renewAt > now) builder.requeueAt(renewAt);
+    if (state.phase !== "starting" || isClockBack || (isBlocked && renewAt <= now)) {
       return { state: { ...enterPhase(state, "starting", now), check: null }, message };
     }
     const deadline = after(state.phaseStartedAt, progressDeadlineMs);

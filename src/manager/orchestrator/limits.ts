@@ -10,6 +10,8 @@ export const stopMarginMs = 60_000;
  * the update can end.
  */
 export const progressDeadlineMs = 600_000;
+/** How often an update that waits for a blocked node checks whether another node has room. */
+export const blockedSlotPollMs = 2_000;
 /**
  * Maximum number of tasks that one reconciliation creates for a service. The next one creates the
  * rest.

@@ -28,6 +28,7 @@ import { isLostToShutdown, isOnDownNode, stopOrSuspend } from "./suspension.ts";
  */
 function shouldRestart(task: Task, slot: Slot, isLost = task.stopReason != null): boolean {
   if (task.madeRoomFor !== undefined || task.stopReason === "volume-switch") return true;
+  if (task.stopReason === "node-blocked") return true;
   const policy = { ...defaultRestart, ...withoutNulls(task.spec.restart) };
   if (policy.condition === "none") return false;
   if (policy.condition === "on-failure" && task.status.state === "complete") return false;
@@ -147,8 +148,9 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
     actions.push(stopOrSuspend(task, view, now));
     if (!mayReplace || replacement !== null || !needsReplacement(context, task, healthy)) continue;
     const isLost = isOnDownNode(task, view) || isLostToShutdown(task, view);
-    const isSwitching = nodeLossReason(task, view) === "volume";
-    if (!isSwitching && !shouldRestart(task, slot, isLost)) continue;
+    const reason = nodeLossReason(task, view);
+    const isAlwaysReplaced = reason === "volume" || reason === "blocked";
+    if (!isAlwaysReplaced && !shouldRestart(task, slot, isLost)) continue;
     const startNotBefore = hasEnded && !isLost ? restartTime(task, context) : now;
     const target = { slot: task.slot, nodeId: task.slot > 0 ? null : task.nodeId };
     replacement = createSuccessor(context, slot, target, broken, startNotBefore);

@@ -1,6 +1,7 @@
 /** Determines which services must be reconciled after a change. */
 import { isClosed, type ManagedVolume } from "../../model/managed-volume.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
+import { isBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { isSticky } from "../../model/placement-labels.ts";
 import type { ServiceMode } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
@@ -50,6 +51,7 @@ function isRelevantChange(before: Task | null, after: Task | null, view: View): 
   if (before === null || after === null || before.desired !== after.desired) return true;
   if (isSuspended(before) || isSuspended(after)) return true;
   if (before.isEvicted !== after.isEvicted || before.isCanary !== after.isCanary) return true;
+  if (after.nodeId !== null && waitsForBlockedNode(after)) return true;
   // The task is prepared, but its reason for waiting has not been stored yet.
   const isWaitingToStart = after.desired === "ready" && after.status.state === "ready";
   if (isWaitingToStart && after.status.error === null) return true;
@@ -105,10 +107,18 @@ function* servicesAffectedByNode(
   }
   if (!eligibilityChanged && isDeepEqual(before?.silence, after?.silence)) return;
   if (view.table("services").by("mode", mode).next().done === true) return;
+  // An update may have been waiting for this node, although the service has no task on it.
+  if (isBlocked(before ?? undefined) && eligibilityChanged) yield* updatingServiceIds(view, mode);
   for (const task of view.table("tasks").by("node", node.id)) {
     if (!eligibilityChanged && (!isSuspended(task) || task.suspension?.isOverdue === true))
       continue;
     if (view.table("services").get(task.serviceId)?.spec.mode.kind === mode) yield task.serviceId;
+  }
+}
+
+function* updatingServiceIds(view: View, mode: ServiceMode["kind"]): Iterable<string> {
+  for (const { id, updateStatus } of view.table("services").by("mode", mode)) {
+    if (updateStatus?.state === "updating" || updateStatus?.state === "rollback_started") yield id;
   }
 }
 

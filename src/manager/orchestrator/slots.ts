@@ -7,6 +7,7 @@ import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { eachInSteps, runToCompletion, type Steps } from "../../lib/steps.ts";
 import { defaultStopGraceNs } from "../../model/defaults.ts";
 import { isShuttingDown } from "../../model/node.ts";
+import { isBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
   isSticky,
   usesStartFirstOnDrain,
@@ -126,7 +127,7 @@ export function stoppingTasks(slot: Slot, view: View): readonly Task[] {
 export function nodeLossReason(
   task: Task,
   view: View,
-): "gone" | "down" | "drain" | "shutdown" | "evicted" | "volume" | null {
+): "gone" | "down" | "drain" | "shutdown" | "evicted" | "volume" | "blocked" | null {
   if (task.nodeId === null) return null;
   const node = view.table("nodes").get(task.nodeId);
   if (node === undefined) return "gone";
@@ -134,12 +135,19 @@ export function nodeLossReason(
   if (node.state === "down") return "down";
   if (task.isEvicted === true) return "evicted";
   if (mustReleaseVolume(task, view)) return "volume";
+  if (isBlocked(node) && isAwaitingStart(task)) return "blocked";
   // A task leaves a drained node together with its managed volumes, or not at all.
   if (node.spec.availability === "drain" && !isHeldByVolume(task, view)) {
     return servesUntilReplaced(task, view, usesStartFirstOnDrain) ? null : "drain";
   }
   if (!isShuttingDown(node)) return null;
   return servesUntilReplaced(task, view, usesStartFirstOnShutdown) ? null : "shutdown";
+}
+
+/** Returns true if the task is assigned to a node that has not started its process. */
+function isAwaitingStart(task: Task): boolean {
+  const { state } = task.status;
+  return !isBefore(state, "assigned") && (isBefore(state, "starting") || waitsForBlockedNode(task));
 }
 
 /** Returns whether the task belongs to a sticky slot, and so must wait for its home node. */

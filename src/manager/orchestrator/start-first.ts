@@ -63,11 +63,13 @@ function candidateNodes(service: Service, slot: Slot, view: View): readonly Node
   return nodes.filter((node) => node.state === "ready" && isEligible(service, node));
 }
 
-function isEligible({ spec }: Service, node: Node): boolean {
+/** Returns true if the node is active and meets the constraints of the service. */
+export function isEligible({ spec }: Service, node: Node): boolean {
   return node.spec.availability === "active" && meetsConstraints(spec.task.placement, node);
 }
 
-function fitsOn(
+/** Returns true if a new task of the service fits beside the tasks that the node has. */
+export function fitsOn(
   { id, spec, specVersion }: Service,
   node: Node,
   view: View,

@@ -31,8 +31,10 @@ export function stopOrSuspend(task: Task, view: View, now: InstantMs): Action {
   if (isLostToShutdown(task, view)) {
     return setDesiredState(task, "shutdown", now, { stopReason: "node-shutdown" });
   }
-  if (nodeLossReason(task, view) === "volume") {
-    return setDesiredState(task, "shutdown", now, { stopReason: "volume-switch" });
+  const reason = nodeLossReason(task, view);
+  if (reason === "volume" || reason === "blocked") {
+    const stopReason = reason === "volume" ? "volume-switch" : "node-blocked";
+    return setDesiredState(task, "shutdown", now, { stopReason });
   }
   if (!isOnDownNode(task, view)) return setDesiredState(task, "shutdown", now);
   const stopReason = "node-silent";

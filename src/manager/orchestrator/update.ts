@@ -7,6 +7,7 @@ import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { heldMessagePrefix } from "../../model/canary.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
+import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
   type Service,
   specVersionOfThisWrite,
@@ -15,12 +16,13 @@ import {
   type UpdateStatus,
 } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
-import { isTerminal } from "../../model/task-state.ts";
+import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { awaitsVolumeMove } from "../volumes/lookup.ts";
+import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
-import { progressDeadlineMs } from "./limits.ts";
+import { blockedSlotPollMs, progressDeadlineMs } from "./limits.ts";
 import { createSuccessor, endedAt } from "./restart.ts";
 import { setDesiredState } from "./rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "./slots.ts";
@@ -85,9 +87,13 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
     (a, b) => Number(hasRunning(a.slot)) - Number(hasRunning(b.slot)),
   );
   // The move of a volume replaces the tasks of its slot after the data has been copied.
-  const replaceableSlots = yield* filterInSteps(
-    remainingSlots,
-    ({ slot }) => !slot.live.some((task) => awaitsVolumeMove(task, context.view)),
+  const replaceableSlots = yield* withoutBlockedSlots(
+    context,
+    yield* filterInSteps(
+      remainingSlots,
+      ({ slot }) => !slot.live.some((task) => awaitsVolumeMove(task, context.view)),
+    ),
+    slots,
   );
   if (!isInProgress(status)) {
     if (remainingSlots.length === 0) return emptyPlan;
@@ -130,6 +136,31 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   const state = isRollback ? "rollback_completed" : "completed";
   const message = isRollback ? "rollback completed" : "update completed";
   return { ...emptyPlan, service: setUpdateState(service, status, state, message, now) };
+}
+
+/**
+ * Leaves out the slots that wait for a blocked node. Slots that must leave their node go one at a
+ * time, and only while no task is pending, so that two of them never count on the same room.
+ */
+function* withoutBlockedSlots(
+  { service, view, now, builder }: ReconcileContext,
+  candidates: readonly SlotProgress[],
+  slots: readonly Slot[],
+): Steps<readonly SlotProgress[]> {
+  const blocked = candidates.length === 0 ? null : findBlockedSlots(service, view, now);
+  if (blocked === null) return candidates;
+  const isBeingPlaced = (task: Task) =>
+    isBefore(task.status.state, "assigned") && task.status.error === null;
+  let mayLeave = !slots.some(({ live }) => live.some(isBeingPlaced));
+  return yield* filterInSteps(candidates, ({ slot }) => {
+    const isWaiting = blocked.awaitedNode(slot) !== null;
+    if (!isWaiting && !blocked.needsOtherNode(slot)) return true;
+    // Room on other nodes can appear without a change that concerns this service.
+    builder.requeueAt(after(now, blockedSlotPollMs));
+    const leaves = mayLeave && !isWaiting;
+    if (leaves) mayLeave = false;
+    return leaves;
+  });
 }
 
 /**
@@ -255,7 +286,12 @@ function slotProgress(
   const last = attempts.at(-1) ?? first;
   // The task is waiting for its predecessor, which has its own deadline.
   if (last.desired === "ready") return base;
-  const deadline = after(slotFreedAt(first, slot), progressDeadlineMs);
+  if (waitsForBlockedNode(last)) return { ...base, isStuck: last.status.state === "pending" };
+  const startedAt = attempts.reduce(
+    (at, task) => laterInstant(at, task.unblockedAt ?? at),
+    slotFreedAt(attempts.find(({ stopReason }) => stopReason !== "node-blocked") ?? first, slot),
+  );
+  const deadline = after(startedAt, progressDeadlineMs);
   if (deadline <= now) return { ...base, settledAt: deadline, failed: first, deadline };
   const isStuck = last.status.state === "pending" && last.status.error !== null;
   return { ...base, deadline, isStuck };

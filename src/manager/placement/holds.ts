@@ -3,6 +3,7 @@
 import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
+import { describeBlocked, isBlocked } from "../../model/node-conditions.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { displaySlot, isSuspended, type Task } from "../../model/task.ts";
 import { describeVolumes } from "../../model/task-volumes.ts";
@@ -73,6 +74,12 @@ function holdForData(
     );
   }
   if (node.state !== "ready") return waitHold(`waiting for node ${name}, which has ${volumes}`);
+  if (isBlocked(node) && node.spec.availability === "active") {
+    return waitHold(
+      `${describeBlocked(node)}, and it has ${volumes}; ` +
+        `to start without the data, run "docker node update --availability drain ${name}"`,
+    );
+  }
   const predecessorOnNode = predecessors.find(({ nodeId }) => nodeId === node.id);
   if (predecessorOnNode === undefined) return null;
   // A task that must not start yet can pull its image while its predecessor stops.

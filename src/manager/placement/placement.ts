@@ -8,6 +8,7 @@ import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/s
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { hasAllowFrom } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
+import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
@@ -228,7 +229,8 @@ function assignTask(
     appliedAt: now,
   } as const;
   const bindings = volumes.length > 0 && { volumes: toBindings(volumes) };
-  return updateRow("tasks", task, { nodeId, genericResources, status, ...bindings });
+  const waited = waitsForBlockedNode(task) && { unblockedAt: now };
+  return updateRow("tasks", task, { nodeId, genericResources, status, ...bindings, ...waited });
 }
 
 /**

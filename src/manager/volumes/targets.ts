@@ -3,6 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import { activationOf, type ManagedVolume } from "../../model/managed-volume.ts";
 import type { Node } from "../../model/node.ts";
+import { conditionsOf, isBlocked, listKinds } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -59,6 +60,7 @@ export function nodeProblem(node: Node | undefined): string | null {
   if (node.spec.availability !== "active") {
     return `the availability of the node is ${node.spec.availability}`;
   }
+  if (isBlocked(node)) return `the node has the condition ${listKinds(conditionsOf(node))}`;
   return hasLevel(node, featureLevels.storage) ? null : "the node runs an earlier release";
 }
 

@@ -363,6 +363,9 @@ pub struct Exit {
     pub exit_code_known: bool,
     pub signal: Option<String>,
     pub oom_killed: bool,
+    /// After an OOM kill, whether the container had reached its own memory limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_memory_limit: Option<bool>,
     pub finished_at_ms: u64,
     /// Whether the monitor stopped the container because its lease was not renewed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -185,6 +185,7 @@ fn unknown_exit(oom_killed: bool) -> ExitRecord {
             oom_killed,
             finished_at_ms: process::now_ms(),
             lease_expired: false,
+            at_memory_limit: None,
         },
         started_at_ms: None,
         lost_log_records: 0,

@@ -43,12 +43,15 @@ impl Monitor {
             self.broadcast(&Message::Rotated);
         }
         let (exit_code, signal) = signals::decode_wait_status(status);
+        let cgroup = &self.container.cgroup;
+        let oom_killed = self.driver.oom_kills(cgroup) > 0;
         let record = ExitRecord {
             exit: Exit {
                 exit_code,
                 exit_code_known: true,
                 signal,
-                oom_killed: self.driver.oom_kills(&self.container.cgroup) > 0,
+                oom_killed,
+                at_memory_limit: oom_killed.then(|| self.driver.has_reached_memory_limit(cgroup)),
                 finished_at_ms: process::now_ms(),
                 lease_expired,
             },

@@ -10,6 +10,7 @@ fn exit_event_is_flat() {
             signal: Some("SIGKILL".into()),
             oom_killed: false,
             lease_expired: false,
+            at_memory_limit: None,
             finished_at_ms: 5,
         },
     };

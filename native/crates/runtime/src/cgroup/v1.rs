@@ -456,6 +456,19 @@ impl Driver for V1 {
             .map_or(0, |text| flat_keyed_value(&text, "oom_kill"))
     }
 
+    /// Cgroup v1 counts no OOM events, so this tells only whether a charge has ever hit the limit.
+    fn has_reached_memory_limit(&self, path: &str) -> bool {
+        self.directory("memory", path).is_some_and(|dir| {
+            let read = |name: &str| {
+                let text = self.files.read(&dir.join(name)).ok()?;
+                text.trim().parse::<u64>().ok()
+            };
+            let peak = read("memory.max_usage_in_bytes");
+            peak.zip(read("memory.limit_in_bytes"))
+                .is_some_and(|(peak, limit)| peak >= limit - limit / 50)
+        })
+    }
+
     fn oom_watch(&self, path: &str) -> Option<OomWatch> {
         let dir = self.directory("memory", path)?;
         let control = file::open(dir.join("memory.oom_control"), libc::O_RDONLY).ok()?;

@@ -430,6 +430,11 @@ impl Driver for V2 {
         flat_keyed_value(&events, "oom_kill")
     }
 
+    fn has_reached_memory_limit(&self, path: &str) -> bool {
+        let events = self.files.text(&self.dir(path), "memory.events");
+        flat_keyed_value(&events, "oom") > 0
+    }
+
     fn oom_watch(&self, path: &str) -> Option<OomWatch> {
         let events = std::fs::File::open(self.dir(path).join("memory.events")).ok()?;
         let watch = OomWatch::EventsFile(events.into());

@@ -1,0 +1,162 @@
+/**
+ * Gives each node of a swarm each condition, under HTTP load and while an update runs. The short
+ * form has one manager and one worker, and gives the worker the conditions that are quick to cause.
+ * In the long form, three managers and two workers each keep each condition for two minutes.
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { isLong, until } from "./lib/command.ts";
+import { SickSwarm } from "./lib/sick-swarm.ts";
+import { webCommand } from "./lib/swarm.ts";
+import { Visitors } from "./lib/visitors.ts";
+
+const holdMs = isLong ? Number(process.env["SHOAL_CONDITION_SECONDS"] ?? 120) * 1_000 : 0;
+const port = 8040;
+const replicas = isLong ? 5 : 2;
+const cases = [
+  { kind: "disk-full", fault: ["full-disk"], cause: /largest use is files that do not belong/ },
+  { kind: "inodes", fault: ["no-inodes"], cause: /0 of \d+ inodes free/ },
+  { kind: "read-only-disk", fault: ["read-only-disk"], cause: /read-only file system/ },
+  { kind: "slow-disk", fault: ["slow-disk"], cause: /takes \d+ s or longer/ },
+  { kind: "memory-pressure", fault: ["memory-pressure"], cause: /processes outside containers/ },
+  { kind: "process-ids", fault: ["no-pids"], cause: /\d+ of \d+ process IDs are free/ },
+  { kind: "clock-offset", fault: ["clock", "+3h"], cause: /3 hours ahead of the other nodes/ },
+].filter(({ kind }) => isLong || kind === "disk-full" || kind === "process-ids");
+
+const swarm = isLong ? new SickSwarm("sick", 3, 2) : new SickSwarm("sick", 1, 1);
+
+beforeAll(async () => {
+  await swarm.make("--disk", "600m", "--memory", "1g", ...(isLong ? ["--fake-clock"] : []));
+  await swarm.loadBusybox();
+  await swarm.createService(
+    ...["--name", "web", "--replicas", String(replicas), "-p", `${port}:80`],
+    ...["--update-monitor", "1s", "busybox", ...webCommand],
+  );
+  await swarm.converged(swarm.managers[0] ?? "", "web", replicas);
+}, 180_000);
+afterAll(() => swarm.destroy(), 180_000);
+
+describe.for(cases)("$kind", ({ kind, fault, cause }) => {
+  test.for(isLong ? swarm.machines : swarm.workers)(
+    "on %s, an update completes, a killed task is replaced, and docker info names the cause",
+    { timeout: holdMs + 240_000 },
+    (sick) =>
+      swarm.explained(async () => {
+        const manager = swarm.managers.find((name) => name !== sick) ?? "";
+        const spread = () => swarm.update(manager, "web");
+        await swarm.allWell(manager);
+        if (!(await swarm.runningOn(manager, "web")).includes(sick)) await spread();
+        expect(await swarm.runningOn(manager, "web")).toContain(sick);
+        const visitors = new Visitors([...(await swarm.addresses()).values()], port, 2, 50);
+        const endsAt = Date.now() + holdMs;
+        try {
+          await swarm.machine("fault", sick, ...fault);
+          // The update begins before the managers know of the condition.
+          await spread();
+          const warning = await swarm.warning(
+            manager,
+            `Node ${sick} has the condition ${kind}`,
+            cause,
+          );
+          expect(warning).toMatch(/The node gets (no new|only) tasks/);
+          // The node may have taken a task before its condition began.
+          if ((await swarm.runningOn(manager, "web")).includes(sick)) await spread();
+          await swarm.killTask(manager, "web");
+          await swarm.converged(manager, "web", replicas, { notOn: [sick], timeoutMs: 60_000 });
+          const explanation = await swarm.shoal(manager, "service", "explain", "web");
+          expect(explanation).toMatch(/^web: healthy: /);
+          expect(explanation).toContain(`Node ${sick}: ${kind}: `);
+          const states = (await swarm.tasks(manager, "web")).map(({ Status }) => Status.State);
+          expect(states).not.toContain("rejected");
+          // The duration is a part of the scenario, and no wait for an event.
+          await delay(Math.max(0, endsAt - Date.now()));
+          await swarm.converged(manager, "web", replicas, { notOn: [sick] });
+        } finally {
+          const { asked, failed, firstFailure } = await visitors.leave();
+          await swarm.machine("heal");
+          const summary = `${kind} on ${sick}: ${failed} of ${asked} requests failed`;
+          if (isLong) process.stdout.write(`${summary}\n`);
+          // Only the requests to the killed task may fail.
+          expect
+            .soft(failed, `${summary}: ${firstFailure}`)
+            .toBeLessThanOrEqual(Math.max(10, asked / 50));
+        }
+      }),
+  );
+});
+
+test(
+  "an update keeps a global task whose node is full, and continues when space is freed",
+  () =>
+    swarm.explained(async () => {
+      const [manager = "", sick = ""] = [swarm.managers[0], swarm.workers[0]];
+      await swarm.allWell(manager);
+      await swarm.createService(
+        ...["--name", "agent", "--mode", "global", "--update-monitor", "1s"],
+        ...["busybox", "sleep", "1d"],
+      );
+      await swarm.converged(manager, "agent", swarm.machines.length);
+      const container = () => swarm.docker(sick, "ps", "-qf", "name=agent");
+      const before = await container();
+      await swarm.machine("fault", sick, "full-disk");
+      await swarm.warning(sick, "This node has the condition disk-full", /0 B of \d+ MB free/);
+      await swarm.warning(manager, `Node ${sick} has the condition disk-full`, /free/);
+      const { err } = await swarm.dockerRun(manager, [
+        "service",
+        "update",
+        "-d",
+        "--force",
+        "agent",
+      ]);
+      expect(err).toContain(`node ${sick} cannot start tasks (disk-full)`);
+      await until("the verdict to name the node", async () => {
+        const text = await swarm.shoal(manager, "service", "explain", "agent");
+        return text.includes(`Reason: node ${sick} cannot start tasks (disk-full)`) || null;
+      });
+      expect(await swarm.docker(manager, "node", "inspect", "--pretty", sick)).toMatch(
+        /disk-full: /i,
+      );
+      expect(await swarm.shoal(manager, "node", "ls")).toMatch(new RegExp(`${sick} .* disk-full`));
+      expect(await container()).toBe(before);
+      await swarm.machine("heal");
+      await swarm.updateCompleted(manager, "agent");
+      expect(await container()).not.toBe(before);
+    }),
+  120_000,
+);
+
+test(
+  "the error of a task tells its own memory limit from the node's, and the daemon survives",
+  () =>
+    swarm.explained(async () => {
+      const [manager = "", worker = ""] = [swarm.managers[0], swarm.workers[0]];
+      const hog = ["--restart-condition", "none", "--constraint", `node.hostname==${worker}`];
+      const ends = async (name: string, limit: string) => {
+        await swarm.createService(
+          ...[...hog, "--name", name, "--limit-memory", limit, "--label", "shoal.priority=-10"],
+          ...["busybox", "sh", "-c", "cat /proc/self/oom_score_adj; exec tail /dev/zero"],
+        );
+        return await until(`${name} to be killed`, async () => {
+          const text = await swarm.shoal(manager, "service", "explain", name);
+          return text.includes("given up") ? text : null;
+        });
+      };
+      const before = await swarm.docker(worker, "ps", "-q");
+      const own = await ends("small", "32m");
+      expect(own).toContain("killed because it ran out of memory at its own limit of 32 MiB");
+      expect(own).toContain('"docker service update --limit-memory SIZE small"');
+      const node = await ends("large", "4g");
+      expect(node).toContain("killed because the node ran out of memory");
+      expect(node).toContain('"docker service update --reserve-memory SIZE large"');
+      expect(await swarm.docker(manager, "service", "logs", "--raw", "large")).toBe("200");
+      expect(await swarm.docker(worker, "ps", "-q")).toBe(before);
+      await swarm.docker(manager, "service", "update", "-d", "--limit-memory", "64m", "small");
+      await swarm.docker(manager, "service", "update", "-d", "--reserve-memory", "900m", "large");
+      // Of the machine's 1 GiB, 256 MiB are reserved for the host.
+      await until("the reservation to be refused", async () => {
+        const tasks = await swarm.tasks(manager, "large");
+        return tasks.some(({ Status }) => Status.Err?.includes("insufficient resources")) || null;
+      });
+    }),
+  120_000,
+);

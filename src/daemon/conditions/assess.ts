@@ -1,0 +1,134 @@
+/** Decides which conditions a node has, from one set of readings. It has no side effects. */
+import { type DiskLevel, type DiskSpace, taskStartBytesMin } from "../../model/disk-level.ts";
+import type { ConditionEffect, NodeCondition } from "../../model/node.ts";
+import type { ConditionKind } from "../../model/node-conditions.ts";
+
+export interface Supply {
+  readonly total: number;
+  readonly free: number;
+}
+export interface ProbeResult {
+  /** The error code of the last test write, or null. */
+  readonly errorCode: string | null;
+  /** The duration of the fastest of the last few test writes. */
+  readonly durationMs: number;
+  /** How long the current test write has been running. */
+  readonly pendingMs: number;
+}
+export interface Readings {
+  readonly disk: (DiskSpace & { readonly level: DiskLevel; readonly inodes: Supply }) | null;
+  /** True if a task did not fit on the disk, and the disk has been full since. */
+  readonly hasRefusedForSpace: boolean;
+  readonly probe: ProbeResult;
+  readonly memory: Supply | null;
+  /** The percentage of the last 10 seconds in which all processes waited for memory. */
+  readonly memoryStallPercent: number;
+  readonly processIds: Supply | null;
+  readonly clockOffsetMs: number;
+}
+export interface Finding extends NodeCondition {
+  readonly kind: ConditionKind;
+  /** How long the finding must last before it becomes a condition. */
+  readonly onsetMs: number;
+}
+
+export const slowWriteMs = 2_000;
+const hungWriteMs = 30_000;
+/** A container needs a few dozen inodes, and a few processes and threads. */
+const inodesMin = 100;
+const processIdsMin = 32;
+const memoryStallPercentMax = 10;
+const clockOffsetMsMax = 10_000;
+
+export function assess(readings: Readings): readonly Finding[] {
+  const checks = [diskSpace, inodes, writability, diskSpeed, memory, processIds, clockOffset];
+  return checks.flatMap((check) => check(readings) ?? []);
+}
+
+function diskSpace({ disk, probe, hasRefusedForSpace }: Readings): Finding | null {
+  if (disk === null) return null;
+  const message = `the disk of the data root has ${formatBytes(disk.availableBytes)} of ${formatBytes(disk.sizeBytes)} free`;
+  // A quota or a copy-on-write file system can refuse a write although it reports free space.
+  const isRefusing =
+    (probe.errorCode === "ENOSPC" || probe.errorCode === "EDQUOT") && !lacksInodes(disk.inodes);
+  if (disk.availableBytes < taskStartBytesMin || hasRefusedForSpace || isRefusing) {
+    return finding("disk-full", "block", message);
+  }
+  if (disk.level === "full") return finding("disk-full", "avoid", message);
+  return disk.level === "low" ? finding("disk-low", "warn", message) : null;
+}
+
+function inodes({ disk }: Readings): Finding | null {
+  if (disk === null) return null;
+  const { total, free } = disk.inodes;
+  const message = `the disk of the data root has ${free} of ${total} inodes free`;
+  if (lacksInodes(disk.inodes)) return finding("inodes", "block", message);
+  return free < Math.min(total / 20, 50_000) ? finding("inodes", "avoid", message) : null;
+}
+
+/** A file system without a fixed number of inodes, such as Btrfs, reports none. */
+function lacksInodes({ total, free }: Supply): boolean {
+  return total > 0 && free < inodesMin;
+}
+
+function writability({ probe: { errorCode } }: Readings): Finding | null {
+  if (errorCode !== "EROFS" && errorCode !== "EIO") return null;
+  const reason = errorCode === "EROFS" ? "read-only file system" : "input/output error";
+  return finding("read-only-disk", "block", `writing to the data root fails: ${reason}`);
+}
+
+function diskSpeed({ probe: { durationMs, pendingMs } }: Readings): Finding | null {
+  const isHung = pendingMs >= hungWriteMs;
+  if (!isHung && durationMs < slowWriteMs && pendingMs < 5 * slowWriteMs) return null;
+  const seconds = Math.round(Math.max(durationMs, pendingMs) / 1_000);
+  const message = `a small write to the data root takes ${seconds} s or longer`;
+  return finding("slow-disk", isHung ? "block" : "avoid", message);
+}
+
+function memory({ memory: supply, memoryStallPercent }: Readings): Finding | null {
+  if (supply !== null && supply.free < Math.min(supply.total / 20, 512 * 1024 ** 2)) {
+    const message = `${formatBytes(supply.free)} of ${formatBytes(supply.total)} of memory is available`;
+    return finding("memory-pressure", "avoid", message, 4_000);
+  }
+  if (memoryStallPercent <= memoryStallPercentMax) return null;
+  const message = `all processes wait for memory ${Math.round(memoryStallPercent)} % of the time`;
+  return finding("memory-pressure", "avoid", message, 30_000);
+}
+
+function processIds({ processIds: supply }: Readings): Finding | null {
+  if (supply === null || supply.free >= Math.max(processIdsMin, supply.total / 20)) return null;
+  const message = `${supply.free} of ${supply.total} process IDs are free`;
+  return finding("process-ids", supply.free < processIdsMin ? "block" : "avoid", message);
+}
+
+function clockOffset({ clockOffsetMs }: Readings): Finding | null {
+  if (Math.abs(clockOffsetMs) <= clockOffsetMsMax) return null;
+  const direction = clockOffsetMs > 0 ? "ahead of" : "behind";
+  const message = `the clock is ${formatDuration(Math.abs(clockOffsetMs))} ${direction} the other nodes`;
+  // The onset outlasts the wrong measurements that a paused leader makes when it continues.
+  return finding("clock-offset", "avoid", message, 8_000);
+}
+
+function finding(
+  kind: ConditionKind,
+  effect: ConditionEffect,
+  message: string,
+  onsetMs = 0,
+): Finding {
+  return { kind, effect, message, onsetMs };
+}
+
+/** Rounds to two or three digits, because each change of a message is written to Raft. */
+export function formatBytes(bytes: number): string {
+  const power = Math.min(4, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
+  const value = Math.max(0, bytes) / 1_000 ** power;
+  return `${value < 10 ? Number(value.toFixed(1)) : Math.round(value)} ${["B", "kB", "MB", "GB", "TB"][power]}`;
+}
+
+function formatDuration(ms: number): string {
+  if (ms < 120_000) return `${Math.round(ms / 1_000)} seconds`;
+  if (ms < 7_200_000) return `${Math.round(ms / 60_000)} minutes`;
+  return ms < 172_800_000
+    ? `${Math.round(ms / 3_600_000)} hours`
+    : `${Math.round(ms / 86_400_000)} days`;
+}

@@ -1,0 +1,139 @@
+/**
+ * Reads how much memory and how many process IDs are left, on the host and below each cgroup limit
+ * that applies to the daemon or its containers. The files are in memory, so they are read
+ * synchronously, which also works while a hung disk holds the file threads.
+ */
+import { readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { cgroupMountPoint } from "../../io/native/cgroup-support.ts";
+import type { Supply } from "./assess.ts";
+
+/** Returns the contents of a file, or an empty string if it cannot be read. */
+export type ReadText = (path: string) => string;
+
+export interface Hierarchy {
+  readonly isV2: boolean;
+  /** The daemon's cgroup and its ancestors, and the ancestors of the containers' parent cgroup. */
+  readonly outer: readonly string[];
+  /** The directory of the containers' parent cgroup. */
+  readonly containers: string;
+}
+
+export function readText(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    // A cgroup exists only while it is used, and not every kernel has every file.
+    return "";
+  }
+}
+
+export class HostSupplies {
+  readonly memoryCgroups: Hierarchy | null;
+  readonly #pidsCgroups: Hierarchy | null;
+  readonly #read: ReadText;
+
+  constructor(cgroupParent: string, read: ReadText = readText) {
+    this.#read = read;
+    this.memoryCgroups = findHierarchy("memory", cgroupParent, read);
+    this.#pidsCgroups = findHierarchy("pids", cgroupParent, read);
+  }
+
+  /** Returns the memory that the daemon and its containers can use together. */
+  memoryCapacity(): number {
+    const limits = (this.memoryCgroups?.outer ?? []).map((path) => this.memoryLimit(path));
+    return Math.min(field(this.#read("/proc/meminfo"), "MemTotal:") * 1024, ...limits);
+  }
+
+  /** Returns the limit of a memory cgroup, or infinity. */
+  memoryLimit(directory: string): number {
+    const limit = toLimit(this.#read(this.memoryLimitPath(directory)));
+    // Cgroup v1 shows no limit as a number near 2^63.
+    return limit > Number.MAX_SAFE_INTEGER ? Number.POSITIVE_INFINITY : limit;
+  }
+
+  memoryLimitPath(directory: string): string {
+    return join(directory, this.memoryCgroups?.isV2 ? "memory.max" : "memory.limit_in_bytes");
+  }
+
+  /** Returns the memory of a cgroup without its page cache, which the kernel can reclaim. */
+  memoryInUse(directory: string): number {
+    const [file, prefix] = this.memoryCgroups?.isV2
+      ? ["memory.current", ""]
+      : ["memory.usage_in_bytes", "total_"];
+    const stat = this.#read(join(directory, "memory.stat"));
+    const reclaimable = ["active_file", "inactive_file", "slab_reclaimable"].map((name) =>
+      field(stat, prefix + name),
+    );
+    const usage = Number(this.#read(join(directory, file)));
+    return reclaimable.reduce((rest, bytes) => rest - bytes, usage);
+  }
+
+  memory(): Supply | null {
+    const info = this.#read("/proc/meminfo");
+    const host = {
+      total: field(info, "MemTotal:") * 1024,
+      free: field(info, "MemAvailable:") * 1024,
+    };
+    const limited = directories(this.memoryCgroups).flatMap((directory) => {
+      const total = this.memoryLimit(directory);
+      return total < host.total ? { total, free: total - this.memoryInUse(directory) } : [];
+    });
+    return scarcest([host, ...limited]);
+  }
+
+  memoryStallPercent(): number {
+    return Number(/^full avg10=([\d.]+)/m.exec(this.#read("/proc/pressure/memory"))?.[1] ?? 0);
+  }
+
+  processIds(): Supply | null {
+    const used = Number(/\/(\d+)/.exec(this.#read("/proc/loadavg"))?.[1] ?? 0);
+    const total = Math.min(
+      ...["pid_max", "threads-max"].map((name) => toLimit(this.#read(`/proc/sys/kernel/${name}`))),
+    );
+    const limited = directories(this.#pidsCgroups).flatMap((directory) => {
+      const max = toLimit(this.#read(join(directory, "pids.max")));
+      if (!Number.isFinite(max)) return [];
+      return { total: max, free: max - Number(this.#read(join(directory, "pids.current"))) };
+    });
+    return scarcest([{ total, free: total - used }, ...limited]);
+  }
+}
+
+function findHierarchy(controller: string, cgroupParent: string, read: ReadText): Hierarchy | null {
+  const mount = cgroupMountPoint(controller, read("/proc/self/mountinfo"));
+  if (mount === null) return null;
+  const own = read("/proc/self/cgroup")
+    .split("\n")
+    .map((line) => line.split(":"))
+    .find(([, names = "?"]) => names.split(",").includes(mount.isV2 ? "" : controller));
+  const paths = new Set([...ancestry(own?.[2] ?? "/"), ...ancestry(dirname(cgroupParent))]);
+  return {
+    isV2: mount.isV2,
+    outer: [...paths].map((path) => join(mount.point, path)),
+    containers: join(mount.point, cgroupParent),
+  };
+}
+
+function ancestry(path: string): readonly string[] {
+  return dirname(path) === path ? [path] : [path, ...ancestry(dirname(path))];
+}
+
+function directories(hierarchy: Hierarchy | null): readonly string[] {
+  return hierarchy === null ? [] : [...hierarchy.outer, hierarchy.containers];
+}
+
+function scarcest(supplies: readonly Supply[]): Supply | null {
+  const [first] = supplies
+    .filter(({ total }) => Number.isFinite(total))
+    .sort((a, b) => a.free - b.free);
+  return first === undefined ? null : { total: first.total, free: Math.max(0, first.free) };
+}
+
+function toLimit(text: string): number {
+  return /^\d/.test(text) ? Number(text) : Number.POSITIVE_INFINITY;
+}
+
+function field(text: string, name: string): number {
+  return Number(new RegExp(`^${name}\\s+(\\d+)`, "m").exec(text)?.[1] ?? 0);
+}

@@ -1,0 +1,101 @@
+/**
+ * The conditions of a node that is alive but cannot work well. A node reports them in its
+ * description. See docs/node-conditions.md.
+ */
+import type { ConditionEffect, Node, NodeCondition } from "./node.ts";
+import type { Task } from "./task.ts";
+import { isBefore } from "./task-state.ts";
+
+/** The effects, weakest first. */
+export const conditionEffects: readonly ConditionEffect[] = ["warn", "avoid", "block"];
+
+export const conditionKinds = [
+  "disk-low",
+  "disk-full",
+  "inodes",
+  "read-only-disk",
+  "slow-disk",
+  "memory-pressure",
+  "process-ids",
+  "clock-offset",
+] as const;
+export type ConditionKind = (typeof conditionKinds)[number];
+
+const remedies: Readonly<Record<ConditionKind, string>> = {
+  "disk-low": 'Run "shoal node df" on a manager to see what uses the disk.',
+  "disk-full": 'Run "shoal node df" on a manager to see what uses the disk.',
+  inodes: "Remove files from the file system of the data root.",
+  "read-only-disk": "Read the node's kernel log, and repair or replace the disk.",
+  "slow-disk": "Check the disk's health and the processes that write to it.",
+  "memory-pressure": "Set memory limits and reservations, or add memory.",
+  "process-ids": "Stop what creates the processes, and limit services with --limit-pids.",
+  "clock-offset": "Synchronize the node's clock with NTP.",
+};
+const effectTexts: Readonly<Record<ConditionEffect, string>> = {
+  warn: "",
+  avoid: "The node gets only tasks that fit nowhere else.",
+  block: "The node gets no new tasks, and its running tasks stay.",
+};
+
+/** Every reason for which a task waits for a blocked node contains these words. */
+export const blockedText = "cannot start tasks";
+
+const noConditions: readonly NodeCondition[] = [];
+type Described = Pick<Node, "description"> | undefined;
+
+export function conditionsOf(node: Described): readonly NodeCondition[] {
+  return node?.description?.conditions ?? noConditions;
+}
+
+/** Returns the conditions of a node that is ready. Those of any other node may be outdated. */
+export function currentConditions(node: Node): readonly NodeCondition[] {
+  return node.state === "ready" ? conditionsOf(node) : noConditions;
+}
+
+export function isBlocked(node: Described): boolean {
+  return conditionsOf(node).some(({ effect }) => effect === "block");
+}
+
+/** Returns true if the node is avoided or blocked. */
+export function isAvoided(node: Described): boolean {
+  return conditionsOf(node).some(({ effect }) => effect !== "warn");
+}
+
+/** Lists the conditions that have the strongest effect, such as "disk-full, slow-disk". */
+export function listKinds(conditions: readonly NodeCondition[]): string {
+  const strongest = conditionEffects.findLast((effect) =>
+    conditions.some((condition) => condition.effect === effect),
+  );
+  return conditions.flatMap(({ kind, effect }) => (effect === strongest ? kind : [])).join(", ");
+}
+
+/** Returns a text such as "node w1 cannot start tasks (disk-full)", which any user may read. */
+export function describeBlocked(node: Node): string {
+  const name = node.description?.hostname ?? node.id;
+  return `node ${name} ${blockedText} (${listKinds(conditionsOf(node))})`;
+}
+
+/** Returns a text such as "disk-full: the disk has 0 B of 600 MB free; the largest use is …". */
+export function describeCondition({ kind, message, cause }: NodeCondition): string {
+  return `${kind}: ${message}${cause === undefined ? "" : `; the largest use is ${cause}`}`;
+}
+
+/** Returns the `docker info` warning for a condition. `subject` is "This node" or "Node NAME". */
+export function conditionWarning(subject: string, condition: NodeCondition): string {
+  const { kind, effect } = condition;
+  const remedy = Object.hasOwn(remedies, kind) ? remedies[kind as ConditionKind] : "";
+  const advice = `${effectTexts[effect]} ${remedy}`.trim();
+  return `WARNING: ${subject} has the condition ${describeCondition(condition)}.\n         ${advice}`;
+}
+
+/** Returns true if the task has not started because a node is blocked. */
+export function waitsForBlockedNode({ status }: Pick<Task, "status">): boolean {
+  return isBefore(status.state, "running") && status.error?.includes(blockedText) === true;
+}
+
+/** Returns the node without the causes of its conditions. */
+export function withoutCauses(node: Node): Node {
+  if (node.description?.conditions === undefined) return node;
+  const conditions = node.description.conditions.map(({ cause: _, ...rest }) => rest);
+  return { ...node, description: { ...node.description, conditions } };
+}
