@@ -38,6 +38,7 @@ import { imageRoutes } from "./routes/images.ts";
 import { joinTokenRoutes } from "./routes/join-tokens.ts";
 import { managedVolumeRoutes } from "./routes/managed-volumes.ts";
 import { networkRoutes } from "./routes/networks.ts";
+import { nodeDiskRoutes } from "./routes/node-disks.ts";
 import { nodeRoutes } from "./routes/nodes.ts";
 import { placementRoutes } from "./routes/placement.ts";
 import { pluginRoutes } from "./routes/plugins.ts";
@@ -67,6 +68,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   userRoutes,
   quotaRoutes,
   auditRoutes,
+  nodeDiskRoutes,
   nodeRoutes,
   serviceRoutes,
   serviceRevisionRoutes,

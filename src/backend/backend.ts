@@ -15,7 +15,7 @@ import type { ContainerBackend } from "./containers.ts";
 import type { ImageBackend } from "./images.ts";
 import type { ManagedVolumeBackend } from "./managed-volumes.ts";
 import type { NetworkBackend } from "./networks.ts";
-import type { NodeBackend } from "./nodes.ts";
+import type { NodeBackend, NodeDiskBackend } from "./nodes.ts";
 import type { PluginBackend } from "./plugins.ts";
 import type { RegistryBackend } from "./registry.ts";
 import type { SecretBackend } from "./secrets.ts";
@@ -39,6 +39,7 @@ export interface Backend {
   readonly system: SystemBackend;
   readonly swarm: SwarmBackend;
   readonly nodes: NodeBackend;
+  readonly nodeDisks: NodeDiskBackend;
   readonly services: ServiceBackend;
   readonly placement: PlacementBackend;
   readonly stacks: StackBackend;

@@ -155,6 +155,8 @@ export interface ContainerFiles {
   ): Promise<void>;
   /** Returns the entire root filesystem as a tar archive. */
   export(reference: string): Promise<AsyncIterable<Uint8Array>>;
+  /** Returns the size of the log with its rotated files, in bytes. */
+  logBytes(container: Container): Promise<number>;
   /** Returns the sizes of the writable layer and of the entire root filesystem, in bytes. */
   sizes(
     reference: string,

@@ -1,4 +1,6 @@
 /** The backend contract for the nodes of the swarm. */
+import type { DiskUsage } from "../model/disk-usage.ts";
+import type { GarbageReport } from "../model/garbage.ts";
 import type { Node, NodeLoad, NodeSpec } from "../model/node.ts";
 
 export interface ManagerStatus {
@@ -49,3 +51,14 @@ export interface NodeBackend {
  * followers request it from the leader.
  */
 export const nodeLoadsPath = "/shoal/v1/nodes/load";
+
+/** The reply of one node, or the reason why there is none. */
+export type NodeResult<T> = { readonly nodeId: string; readonly hostname: string } & (
+  | { readonly value: T }
+  | { readonly error: string }
+);
+export interface NodeDiskBackend {
+  /** Measures the given nodes, or all nodes if the list is empty. */
+  measure(references: readonly string[]): Promise<readonly NodeResult<DiskUsage>[]>;
+  prune(isDryRun: boolean): Promise<readonly NodeResult<GarbageReport>[]>;
+}

@@ -18,6 +18,7 @@ import { audit } from "./commands/audit.ts";
 import { completionCommand } from "./commands/completion.ts";
 import { containerCommands } from "./commands/container.ts";
 import { dashboard } from "./commands/dashboard.ts";
+import { systemGroup } from "./commands/disk-space.ts";
 import { doctor } from "./commands/doctor.ts";
 import { imageCommands, imageGroup } from "./commands/image.ts";
 import { networkGroup } from "./commands/network.ts";
@@ -103,6 +104,7 @@ const groups: readonly (GroupSpec | LazyGroup)[] = [
   serviceGroup,
   stackGroup,
   swarmGroup,
+  systemGroup,
   { name: "user", summary: "Manage users", commands: userCommands },
   volumeGroup,
 ];

@@ -51,6 +51,8 @@ import { openConditions } from "./conditions/open-conditions.ts";
 import { type Config, version } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
+import { Housekeeping } from "./housekeeping/housekeeping.ts";
+import { createNodeDiskBackend } from "./housekeeping/node-disks.ts";
 import { imageSources } from "./image-sources.ts";
 import { withNames } from "./named-log.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
@@ -106,6 +108,7 @@ export async function startDaemon(
   await node.taskSockets.start(api);
   await swarm.resume();
   nodeEngine.networks.start();
+  node.housekeeping.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
   const removeSocketLink = await openApiSockets(api, config, tcpLimit, log);
@@ -128,6 +131,7 @@ export async function startDaemon(
     async stop() {
       autoJoin?.stop();
       node.conditions.stop();
+      node.housekeeping.stop();
       closeShutdownSocket();
       await removeSocketLink();
       await closeRegistry();
@@ -173,6 +177,14 @@ async function openNode(
   const metrics = await createMetrics({ config, engine, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
   const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
+  const housekeeping = new Housekeeping({
+    config,
+    nodeEngine,
+    releaseBlobs: (imageId) => sources.blobs.release(imageId),
+    swarm: () => swarm,
+    clock,
+    log,
+  });
   const { execRoot } = config;
   const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
   const { largestDiskUse } = nodeEngine;
@@ -180,7 +192,7 @@ async function openNode(
   const worker = createWorkerOpener({
     conditions,
     sockets: taskSockets,
-    images: sources.forTasks,
+    images: housekeeping.withCollection(sources.forTasks),
     roots: config,
     corePath: config.coreBinary,
     proxies: config.proxies,
@@ -213,7 +225,8 @@ async function openNode(
     volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     registryLogins: (body, { nodeId }) => serveRegistryLogins(swarm, body, nodeId),
-    usedImages: (body) => serveUsedImages(swarm, body),
+    usedImages: (body) => serveUsedImages(swarm, body, (name) => images.collection.keep(name)),
+    disk: (body) => housekeeping.handleRequest(body),
     snapshots: (body) => worker.listSnapshots(body as SnapshotsRequest),
     volumes: (body) => worker.handleVolumeRequest(body as VolumeRequest),
     beforeLeave: () => networks.leaveCluster(),
@@ -223,6 +236,7 @@ async function openNode(
   nodeEngine.plugins.onChange(worker.refreshDescription);
   swarm.onManager(createSwarmEvents(engine.events).follow);
   swarm.onManager(createVolumeEvents(engine.events, log).follow);
+  swarm.onManager((manager) => housekeeping.follow(manager));
   swarm.onManager((manager) => metrics?.follow(manager));
   const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
@@ -232,6 +246,7 @@ async function openNode(
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
     conditions,
+    housekeeping,
     taskSockets,
     userListener,
     audit,
@@ -279,6 +294,7 @@ async function createBackend(
     dataRoot,
     pull: (request) => sources.registry.pull(request),
     downloader: registries.downloader,
+    cacheMounts: node.housekeeping.cacheMounts,
     clock,
     log,
   });
@@ -294,6 +310,7 @@ async function createBackend(
   const backend: Backend = {
     dashboard,
     registry: sources.registry,
+    nodeDisks: createNodeDiskBackend(swarm),
     listRetainedImages: sources.listRetained,
     plugins: createPluginBackend({
       managed: nodeEngine.plugins.managed,

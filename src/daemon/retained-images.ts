@@ -1,17 +1,15 @@
 /** Finds the images that a prune must keep, because the swarm uses them and cannot get them again. */
+import { findImageNeeds, type KeepImage, readImageNeeds } from "../image/collection/image-needs.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
-import { isImageId, isOnlyPulled, listLocalKeys, matchKeys } from "../image/format/retention.ts";
+import { isImageId, isOnlyPulled, listLocalKeys } from "../image/format/retention.ts";
 import { requestUsedImages } from "../io/cluster/client.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
-import { eachInSteps, type Steps } from "../lib/steps.ts";
+import { eachInSteps } from "../lib/steps.ts";
 import { runInSlices } from "../lib/time-slices.ts";
-import { listUsedImages } from "../manager/control/used-images.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
-import { readPinned } from "../store/pinned-reads.ts";
-import type { Store } from "../store/types.ts";
 import type { NamedImage } from "../wire/session.ts";
-import { imageKeysMax, type UsedImagesReply } from "../wire/used-images.ts";
+import { imageKeysMax, type UsedImagesReply, type UsedImagesRequest } from "../wire/used-images.ts";
 
 /** The time in which a worker looks for the managers' copies. It keeps the images that remain. */
 const lookupsMsMax = 20_000;
@@ -39,7 +37,7 @@ export async function listRetainedImages(options: RetentionOptions): Promise<Rea
   const store = swarm.managerOrNull()?.store;
   // The store of a newly promoted manager is empty until the leader has sent the log.
   if (store !== undefined && store.view().table("clusters").size > 0) {
-    const { uses } = await findUses(store, new Set(ids.keys()));
+    const uses = await runInSlices(findImageNeeds(store, new Set(ids.keys()), null));
     return new Set(uses.flatMap(({ key }) => ids.get(key) ?? []));
   }
   try {
@@ -58,25 +56,13 @@ export async function listRetainedImages(options: RetentionOptions): Promise<Rea
 export async function serveUsedImages(
   swarm: Pick<SwarmNode, "manager">,
   body: unknown,
+  keep: KeepImage | null = null,
 ): Promise<UsedImagesReply> {
-  const { keys } = (body ?? {}) as { readonly keys?: unknown };
+  const { keys, asksToKeep } = (body ?? {}) as Partial<Record<keyof UsedImagesRequest, unknown>>;
   if (!Array.isArray(keys) || keys.length > imageKeysMax || keys.some((k) => typeof k !== "string"))
     throw failure("invalid", `a request for used images needs at most ${imageKeysMax} keys`);
-  const { raft, store } = swarm.manager();
-  await raft.linearize();
-  return await findUses(store, new Set(keys));
-}
-
-function findUses(store: Store, keys: ReadonlySet<string>): Promise<UsedImagesReply> {
-  return runInSlices(
-    readPinned(store, function* (view): Steps<UsedImagesReply> {
-      const uses: UsedImagesReply["uses"][number][] = [];
-      yield* eachInSteps(yield* listUsedImages(view), (reference) => {
-        for (const key of matchKeys(reference, keys)) uses.push({ key, reference });
-      });
-      return { uses };
-    }),
-  );
+  const promise = asksToKeep === true ? keep : null;
+  return { uses: await readImageNeeds(swarm.manager(), new Set(keys), promise, runInSlices) };
 }
 
 /** Returns no uses outside a swarm. */

@@ -26,6 +26,7 @@ export function createClusterHandlers(options: {
   readonly taskApi: ClusterHandlers["taskApi"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
+  readonly disk: ClusterHandlers["disk"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
@@ -83,6 +84,7 @@ export function createClusterHandlers(options: {
     taskApi: options.taskApi,
     volumeCopy: options.volumeCopy,
     networkCheck: options.networkCheck,
+    disk: options.disk,
     registryLogins: options.registryLogins,
     usedImages: options.usedImages,
     snapshots: options.snapshots,

@@ -81,6 +81,7 @@ function open(dataRoot: string): SwarmNode {
     taskApi: () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
+    disk: async () => ({}),
     registryLogins: async () => ({ logins: [] }),
     usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],

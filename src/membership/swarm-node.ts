@@ -57,6 +57,7 @@ export interface SwarmNodeOptions
   readonly taskApi: ClusterHandlers["taskApi"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
+  readonly disk: ClusterHandlers["disk"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
   readonly usedImages: ClusterHandlers["usedImages"];
   readonly snapshots: ClusterHandlers["snapshots"];
@@ -145,6 +146,7 @@ class DefaultSwarmNode implements SwarmNode {
         taskApi: options.taskApi,
         volumeCopy: options.volumeCopy,
         networkCheck: options.networkCheck,
+        disk: options.disk,
         registryLogins: options.registryLogins,
         usedImages: options.usedImages,
         snapshots: options.snapshots,

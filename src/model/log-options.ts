@@ -53,6 +53,29 @@ export function withDefaultLog<R extends { readonly logDriver: TaskSpec["logDriv
 }
 
 /**
+ * Limits the log of a task unless its options set a size. All of its files together take 1% of the
+ * disk, but at least 5 MB and at most 100 MB.
+ */
+export function withTaskLogLimit(
+  driver: TaskSpec["logDriver"],
+  diskBytes: number,
+): TaskSpec["logDriver"] {
+  const name = driver?.name || "json-file";
+  const options = driver?.options ?? {};
+  const prefix = forwardingDrivers.has(name) ? "cache-" : "";
+  const hasSizeOption = prefix !== "" || name === "json-file" || name === "local";
+  if (!hasSizeOption || options[`${prefix}max-size`] !== undefined) return driver;
+  const { maxSizeBytes, maxFiles } = localDefaults;
+  const fileBytes = Math.min(maxSizeBytes, diskBytes / 100 / maxFiles);
+  if (name !== "json-file" && fileBytes === maxSizeBytes) return driver;
+  const limit = {
+    [`${prefix}max-size`]: `${Math.max(1, Math.floor(fileBytes / 1_000_000))}m`,
+    [`${prefix}max-file`]: String(maxFiles),
+  };
+  return { name, options: { ...limit, ...options } };
+}
+
+/**
  * Parses a driver's options. Returns null if no log is stored. Throws ShoalError("invalid") with
  * Docker's message for an unsupported driver or option.
  */

@@ -378,6 +378,8 @@ export const clusterPaths = {
    * a UsedImagesReply. Earlier releases return 404.
    */
   usedImages: "/shoal/v1/used-images",
+  /** POST a DiskRequest (see disk.ts) with a manager's certificate. Earlier releases return 404. */
+  disk: "/shoal/v1/disk",
 } as const;
 /** Asks a node to test its connectivity to other nodes. */
 export interface NetworkCheckRequest {

@@ -9,9 +9,18 @@ export const imageKeysMax = 128;
 export interface UsedImagesRequest {
   /** Tags and digests, as defined in image/format/retention.ts. */
   readonly keys: readonly string[];
+  /** Asks the manager to keep its copies of the images that only earlier revisions need. */
+  readonly asksToKeep?: boolean;
+}
+
+/** A reference in a spec that selects one of the keys. */
+export interface ImageNeed {
+  readonly key: string;
+  readonly reference: string;
+  /** The ID of the image that the manager keeps for the reference. Earlier releases promise none. */
+  readonly keptId?: string;
 }
 
 export interface UsedImagesReply {
-  /** Each reference in a spec that selects one of the keys. */
-  readonly uses: readonly { readonly key: string; readonly reference: string }[];
+  readonly uses: readonly ImageNeed[];
 }

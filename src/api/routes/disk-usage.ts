@@ -99,8 +99,11 @@ async function containerItems({ backend, clock }: ApiContext): Promise<readonly 
   const now = clock.now();
   const ids = await nodeNetworkIds(backend);
   const items = (await backend.containers.list()).map(async (container) => {
-    const json = await summaryWithSizes(backend, container, now, ids);
-    const bytes = "SizeRw" in json ? Number(json.SizeRw) : 0;
+    const summary = await summaryWithSizes(backend, container, now, ids);
+    // Clients have no column for logs, so they count as part of the container's size.
+    const logBytes = await backend.containers.files.logBytes(container);
+    const bytes = ("SizeRw" in summary ? Number(summary.SizeRw) : 0) + logBytes;
+    const json = logBytes === 0 ? summary : { ...summary, SizeRw: bytes };
     return { json, isActive: isActive(container), bytes, ownBytes: bytes };
   });
   return await Promise.all(items);

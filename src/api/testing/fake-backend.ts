@@ -42,6 +42,7 @@ export function fakeBackend(state: FakeState): Backend {
     managedVolumes: fakeManagedVolumes,
     volumeBackups: fakeVolumeBackups,
     stacks: fakeStacks,
+    nodeDisks: { measure: async () => [], prune: async () => [] },
     listRetainedImages: async () => new Set(),
     dashboard: {
       createSignInLink: async () => "http://192.0.2.1:8080/#link",

@@ -126,6 +126,7 @@ export function fakeFiles(record: (name: string, value: unknown) => void): Conta
       record("containers.write", { id, path, text });
     },
     export: async () => fakeArchive(),
+    logBytes: async () => 0,
     sizes: async (id) => {
       if (id === removedContainerId) throw failure("not-found", `No such container: ${id}`);
       return { writableLayerBytes: 5, rootFilesystemBytes: 12 };

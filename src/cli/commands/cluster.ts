@@ -15,11 +15,12 @@ import { cleanUpUpgrade, clusterStatus, upgradeCluster } from "../../machine/clu
 import { AlreadyInState, PreCreateFailure } from "../../machine/provision.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
+import { confirmAction } from "../confirm.ts";
 import type { Flags } from "../flag.ts";
 import { driverName, openMachines } from "../machines.ts";
 import { renderTable } from "../output/table.ts";
 import { readUserFile } from "../user-file.ts";
-import { confirmAction, removeFlags } from "./machine.ts";
+import { removeFlags } from "./machine.ts";
 import { engineFlags, engineSettings, machineFlags, sizeFlags } from "./machine-create.ts";
 
 const create: CommandSpec = {

@@ -2,8 +2,8 @@
  * `shoal machine` manages this host's machines, with the same commands, columns and exit codes as
  * docker-machine.
  */
+
 import { join, resolve } from "node:path";
-import { createInterface } from "node:readline/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { forEachConcurrently } from "../../machine/cluster.ts";
 import { copyDelta } from "../../machine/delta.ts";
@@ -16,7 +16,8 @@ import { parseCopyLocation, scp } from "../../machine/scp.ts";
 import { ssh } from "../../machine/ssh.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
-import type { FlagSpec, Flags } from "../flag.ts";
+import { confirmAction } from "../confirm.ts";
+import type { FlagSpec } from "../flag.ts";
 import {
   machineNames as namesOrDefault,
   openMachines as open,
@@ -392,20 +393,6 @@ export const machineCommands: readonly CommandSpec[] = [
   ),
   ...queryCommands,
 ];
-
-/** Prompts the user for confirmation. -y and -f skip the prompt. */
-export async function confirmAction(cli: Cli, flags: Flags): Promise<boolean> {
-  if (flags.isEnabled("y") || flags.isEnabled("force")) return true;
-  const prompt = createInterface({ input: cli.input(), output: cli.raw.out });
-  try {
-    // Treat end of input, such as from /dev/null, as "no".
-    const endOfInput = new Promise<string>((resolve) => prompt.once("close", () => resolve("")));
-    const answer = await Promise.race([prompt.question("Are you sure? (y/n): "), endOfInput]);
-    return /^y(es)?$/i.test(answer.trim());
-  } finally {
-    prompt.close();
-  }
-}
 
 export const removeFlags: readonly FlagSpec[] = forceRmFlags;
 

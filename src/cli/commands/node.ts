@@ -1,4 +1,5 @@
 /** The `shoal node` commands: ls, ps, inspect, update, drain, fence, promote, demote and rm. */
+
 import { failure } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
@@ -19,6 +20,7 @@ import {
   prettyFlag,
   quietFlag,
 } from "./common-flags.ts";
+import { nodeDf } from "./disk-space.ts";
 import { waitUntilDrained } from "./drain.ts";
 import { forEach } from "./each.ts";
 
@@ -230,7 +232,7 @@ const rm: CommandSpec = {
 export const nodeGroup: GroupSpec = {
   name: "node",
   summary: "Manage Swarm nodes",
-  commands: [demote, drain, fence, inspect, ls, promote, ps, rm, update],
+  commands: [demote, nodeDf, drain, fence, inspect, ls, promote, ps, rm, update],
 };
 
 async function resolveSelf(cli: Cli, reference: string): Promise<string> {

@@ -45,14 +45,11 @@ export function createRegistryBackend(
       const target = new PushTarget(client, reference, credentials);
       yield* images.push(familiarReference(reference), target, signal);
     },
-    distribution: async (name, credentials, signal, findLogins) =>
-      await resolveImage(
-        dependencies,
-        withDefaultTag(buildReference(name, null)),
-        credentials,
-        signal,
-        findLogins,
-      ),
+    async distribution(name, credentials, signal, findLogins) {
+      const reference = withDefaultTag(buildReference(name, null));
+      images.collection.reserve(familiarReference(reference));
+      return await resolveImage(dependencies, reference, credentials, signal, findLogins);
+    },
     download: async (url, signal) => (await client.downloader.open(url, signal)).body,
     login: (credentials, signal) =>
       client.login(parseRegistryDomain(credentials.serverAddress), credentials, signal),

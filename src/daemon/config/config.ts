@@ -83,6 +83,7 @@ export interface Config {
   readonly maxConcurrentDownloads: number;
   /** The number of layers of one image that are pushed concurrently. 0 selects the default. */
   readonly maxConcurrentUploads: number;
+  readonly collectsGarbage: boolean;
   /**
    * The pools from which local networks get their subnets. If empty, the default pools are used.
    */
@@ -233,6 +234,7 @@ function buildConfig(settings: Settings): Config {
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
     proxies: readProxies((key) => settings.text(key), process.env),
     maxConcurrentDownloads: settings.count("max-concurrent-downloads") || defaultDownloads,
+    collectsGarbage: settings.switch("garbage-collection") ?? true,
     maxConcurrentUploads: settings.count("max-concurrent-uploads") ?? 0,
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
     bridge: readBridgeSettings(settings),

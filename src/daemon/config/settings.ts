@@ -69,6 +69,10 @@ const settings: readonly Setting[] = [
   text("exec-root", 'Root directory for run-time files (default "/run/shoal")'),
   text("fixed-cidr", "IPv4 range for containers on the default bridge network"),
   text("fixed-cidr-v6", "IPv6 subnet of the default bridge network"),
+  toggle(
+    "garbage-collection",
+    "Remove unneeded task images, build cache and old task logs (default true)",
+  ),
   { ...text("group", 'Group that owns the Unix socket (default "docker")'), short: "G" },
   {
     ...list(

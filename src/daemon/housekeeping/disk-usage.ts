@@ -21,7 +21,7 @@ const ownEntries: readonly (readonly [RegExp, DiskUseKind])[] = [
   [/^(?:images?|layers)$/, "images"],
   [/^volumes$/, "volumes"],
   [/^swarm(?:-before-.*)?$/, "swarm"],
-  [/^(?:containers|audit|plugins|base-layer|.*\.json)$/, "other"],
+  [/^(?:containers|audit|plugins|base-layer|\.spare-files|.*\.json)$/, "other"],
 ];
 
 export interface DiskUsageOptions {

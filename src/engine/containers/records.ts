@@ -72,6 +72,8 @@ export interface ContainerRecords {
   readonly baseLayer: string;
   /** Returns the free space on the disk that holds the records. */
   freeBytes(): Promise<number>;
+  /** Returns the size of that disk. */
+  diskBytes(): Promise<number>;
   /** Removes the container's record and all of its files. */
   remove(containerId: string): Promise<void>;
 }

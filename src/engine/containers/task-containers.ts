@@ -8,7 +8,7 @@ import type { Log } from "../../lib/log.ts";
 import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
 import { taskStartBytesMin } from "../../model/disk-level.ts";
-import { withDefaultLog } from "../../model/log-options.ts";
+import { withDefaultLog, withTaskLogLimit } from "../../model/log-options.ts";
 import type { TaskSpec } from "../../model/task.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
 import { isNativeError, type NativeCore } from "../native-core.ts";
@@ -70,7 +70,9 @@ export class TaskContainers {
 
   async create(originalRequest: ContainerRequest): Promise<Container> {
     const { native, records, context, requestContext, table, logDriver } = this.#options;
-    const request = withDefaultLog(originalRequest, logDriver);
+    const { logDriver: driver } = withDefaultLog(originalRequest, logDriver);
+    const limitedDriver = withTaskLogLimit(driver, await records.diskBytes());
+    const request = { ...originalRequest, logDriver: limitedDriver };
     const existing = table.find(request.id);
     if (existing?.existsInCore) return existing.container;
     const { image, user } = await prepareContainer(requestContext, request);

@@ -132,6 +132,7 @@ export class EngineFixture {
       dataRoot: "/data-root",
       baseLayer: "/base",
       freeBytes: async () => 2 ** 40,
+      diskBytes: async () => 2 ** 41,
       remove: async (id) => void records.delete(id),
     };
   }

@@ -185,6 +185,7 @@ export class Build {
       return { imageId };
     }
     const imageId = await this.#storeImage(state);
+    await this.#workspace.giveToUser(imageId);
     await this.#emit({ imageId });
     const unused = unusedArguments(this.#request.args, this.#executedInstructions);
     if (unused.length > 0) {
@@ -556,18 +557,24 @@ export class Build {
    * BuildKit build stores a hidden one.
    */
   async #keepForCache(state: StageState): Promise<StageState> {
-    if (this.#request.client === null) return { ...state, imageId: await this.#storeImage(state) };
+    if (this.#request.client === null)
+      return { ...state, imageId: await this.#storeImage(state, true) };
     const { file, imageId } = state;
     if (imageId === null && file.diffIds.length > 0) {
       const hiddenImage = { ...file, comment: buildCacheComment };
-      await this.#workspace.createImage(hiddenImage, { parentId: null, isTemporary: false });
+      await this.#workspace.createImage(hiddenImage, {
+        parentId: null,
+        isTemporary: false,
+        isCache: true,
+      });
     }
     return state;
   }
 
   /** Stores the state as an image if necessary, and returns the image ID. */
-  async #storeImage({ file, imageId, parentId }: StageState): Promise<string> {
-    return imageId ?? (await this.#workspace.createImage(file, { parentId, isTemporary: false }));
+  async #storeImage({ file, imageId, parentId }: StageState, isCache = false): Promise<string> {
+    const options = { parentId, isTemporary: false, isCache };
+    return imageId ?? (await this.#workspace.createImage(file, options));
   }
 
   /** Returns the directory of a named context, loading it on first use. */
@@ -586,13 +593,15 @@ export class Build {
 
   async #resolveImage(name: string, platform: string | null = this.#request.platform) {
     const resolvedName = this.#request.contexts.get(name)?.replace(imageContextPattern, "") ?? name;
-    return await resolveBaseImage(
+    const image = await resolveBaseImage(
       this.#options,
       resolvedName,
       platform,
       this.#request,
       this.#report,
     );
+    this.#workspace.retainImage(image.id);
+    return image;
   }
 
   /**

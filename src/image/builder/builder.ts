@@ -12,16 +12,18 @@ import { checkDockerfile, describeDockerfile } from "./check.ts";
 import { listCachedSteps, pruneBuilds } from "./prune.ts";
 import { BuildReport, CommandFailure } from "./report.ts";
 import type { SourceDependencies } from "./source.ts";
-import { CacheMounts } from "./steps/run-mounts.ts";
+import type { CacheMounts } from "./steps/run-mounts.ts";
 import { buildLabel, keepableLabelValue } from "./steps/run-step.ts";
 
 /** Opens the builder and loads the cache of earlier builds. */
-export async function openBuilder(options: BuilderOptions): Promise<BuildBackend> {
+export async function openBuilder(
+  options: BuilderOptions & { readonly cacheMounts: CacheMounts },
+): Promise<BuildBackend> {
   const directory = join(options.dataRoot, "images");
   const cache = new BuildCache(join(directory, "build-cache.json"), options.clock);
   await cache.open(options.log);
   await removeLeftoverContainers(options);
-  const cacheMounts = new CacheMounts(join(directory, "build-mounts"));
+  const { cacheMounts } = options;
   const withSourceDependencies = async <T>(
     emit: (line: BuildLine) => Promise<void>,
     read: (dependencies: SourceDependencies) => Promise<T>,

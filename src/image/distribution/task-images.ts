@@ -271,7 +271,12 @@ async function pullFromSource(
   const layerCompletion = new Map<string, boolean>();
   let lastReportAt = clock.now();
   try {
-    const options = { platform: null, signal: combinedSignal, isOwn: isSwarmLocal };
+    const options = {
+      platform: null,
+      signal: combinedSignal,
+      isOwn: isSwarmLocal,
+      isForTask: true,
+    };
     for await (const { id, status, current } of images.pull(reference, source, options)) {
       // The first line arrives once the manifest has been fetched.
       cancelTimeout();

@@ -1,6 +1,8 @@
 /** The interface of a node's image store, used by the engine and the Engine API. */
+
 import type { Image, ImageConfig, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
+import type { CollectableImages } from "./collectable-images.ts";
 import type { ConfigFile } from "./config.ts";
 import type { ContentStore, Digest } from "./content-store.ts";
 import type { BlobSource, Descriptor, ImageTarget, PullProgress } from "./registry.ts";
@@ -65,6 +67,8 @@ export interface PullOptions {
    * tag then records no digest for the image. A pull by digest records the digest as local.
    */
   readonly isOwn?: boolean;
+  /** True if Shoal fetches the image for a task, so that garbage collection may remove it. */
+  readonly isForTask?: boolean;
   /**
    * Requests a digest from the source even if its manifest exists locally, because the repository
    * may not have it.
@@ -106,12 +110,20 @@ export interface ImageWorkspace {
   adopt(unpacked: string, diffId: Digest, size: LayerSize): Promise<void>;
   /**
    * Creates an image from local layers and returns its ID. A temporary image is removed by
-   * `release` unless it is in use by then.
+   * `release` unless it is in use by then. Garbage collection may remove a cache image afterwards.
    */
   createImage(
     config: ConfigFile,
-    options: { readonly parentId: Digest | null; readonly isTemporary: boolean },
+    options: {
+      readonly parentId: Digest | null;
+      readonly isTemporary: boolean;
+      readonly isCache?: boolean;
+    },
   ): Promise<Digest>;
+  /** Protects an image from garbage collection until `release`. */
+  retainImage(id: Digest): void;
+  /** Marks an image as the result of the build, which is no longer only a cache. */
+  giveToUser(id: Digest): Promise<void>;
   release(): Promise<void>;
 }
 export interface RemovalOptions {
@@ -150,6 +162,7 @@ export interface SharedBlobs
  */
 export interface ImageStore {
   readonly blobs: SharedBlobs;
+  readonly collection: CollectableImages;
   list(): Promise<readonly Image[]>;
   /**
    * If a platform such as `linux/arm64` is given, an image for another platform is treated as not

@@ -65,6 +65,7 @@ export class ImageCatalog {
   readonly layers: LayerCache;
   readonly names: ImageNames;
   readonly holds: Holds = new Holds();
+  onImageStored: () => void = () => {};
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #records: ImageRecords;
@@ -225,6 +226,13 @@ export class ImageCatalog {
     this.#findUses = uses;
   }
 
+  /** Records that a user has asked for an image that already existed. */
+  async giveToUser(id: Digest): Promise<void> {
+    if (this.names.origins.get(id) === undefined) return;
+    this.names.origins.giveToUser(id, this.names.getNames(id).tags.length > 0);
+    await this.runExclusive(() => this.names.save());
+  }
+
   /** Runs `change` after all earlier changes have finished. */
   runExclusive<T>(change: () => Promise<T>): Promise<T> {
     return this.#changes.run(change);
@@ -295,6 +303,7 @@ export class ImageCatalog {
     await this.#records.write(record);
     this.#images.set(id, { record, config });
     if (existingRecord !== undefined) await this.removeUnused([...referencedBlobs(existingRecord)]);
+    this.onImageStored();
     return id;
   }
 
@@ -305,6 +314,7 @@ export class ImageCatalog {
     const entry = this.#images.get(id);
     if (entry === undefined) return [];
     this.#images.delete(id);
+    this.names.origins.delete(id);
     await this.#records.remove(id);
     await this.removeUnused([...referencedBlobs(entry.record)]);
     const others = [...this.#images.values()].map(({ config }) => config.diffIds);

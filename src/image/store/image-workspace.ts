@@ -5,6 +5,7 @@
 
 import { syncFileSystem } from "../../io/files/mount.ts";
 import { removeRecursively } from "../../io/files/remove-tree.ts";
+import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { isBuildCache } from "../../model/image.ts";
 import { type ConfigFile, layersMax, writeNewConfig } from "../format/config.ts";
@@ -17,6 +18,7 @@ import type { Hold } from "./holds.ts";
 export class CatalogWorkspace implements ImageWorkspace {
   readonly directory: string;
   readonly #catalog: ImageCatalog;
+  readonly #clock: Clock;
   readonly #hold: Hold;
   /** True if all layers of this workspace have been synced to disk. */
   #isSynced = true;
@@ -25,7 +27,13 @@ export class CatalogWorkspace implements ImageWorkspace {
 
   readonly #onCreated: (imageId: Digest) => void;
 
-  constructor(catalog: ImageCatalog, directory: string, onCreated: (imageId: Digest) => void) {
+  constructor(
+    catalog: ImageCatalog,
+    directory: string,
+    clock: Clock,
+    onCreated: (imageId: Digest) => void,
+  ) {
+    this.#clock = clock;
     this.#onCreated = onCreated;
     this.#catalog = catalog;
     this.#hold = catalog.holds.begin();
@@ -54,7 +62,7 @@ export class CatalogWorkspace implements ImageWorkspace {
 
   async createImage(
     config: ConfigFile,
-    { parentId, isTemporary }: Parameters<ImageWorkspace["createImage"]>[1],
+    { parentId, isTemporary, isCache = false }: Parameters<ImageWorkspace["createImage"]>[1],
   ): Promise<Digest> {
     if (config.diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
     const catalog = this.#catalog;
@@ -71,11 +79,24 @@ export class CatalogWorkspace implements ImageWorkspace {
       const origin = { blobs, manifests: [], parent };
       const id = await catalog.storeImage(writeNewConfig(config), config, origin);
       const isNew = !existingIds.has(id) || this.#temporaryImages.has(id);
+      const { origins } = catalog.names;
+      if (isCache && (isNew || origins.get(id)?.origin === "cache")) {
+        origins.set(id, "cache", this.#clock.now());
+      }
+      if (!isTemporary) this.retainImage(id);
       if (!isTemporary && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
       if (!isTemporary) this.#temporaryImages.delete(id);
       else if (!existingIds.has(id)) this.#temporaryImages.add(id);
       return id;
     });
+  }
+
+  retainImage(id: Digest): void {
+    this.#hold.add(id);
+  }
+
+  giveToUser(id: Digest): Promise<void> {
+    return this.#catalog.giveToUser(id);
   }
 
   async release(): Promise<void> {

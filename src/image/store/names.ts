@@ -15,8 +15,10 @@ import {
   type Reference,
   withDefaultTag,
 } from "../format/reference.ts";
+import { ImageOrigins } from "./origins.ts";
 
 export class ImageNames {
+  readonly origins: ImageOrigins = new ImageOrigins();
   readonly #path: string;
   /** Maps `name:tag` to an image ID. */
   #tags = new Map<string, Digest>();
@@ -39,6 +41,7 @@ export class ImageNames {
     looksLocal: (id: Digest) => boolean,
   ): Promise<void> {
     const names = checkNames(await readChecked(this.#path), this.#path);
+    this.origins.load(names.origins, imageExists);
     this.#tags = new Map(names.tags.filter(([, id]) => imageExists(id)));
     this.#digests = new Map(names.digests.filter(([, id]) => imageExists(id)));
     const local =
@@ -51,6 +54,7 @@ export class ImageNames {
       tags: [...this.#tags],
       digests: [...this.#digests],
       local: [...this.#localDigests],
+      origins: this.origins.toJSON(),
     });
   }
 
@@ -137,12 +141,13 @@ function checkNames(
   readonly tags: readonly (readonly [string, string])[];
   readonly digests: readonly (readonly [string, string])[];
   readonly local: readonly string[] | null;
+  readonly origins?: unknown;
 } {
   if (value === null) return { tags: [], digests: [], local: [] };
-  const names = value as { tags?: unknown; digests?: unknown; local?: unknown };
+  const names = value as { tags?: unknown; digests?: unknown; local?: unknown; origins?: unknown };
   if (!Array.isArray(names.tags) || !Array.isArray(names.digests)) {
     throw failure("internal", `reading ${path}: it is not a valid list of image names; remove it`);
   }
   const local = Array.isArray(names.local) ? names.local : null;
-  return { tags: names.tags, digests: names.digests, local };
+  return { tags: names.tags, digests: names.digests, local, origins: names.origins };
 }

@@ -12,6 +12,7 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Image, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
 import { applyChanges } from "../format/changes.ts";
+import type { CollectableImages } from "../format/collectable-images.ts";
 import { emptyImageConfig, platformProblem, requirePlatforms } from "../format/config.ts";
 import type { Digest } from "../format/content-store.ts";
 import { computeHistory } from "../format/history.ts";
@@ -47,7 +48,9 @@ import type { BlobSource, ImageTarget, PullProgress } from "../format/registry.t
 import { planRemoval, prunedReferences } from "../format/removal.ts";
 import { type ArchivedCandidate, readArchive, readArchiveFor } from "./archive.ts";
 import { type CatalogOptions, type ImageCatalog, openImageCatalog } from "./catalog.ts";
+import { CatalogCollection } from "./collectable-images.ts";
 import { spoolArchive } from "./content/archive-spool.ts";
+import { computeDigest } from "./content/content-store.ts";
 import { loadImageContents } from "./contents.ts";
 import type { Hold } from "./holds.ts";
 import { CatalogWorkspace } from "./image-workspace.ts";
@@ -95,6 +98,7 @@ export async function openImageStore(options: ImageStoreOptions): Promise<ImageS
 
 class DiskImageStore implements ImageStore {
   readonly blobs: SharedBlobs;
+  readonly collection: CollectableImages;
   readonly #options: ImageStoreOptions;
   readonly #catalog: ImageCatalog;
   readonly #temporaryRoot: string;
@@ -111,6 +115,7 @@ class DiskImageStore implements ImageStore {
     this.#options = options;
     this.#catalog = catalog;
     this.blobs = sharedBlobs(catalog);
+    this.collection = new CatalogCollection(catalog, options, (event) => this.#listener(event));
     this.#temporaryRoot = temporaryRoot;
     this.#platform = normalizePlatform({ os: "linux", architecture: options.machine, variant: "" });
   }
@@ -222,6 +227,7 @@ class DiskImageStore implements ImageStore {
       platform,
       signal,
       isOwn: isSwarmLocal = false,
+      isForTask = false,
       verifiesDigest = false,
       withoutName: onUntaggedImage,
     }: PullOptions,
@@ -232,6 +238,7 @@ class DiskImageStore implements ImageStore {
     const statusLine = { id: "", current: null, total: null };
     if (reference.digest !== null && catalog.has(reference.digest)) {
       // The reference is pinned by image ID, which a registry cannot resolve.
+      if (!isForTask) await catalog.giveToUser(reference.digest);
       yield { ...statusLine, status: `Status: Image is up to date for ${name}` };
       return;
     }
@@ -250,11 +257,14 @@ class DiskImageStore implements ImageStore {
       const { configBytes, config, blobs, digest, manifests } = pulled;
       const { id, newer } = await catalog.runExclusive(async () => {
         const previousId = catalog.lookUp(reference);
+        const isNew = !catalog.has(computeDigest(configBytes));
         const image = await catalog.storeImage(configBytes, config, {
           blobs,
           manifests,
           parent: null,
         });
+        if (!isForTask) catalog.names.origins.giveToUser(image, reference.digest === null);
+        else if (isNew) catalog.names.origins.addFetched(image, previousId, clock.now());
         onUntaggedImage?.(image);
         if (onUntaggedImage !== undefined) return { id: image, newer: true };
         // As in Docker, pulling by digest does not create a tag.
@@ -398,7 +408,8 @@ class DiskImageStore implements ImageStore {
   }
 
   async createWorkspace(): Promise<ImageWorkspace> {
-    return new CatalogWorkspace(this.#catalog, await this.#temporaryDirectory(), (imageId) =>
+    const directory = await this.#temporaryDirectory();
+    return new CatalogWorkspace(this.#catalog, directory, this.#options.clock, (imageId) =>
       this.#listener({ action: "create", imageId, name: imageId }),
     );
   }
@@ -464,6 +475,7 @@ class DiskImageStore implements ImageStore {
     await this.#catalog.runExclusive(async () => {
       const { id } = this.#catalog.get(reference);
       this.#catalog.names.set(parsed, id, null);
+      this.#catalog.names.origins.giveToUser(id, true);
       await this.#catalog.names.save();
       this.#listener({ action: "tag", imageId: id, name: familiarReference(parsed) });
     });
@@ -589,6 +601,7 @@ class DiskImageStore implements ImageStore {
           parent: null,
         });
         for (const tag of tags) names.set(parseReference(tag), id, manifests[0] ?? null, true);
+        names.origins.giveToUser(id, tags.length > 0);
         loaded.push({ id, tags });
       }
       await names.save();

@@ -19,6 +19,7 @@ import type { Identity } from "../../manager/ca/authority.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
 import type { Channel } from "../../wire/channel.ts";
+import { type DiskRequest, diskTimeoutsMs } from "../../wire/disk.ts";
 import { connectTimeoutMs, messageBytesMax, requestTimeoutMs } from "../../wire/limits.ts";
 import type { NodeRights, NodeRightsReply } from "../../wire/node-rights.ts";
 import type { LoginsReply, LoginsRequest } from "../../wire/registry-logins.ts";
@@ -246,6 +247,18 @@ export async function requestVolume(
   const timeoutMs = request.operation === "remove" ? volumeRemovalTimeoutMs : requestTimeoutMs;
   const options = postToNode(address, identity, nodeId, clusterPaths.volumes, timeoutMs);
   return (await requestJson(options, request, operation)) as VolumeProbe;
+}
+
+/** Asks node `nodeId` to measure or prune its disk. */
+export async function requestDisk(
+  address: string,
+  identity: TlsIdentity,
+  nodeId: string,
+  request: DiskRequest,
+): Promise<unknown> {
+  const timeoutMs = diskTimeoutsMs[request.operation];
+  const options = postToNode(address, identity, nodeId, clusterPaths.disk, timeoutMs);
+  return await requestJson(options, request, `asking ${address}`);
 }
 
 function postToNode(

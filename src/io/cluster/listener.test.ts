@@ -93,6 +93,7 @@ beforeAll(async () => {
       taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],

@@ -51,6 +51,8 @@ export interface ClusterHandlers {
   usedImages(body: unknown): Promise<unknown>;
   /** Tests this node's connectivity to other nodes on behalf of a manager. */
   networkCheck(body: unknown): Promise<unknown>;
+  /** Measures or prunes this node's disk on behalf of a manager. */
+  disk(body: unknown): Promise<unknown>;
   /** Lists the snapshots in a backup repository on behalf of a manager. */
   snapshots(body: unknown): Promise<unknown>;
   /** Probes or removes one of this node's volumes on behalf of a manager. */
@@ -101,6 +103,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.registryLogins]: "node",
   [clusterPaths.usedImages]: "node",
   [clusterPaths.networkCheck]: "manager",
+  [clusterPaths.disk]: "manager",
   [clusterPaths.snapshots]: "manager",
   [clusterPaths.volumes]: "manager",
   [clusterPaths.session]: "node",
@@ -335,6 +338,9 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.networkCheck) {
       return reply(response, 200, await handlers.networkCheck(await readBody(request)));
+    }
+    if (path === clusterPaths.disk) {
+      return reply(response, 200, await handlers.disk(await readBody(request)));
     }
     if (path === clusterPaths.snapshots) {
       return reply(response, 200, await handlers.snapshots(await readBody(request)));

@@ -2,6 +2,7 @@
  * Accesses a container's files from the host: copies files in and out, exports the file system, and
  * lists its changes from the image.
  */
+
 import { stat } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
 import type { ContainerFiles, CopiedFile } from "../../backend/containers.ts";
@@ -19,6 +20,7 @@ import { toAbsolutePath } from "../tar/tar-filter.ts";
 import { peekFirstEntry } from "../tar/tar-header.ts";
 import { readTar } from "../tar/tar-reader.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
+import { listLogFiles } from "./logs/log-files.ts";
 import { readSmallFile } from "./small-file.ts";
 import { findWriteError } from "./write-refusal.ts";
 
@@ -140,6 +142,8 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       const request = { layers, upper, compression: "none", omitsRoot: true } as const;
       return (await packArchive(native, "export", request)).archive;
     },
+    logBytes: async ({ logPath }) =>
+      (await listLogFiles(logPath)).reduce((sum, { bytes }) => sum + bytes, 0),
     async sizes(reference) {
       const container = await get(reference);
       const writableLayerBytes = await directorySize(`${getLayout(container).root}/upper`);

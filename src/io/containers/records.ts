@@ -116,6 +116,10 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       const { bavail, bsize } = await withDirectory(root, () => statfs(root));
       return bavail * bsize;
     },
+    async diskBytes() {
+      const { blocks, bsize } = await statfs(dataRoot);
+      return blocks * bsize;
+    },
     async remove(containerId) {
       const directory = containerDirectory(containerId);
       await refuseIfMounted(directory);

@@ -187,6 +187,7 @@ async function open(
       taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],

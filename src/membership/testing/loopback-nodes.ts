@@ -98,6 +98,7 @@ export class LoopbackNodes {
       taskApi: () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
+      disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),
       usedImages: async () => ({ uses: [] }),
       snapshots: async () => [],

@@ -1,8 +1,12 @@
 /** The bind, cache and tmpfs mounts of `RUN --mount`. */
+
 import { createHash } from "node:crypto";
-import { chmod, chown, mkdir } from "node:fs/promises";
+import { chmod, chown, mkdir, rename } from "node:fs/promises";
 import { join } from "node:path";
+import { directorySize } from "../../../io/files/bytes-below.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
+import { listDirectory } from "../../../io/files/own-files.ts";
+import { removeTree } from "../../../io/files/remove-tree.ts";
 import { failure } from "../../../lib/errors.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Mount } from "../../../model/task.ts";
@@ -17,6 +21,9 @@ export class CacheMounts {
   readonly #directory: string;
   /** One lock per cache ID. Unless a mount is shared, only one command may use it at a time. */
   readonly #locks = new Map<string, Semaphore>();
+  /** The directory name of each mount that a command is using. */
+  readonly #uses = new Set<{ readonly name: string }>();
+  #renaming: Promise<unknown> = Promise.resolve();
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -28,15 +35,54 @@ export class CacheMounts {
     signal: AbortSignal,
   ): Promise<{ readonly path: string; readonly release: () => void }> {
     const id = mount.id || mount.target;
-    const path = join(this.#directory, createHash("sha256").update(id).digest("hex"));
+    const use = { name: createHash("sha256").update(id).digest("hex") };
+    const path = join(this.#directory, use.name);
     const lock = this.#locks.get(id) ?? new Semaphore(1);
     this.#locks.set(id, lock);
-    const release = mount.sharing === "shared" ? () => {} : await lock.acquire(signal);
-    if ((await mkdir(path, { recursive: true })) !== undefined) {
-      await chmod(path, mount.mode ?? 0o755);
-      await chown(path, mount.uid, mount.gid);
+    const unlock = mount.sharing === "shared" ? () => {} : await lock.acquire(signal);
+    const release = () => {
+      this.#uses.delete(use);
+      unlock();
+    };
+    this.#uses.add(use);
+    try {
+      await this.#renaming;
+      if ((await mkdir(path, { recursive: true })) !== undefined) {
+        await chmod(path, mount.mode ?? 0o755);
+        await chown(path, mount.uid, mount.gid);
+      }
+    } catch (error) {
+      release();
+      throw error;
     }
     return { path, release };
+  }
+
+  /** Yields the directories that no command is using, including those of interrupted removals. */
+  async *listIdle(): AsyncIterable<{ readonly name: string; readonly bytes: number }> {
+    for (const name of await listDirectory(this.#directory)) {
+      if (!/^[0-9a-f]{64}(?:\.removing)?$/.test(name) || this.#isUsed(name)) continue;
+      yield { name, bytes: await directorySize(join(this.#directory, name)) };
+    }
+  }
+
+  /** Removes a directory unless a command is using it. No command sees it half removed. */
+  async remove(name: string): Promise<boolean> {
+    const path = join(this.#directory, name);
+    const removingPath = `${path.replace(/\.removing$/, "")}.removing`;
+    if (path !== removingPath) {
+      await removeTree(removingPath);
+      if (this.#isUsed(name)) return false;
+      const renaming = rename(path, removingPath);
+      this.#renaming = renaming.catch(() => {});
+      await renaming;
+    }
+    await removeTree(removingPath);
+    return true;
+  }
+
+  #isUsed(name: string): boolean {
+    return [...this.#uses].some((use) => use.name === name);
   }
 }
 

@@ -147,6 +147,16 @@ export class PeerBlobs {
     return { id: image.id, createdAt: image.createdAt, isOwn };
   }
 
+  /** Stops retaining the blobs of an image for other nodes. A blob that is being sent is not affected. */
+  async release(id: Digest): Promise<void> {
+    const contents = this.#contents.get(id);
+    this.#contents.delete(id);
+    await contents?.then(
+      ({ release }) => release(),
+      () => {},
+    );
+  }
+
   #recordRecipient(digest: Digest, address: string, size: number): void {
     const others = (this.#recipients.get(digest)?.addresses ?? []).filter(
       (other) => other !== address,
@@ -167,7 +177,7 @@ export class PeerBlobs {
     if (contents === undefined) {
       contents = this.#images.contents(id);
       this.#contents.set(id, contents);
-      const evict = () => this.#contents.delete(id);
+      const evict = () => this.#contents.get(id) === contents && this.#contents.delete(id);
       contents.then(
         ({ release }) =>
           this.#clock.wakeAt(after(this.#clock.now(), retentionMs), () => {

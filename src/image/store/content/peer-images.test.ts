@@ -103,6 +103,7 @@ async function listen(store: PeerStore): Promise<string> {
     taskApi: () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
+    disk: async () => ({}),
     registryLogins: async () => ({ logins: [] }),
     usedImages: async () => ({ uses: [] }),
     snapshots: async () => [],

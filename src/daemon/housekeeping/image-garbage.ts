@@ -1,0 +1,93 @@
+/** Finds the images and the build cache that garbage collection may remove. */
+import type { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
+import {
+  type ImageRemovalReason,
+  isRemovable,
+  planImageRemovals,
+} from "../../image/collection/removal-plan.ts";
+import type { CollectableImages, StoredImage } from "../../image/format/collectable-images.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
+import type { ImageNeed } from "../../wire/used-images.ts";
+import type { GarbageSource } from "./garbage-source.ts";
+
+const reasons: Readonly<Record<ImageRemovalReason, string>> = {
+  cache: "a cached build step",
+  unneeded: "fetched for a task, and no revision needs it",
+  superseded: "its tag has moved, and no revision needs it any more",
+  "on-manager": "only earlier revisions need it, and a manager keeps a copy",
+};
+
+export interface ImageGarbageOptions {
+  readonly images: CollectableImages;
+  readonly isManager: () => boolean;
+  /** Returns null outside a swarm. Rejects with a ShoalError if no manager replies. */
+  readonly askForNeeds: (keys: readonly string[]) => Promise<readonly ImageNeed[] | null>;
+  /** Releases the blobs that this node retains for other nodes. */
+  readonly releaseBlobs: (imageId: string) => Promise<void>;
+  readonly clock: Clock;
+}
+
+export function imageGarbage(options: ImageGarbageOptions): GarbageSource {
+  const { images, clock } = options;
+  return async function* (scope, reportProblem) {
+    const round = images.beginRound();
+    try {
+      const removable = round.images.filter(
+        (image) => isRemovable(image) && (scope !== "expired" || image.origin === "fetched"),
+      );
+      if (removable.length === 0) return;
+      const keys = [...new Set(removable.flatMap((image) => image.keys))];
+      const needs = await options.askForNeeds(keys).catch((error: unknown) => {
+        if (!(error instanceof ShoalError)) throw error;
+        reportProblem(`all images stay, because no manager replied: ${errorMessage(error)}`);
+        return null;
+      });
+      const removals = planImageRemovals({
+        images: round.images,
+        needs,
+        isManager: options.isManager(),
+        expiredAt: scope === "expired" ? clock.now() : null,
+      });
+      if (scope === "expired" && needs !== null) await recordUses(images, removable, needs);
+      for (const { image, reason, bytes } of removals) {
+        const kind = reason === "cache" ? "build cache" : "image";
+        const remove = async () => {
+          await options.releaseBlobs(image.id);
+          return await round.remove(image.id);
+        };
+        yield { kind, name: image.name, bytes, reason: reasons[reason], remove };
+      }
+    } finally {
+      round.end();
+    }
+  };
+}
+
+/** Restarts the retention period of the images that are still in use, and keeps their order. */
+async function recordUses(
+  images: CollectableImages,
+  candidates: readonly StoredImage[],
+  needs: readonly ImageNeed[],
+): Promise<void> {
+  const neededKeys = new Set(needs.map(({ key }) => key));
+  const used = candidates.filter(({ keys }) => keys.some((key) => neededKeys.has(key)));
+  for (const { id } of used.sort((a, b) => a.usedAt - b.usedAt)) images.noteUse(id);
+  if (used.length > 0) await images.save();
+}
+
+/** Yields the directories of `RUN --mount=type=cache` that no build is using. */
+export function cacheMountGarbage(mounts: CacheMounts): GarbageSource {
+  return async function* (scope) {
+    if (scope === "expired") return;
+    for await (const { name, bytes } of mounts.listIdle()) {
+      yield {
+        kind: "build cache",
+        name: name.slice(0, 12),
+        bytes,
+        reason: "a cache mount that no build is using",
+        remove: () => mounts.remove(name),
+      };
+    }
+  };
+}

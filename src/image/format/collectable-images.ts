@@ -1,0 +1,50 @@
+/** The interface of the image store for garbage collection. */
+import type { InstantMs } from "../../lib/clock.ts";
+
+/**
+ * Why an image may be Shoal's to remove. An image without an origin belongs to the user.
+ * - `fetched`: Shoal fetched it for a task, and no user has pulled, loaded, built or tagged it since.
+ * - `deployed`: the swarm has used it while it had a user's tag. It is the user's while it has a tag.
+ * - `cache`: it is a step of a build.
+ */
+export type ImageOrigin = "fetched" | "deployed" | "cache";
+
+export interface StoredImage {
+  readonly id: string;
+  /** A name for reports. */
+  readonly name: string;
+  /** The ID, tags and digests by which a spec can select the image (see retention.ts). */
+  readonly keys: readonly string[];
+  readonly origin: ImageOrigin | null;
+  readonly hasTag: boolean;
+  /** True if a container uses the image, or a deployment is about to. */
+  readonly isBusy: boolean;
+  /** When the swarm or a build last needed the image. */
+  readonly usedAt: InstantMs;
+  readonly parentId: string | null;
+  /** The size of each layer and blob. Images share the parts that have the same key. */
+  readonly parts: ReadonlyMap<string, number>;
+}
+
+/** One round of garbage collection. It can remove only the images that existed when it began. */
+export interface ImageRound {
+  readonly images: readonly StoredImage[];
+  /** Returns false if the image stays, because something has used it since the round began. */
+  remove(id: string): Promise<boolean>;
+  end(): void;
+}
+
+export interface CollectableImages {
+  /** Only one round may run at a time. */
+  beginRound(): ImageRound;
+  /** Records that the swarm uses an image, if this node has it. The current round then keeps it. */
+  noteUse(reference: string): void;
+  /** Keeps an image until a client that has looked it up has had time to deploy it. */
+  reserve(reference: string): void;
+  /** Withdraws an image from the current round. Returns its ID, or null if this node lacks it. */
+  keep(reference: string): string | null;
+  /** Writes the times of use to the disk. */
+  save(): Promise<void>;
+  /** Sets the function that is called after each pull, load and build step. */
+  onImageStored(listener: () => void): void;
+}

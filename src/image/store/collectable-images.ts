@@ -1,0 +1,150 @@
+/** Gives garbage collection its view of the catalog, and removes the images that it selects. */
+import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import { type Image, isBuildCache } from "../../model/image.ts";
+import { RemovalClaims } from "../collection/removal-claims.ts";
+import type { CollectableImages, ImageRound, StoredImage } from "../format/collectable-images.ts";
+import { type Digest, digestHex } from "../format/content-store.ts";
+import type { ImageEvent } from "../format/image-store.ts";
+import type { CatalogOptions, ImageCatalog } from "./catalog.ts";
+import { displayBytes } from "./records.ts";
+
+/** The time that a client gets between resolving an image and deploying it. */
+const reservationMs = 60_000;
+
+export class CatalogCollection implements CollectableImages {
+  readonly #catalog: ImageCatalog;
+  readonly #clock: Clock;
+  readonly #log: Log;
+  readonly #isNeededElsewhere: (digest: Digest) => boolean;
+  readonly #publish: (event: ImageEvent) => void;
+  readonly #claims = new RemovalClaims();
+  readonly #reservedUntil = new Map<Digest, InstantMs>();
+
+  constructor(
+    catalog: ImageCatalog,
+    options: CatalogOptions,
+    publish: (event: ImageEvent) => void,
+  ) {
+    this.#catalog = catalog;
+    this.#clock = options.clock;
+    this.#log = options.log;
+    this.#isNeededElsewhere = options.neededElsewhere ?? (() => false);
+    this.#publish = publish;
+  }
+
+  beginRound(): ImageRound {
+    const now = monotonic(this.#clock).now();
+    for (const [id, until] of this.#reservedUntil) if (until <= now) this.#reservedUntil.delete(id);
+    const images = this.#catalog.list().map((image) => this.#describe(image));
+    this.#claims.begin(images.map(({ id }) => id));
+    const byId = new Map(images.map((image) => [image.id, image]));
+    return {
+      images,
+      remove: (id) => this.#catalog.runExclusive(() => this.#remove(byId.get(id))),
+      end: () => this.#claims.end(),
+    };
+  }
+
+  noteUse(reference: string): void {
+    const image = this.#withdraw(reference);
+    if (image === null) return;
+    this.#reservedUntil.delete(image.id);
+    const { origins } = this.#catalog.names;
+    const known = origins.get(image.id)?.origin;
+    if (known === undefined && image.tags.length === 0) return;
+    // A build step that a user deploys by its ID is the user's image from then on.
+    if (known === "cache") origins.delete(image.id);
+    else origins.set(image.id, known ?? "deployed", this.#clock.now());
+    if (origins.get(image.id)?.origin !== known) void this.save();
+  }
+
+  reserve(reference: string): void {
+    const image = this.#withdraw(reference);
+    if (image === null) return;
+    this.#reservedUntil.set(image.id, after(monotonic(this.#clock).now(), reservationMs));
+  }
+
+  keep(reference: string): string | null {
+    return this.#withdraw(reference)?.id ?? null;
+  }
+
+  save(): Promise<void> {
+    return this.#catalog.runExclusive(() => this.#saveNames());
+  }
+
+  onImageStored(listener: () => void): void {
+    this.#catalog.onImageStored = listener;
+  }
+
+  #withdraw(reference: string): Image | null {
+    try {
+      const image = this.#catalog.find(reference);
+      if (image !== null) this.#claims.withdraw(image.id);
+      return image;
+    } catch (error) {
+      // An invalid reference selects no image.
+      if (!(error instanceof ShoalError)) throw error;
+      return null;
+    }
+  }
+
+  #describe(image: Image): StoredImage {
+    const { id, tags, digests } = image;
+    const { names, content, relations } = this.#catalog;
+    const { layers = [], manifests = [], parent = null } = this.#catalog.record(id) ?? {};
+    const parts = new Map<string, number>();
+    for (const layer of layers) {
+      parts.set(`layer ${layer.diffId}`, displayBytes(layer));
+      const { blob } = layer;
+      if (blob === null || !content.has(blob.digest) || this.#isNeededElsewhere(blob.digest))
+        continue;
+      parts.set(blob.digest, blob.size);
+    }
+    const record = names.origins.get(id);
+    const [repository] = digests[0]?.split("@") ?? [];
+    const shortId = digestHex(id).slice(0, 12);
+    return {
+      id,
+      name: tags[0] ?? (repository === undefined ? shortId : `${repository} (${shortId})`),
+      keys: [...new Set([id, ...tags, ...digests.map(getDigest), ...manifests])],
+      origin: record?.origin ?? (isBuildCache(image) ? "cache" : null),
+      hasTag: tags.length > 0,
+      isBusy: relations.uses(id).length > 0 || this.#reservedUntil.has(id),
+      usedAt: record?.usedAt ?? ((image.createdAt ?? 0) as InstantMs),
+      parentId: parent,
+      parts,
+    };
+  }
+
+  /** Nothing is awaited between the checks and the removal, so that no container can start in between. */
+  async #remove(planned: StoredImage | undefined): Promise<boolean> {
+    const catalog = this.#catalog;
+    if (planned === undefined || !catalog.has(planned.id)) return false;
+    const { id } = planned;
+    const { origin, hasTag, isBusy } = this.#describe(catalog.image(id));
+    if (origin !== planned.origin || hasTag !== planned.hasTag || isBusy) return false;
+    if (catalog.holds.has(id) || catalog.relations.children(id).length > 0) return false;
+    if (!this.#claims.take(id)) return false;
+    const names = catalog.relations.names(id);
+    for (const name of names) catalog.names.delete(name);
+    // The files go first, because writing the names needs free space.
+    await catalog.deleteImage(id);
+    await this.#saveNames();
+    for (const name of names) this.#publish({ action: "untag", imageId: id, name });
+    this.#publish({ action: "delete", imageId: id, name: id });
+    return true;
+  }
+
+  /** A failure is harmless: the next start drops the names of images that no longer exist. */
+  async #saveNames(): Promise<void> {
+    await this.#catalog.names.save().catch((error: unknown) => {
+      this.#log.warn({ error: errorMessage(error) }, "saving the names of images failed");
+    });
+  }
+}
+
+function getDigest(name: string): string {
+  return name.slice(name.indexOf("@") + 1);
+}

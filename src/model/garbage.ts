@@ -1,0 +1,16 @@
+/** What garbage collection removes from a node. */
+
+export interface Garbage {
+  readonly kind: "image" | "build cache" | "log";
+  readonly name: string;
+  readonly bytes: number;
+  /** Why it is safe to remove. */
+  readonly reason: string;
+}
+
+export interface GarbageReport {
+  /** What was removed, or what would be in a dry run. */
+  readonly removed: readonly Garbage[];
+  /** What could not be checked or removed. */
+  readonly problems: readonly string[];
+}
