@@ -261,9 +261,13 @@ export class Machines {
         await this.store.rejectForeignDirectory(name);
       } else {
         try {
-          await this.faults.beforePowerOff(name);
+          try {
+            await this.faults.beforePowerOff(name);
+          } finally {
+            // A fault that cannot be healed must not leave the machine running without a record.
+            await this.driver(record.driver).remove(record);
+          }
           await this.faults.heal([name]);
-          await this.driver(record.driver).remove(record);
         } catch (error) {
           if (!force) throw error;
         }
