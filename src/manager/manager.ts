@@ -46,7 +46,7 @@ import { createRolesController } from "./roles.ts";
 import { createSilenceController } from "./silence-controller.ts";
 import { volumeController } from "./volumes/controller.ts";
 import { volumeDeclarationController } from "./volumes/declare.ts";
-import { fallbackController } from "./volumes/fallback.ts";
+import { createFallbackController } from "./volumes/fallback.ts";
 import { nodeListController } from "./volumes/node-lists.ts";
 
 export interface Manager {
@@ -108,7 +108,7 @@ class ClusterManager implements Manager {
       networkRemovalController,
       volumeDeclarationController,
       volumeController,
-      fallbackController,
+      createFallbackController(options.clock),
       nodeListController,
       backupController,
       placementController,

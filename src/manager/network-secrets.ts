@@ -10,6 +10,7 @@ import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
 import { type Controller, type Decision, noChange } from "./controller.ts";
 import { findCluster } from "./dispatcher/node-rows.ts";
+import { isInFuture } from "./orchestrator/slots.ts";
 
 /** How long one secret is used for sending, as in Docker. */
 const rotationIntervalMs: number = 12 * 60 * 60 * 1000;
@@ -70,7 +71,8 @@ export const networkSecretsController: Controller = {
     if (!hasEncryptedNetwork(view))
       return current === null ? noChange : writeSecrets(cluster, null);
     const removedNodeCount = cluster.removedNodes.length;
-    const rotationAt = current === null ? now : nextRotationAt(current, removedNodeCount);
+    const isDue = current === null || isInFuture(current.changedAt, now);
+    const rotationAt = isDue ? now : nextRotationAt(current, removedNodeCount);
     if (rotationAt > now) return { groups: [], requeueAt: rotationAt };
     return writeSecrets(cluster, rotateSecrets(current, removedNodeCount, now, random));
   },

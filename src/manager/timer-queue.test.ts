@@ -54,3 +54,15 @@ test.each([3_600_000, -3_600_000])(
     expect(rung).toEqual(["first", "second", "last"]);
   },
 );
+
+test.each([90, -90])("a long wait ends within a minute of a jump by %i days", async (days) => {
+  const clock = createTestClock();
+  const rung: string[] = [];
+  const queue = createTimerQueue<string>(clock, (key) => rung.push(key));
+  queue.set("backup", after(clock.now(), 86_400_000));
+  await clock.advance(600_000);
+  expect(rung).toEqual([]);
+  clock.jump(days * 86_400_000);
+  await clock.advance(60_000);
+  expect([rung, clock.pending]).toEqual([["backup"], 0]);
+});

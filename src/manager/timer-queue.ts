@@ -10,6 +10,11 @@ export interface TimerQueue<K> {
   readonly size: number;
 }
 
+/** How often a long wait checks whether the wall clock has been set. */
+const jumpCheckMs = 60_000;
+/** A smaller change of the wall clock is ignored. */
+const jumpMsMin = 60_000;
+
 interface Entry<K> {
   /** The requested wall-clock time. `at` is the same time on the monotonic clock. */
   readonly wallAt: InstantMs;
@@ -20,7 +25,8 @@ interface Entry<K> {
 
 /**
  * Creates a queue that calls `onDue` for each key when its time comes, in time order. Setting the
- * wall clock does not affect the waits.
+ * wall clock does not affect short waits. A longer wait ends within a minute, because its time was
+ * computed with the previous setting and can be wrong by months.
  */
 export function createTimerQueue<K>(wallClock: Clock, onDue: (key: K) => void): TimerQueue<K> {
   const clock = monotonic(wallClock);
@@ -28,6 +34,7 @@ export function createTimerQueue<K>(wallClock: Clock, onDue: (key: K) => void): 
   // A binary heap. Entries that were replaced or canceled are skipped when they reach the top.
   const heap: Entry<K>[] = [];
   let sequence = 0;
+  let checkedAt = clock.now();
   let timer: { readonly at: InstantMs; readonly cancel: () => void } | null = null;
 
   function rearm(): void {
@@ -37,7 +44,10 @@ export function createTimerQueue<K>(wallClock: Clock, onDue: (key: K) => void): 
     const at = heap[0]?.at ?? null;
     if (timer !== null && timer.at === at) return;
     timer?.cancel();
-    timer = at === null ? null : { at, cancel: clock.wakeAt(at, onTimer) };
+    timer = null;
+    if (at === null) return;
+    const wakeAt = Math.min(at, Math.max(clock.now(), checkedAt + jumpCheckMs)) as InstantMs;
+    timer = { at, cancel: clock.wakeAt(wakeAt, onTimer) };
   }
 
   function onTimer(): void {
@@ -49,7 +59,18 @@ export function createTimerQueue<K>(wallClock: Clock, onDue: (key: K) => void): 
       scheduled.delete(top.key);
       onDue(top.key);
     }
+    if (now >= checkedAt + jumpCheckMs) endWaitsAfterJump(now);
     rearm();
+  }
+
+  function endWaitsAfterJump(now: InstantMs): void {
+    checkedAt = now;
+    const offsetMs = wallClock.now() - now;
+    for (const { key, at, wallAt } of [...scheduled.values()]) {
+      if (Math.abs(wallAt - at - offsetMs) < jumpMsMin) continue;
+      scheduled.delete(key);
+      onDue(key);
+    }
   }
 
   return {
@@ -58,6 +79,7 @@ export function createTimerQueue<K>(wallClock: Clock, onDue: (key: K) => void): 
         scheduled.delete(key);
       } else {
         if (scheduled.get(key)?.wallAt === at) return;
+        if (scheduled.size === 0) checkedAt = clock.now();
         sequence += 1;
         const entry = { wallAt: at, at: after(clock.now(), at - wallClock.now()), sequence, key };
         scheduled.set(key, entry);

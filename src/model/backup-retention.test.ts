@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { type BackupOwner, isRemovableSnapshot } from "./backup-owner.ts";
 import { type BackupRetention, findExpiredSnapshots } from "./backup-retention.ts";
 import { instant } from "./testing/rows.ts";
-import { anOwner, dayMs, takeSnapshots } from "./testing/snapshots.ts";
+import { anOwner, dayMs, type TestBackup, takeSnapshots } from "./testing/snapshots.ts";
 
 const owner = anOwner();
 
@@ -45,4 +45,10 @@ test.for<[string, BackupOwner | string, number, BackupOwner, boolean]>([
 ])("whether an owner may remove %s snapshot", ([, taker, day, remover, expected]) => {
   const snapshots = takeSnapshots([taker, day]);
   expect(snapshots.map((snapshot) => isRemovableSnapshot(snapshot, remover))).toEqual([expected]);
+});
+
+test("snapshots from a clock that was ahead neither expire nor displace others", () => {
+  const owner = anOwner();
+  const snapshots = takeSnapshots(...[1, 2, 3, 91, 92].map((day): TestBackup => [owner, day]));
+  expect(findExpiredSnapshots(snapshots, { daily: 2 }, snapshots[2]?.time)).toEqual([snapshots[0]]);
 });

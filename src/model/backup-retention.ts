@@ -1,4 +1,5 @@
 /** The retention policy of a volume's backups, as the label `shoal.backup.keep` states it. */
+import type { InstantMs } from "../lib/clock.ts";
 import type { BackupSnapshot } from "./backup-snapshot.ts";
 import type { LabelParser } from "./label-parsers.ts";
 
@@ -50,11 +51,14 @@ const periods: Readonly<Record<keyof BackupRetention, (snapshot: BackupSnapshot)
 /**
  * Returns the snapshots that a policy does not keep, from a list that is sorted by time. As in restic
  * 0.17, a count that is not used up keeps the oldest snapshot. The last one with data is always kept.
+ * Snapshots from after `now` show that a clock is or was wrong. They are kept, and do not count.
  */
 export function findExpiredSnapshots(
-  snapshots: readonly BackupSnapshot[],
+  allSnapshots: readonly BackupSnapshot[],
   retention: BackupRetention,
+  now?: InstantMs,
 ): readonly BackupSnapshot[] {
+  const snapshots = allSnapshots.filter(({ time }) => time <= (now ?? time));
   const kept = new Set([snapshots.findLast(({ sizeBytes }) => sizeBytes !== 0)]);
   for (const [name, toPeriod] of Object.entries(periods)) {
     const count = retention[name as keyof BackupRetention] ?? 0;

@@ -122,3 +122,12 @@ test("the list from a node of an earlier release gives its newest snapshot", () 
     snapshot: { time: 2 * dayMs, relation: "unknown" },
   });
 });
+
+test("a snapshot that is dated in the future is not taken for the newest", () => {
+  const { swarm, snapshots } = relate(first, parse("first 1, first 2, first 91"));
+  const query = { at: null, swarm, hasVolume: true, now: instant(3 * dayMs) };
+  expect(selectSnapshot(snapshots, query)).toMatchObject({
+    kind: "ambiguous",
+    choices: [snapshots[1], snapshots[2]],
+  });
+});

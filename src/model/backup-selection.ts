@@ -19,7 +19,11 @@ export interface SnapshotQuery {
   readonly swarm: SwarmIdentity;
   /** True if the swarm has placed a volume of this name on a node. */
   readonly hasVolume: boolean;
+  readonly now?: InstantMs | undefined;
 }
+
+/** A snapshot that is further in the future than this was taken while a clock was ahead. */
+const clockSkewMsMax = 3_600_000;
 
 /** `snapshots` is sorted by time. */
 export function selectSnapshot(
@@ -38,6 +42,12 @@ export function selectSnapshot(
   const newest = findNewestOfEachSeries(eligible);
   const snapshot = findNewestOwn(current, query.swarm) ?? current.at(-1) ?? eligible.at(-1);
   if (snapshot === undefined) return { kind: "none" };
+  const isPast = ({ time }: RelatedSnapshot) => time <= (query.now ?? time) + clockSkewMsMax;
+  if (!isPast(snapshot)) {
+    const choices = [...findNewestOfEachSeries(eligible.filter(isPast)), snapshot];
+    const reason = "its newest snapshot is dated in the future, so a clock is or was wrong";
+    return { kind: "ambiguous", reason, choices };
+  }
   const isExpired =
     current.length === 0 && snapshots.some((other) => isCurrent(other) && isInTime(sinceOf(other)));
   const reason = isExpired

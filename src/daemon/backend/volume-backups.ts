@@ -97,7 +97,7 @@ export function createVolumeBackupBackend(
       const started = await change(name, (current) => {
         refuseIfAbandoned(query.signal, name);
         const related = relateToVolume(current, sourceName, snapshots);
-        const snapshot = chooseSnapshot(current, sourceName, related, query);
+        const snapshot = chooseSnapshot(current, sourceName, related, query, clock.now());
         const lineage = chooseLineage(snapshot, sourceName, name);
         const stack = query.limits?.newStack ?? chooseStack(snapshot, sourceName, name);
         const source = { secretId: secret.id, snapshot, lineage };
@@ -114,7 +114,7 @@ export function createVolumeBackupBackend(
       const { jobId, snapshot } = await change(name, (current) => {
         refuseIfAbandoned(query.signal, name);
         const related = relateToVolume(current, name, snapshots);
-        const snapshot = chooseSnapshot(current, name, related, defaults);
+        const snapshot = chooseSnapshot(current, name, related, defaults, clock.now());
         return { ...requestVerification(current, name, snapshot, clock.now(), random), snapshot };
       });
       return { jobId, snapshot };

@@ -102,7 +102,8 @@ function findObsolete(
   if (typeof owner === "string") return [];
   const { complete, leftovers, confirmations } = readSnapshotList(listing);
   const isRemovable = (snapshot: BackupSnapshot) => isRemovableSnapshot(snapshot, owner);
-  const expired = retention && findExpiredSnapshots(complete.filter(isRemovable), retention);
+  const now = complete.find(({ id }) => id === createdId)?.time;
+  const expired = retention && findExpiredSnapshots(complete.filter(isRemovable), retention, now);
   return (
     [...leftovers.filter(isRemovable), ...(expired ?? [])]
       // The new snapshot is not the newest one if a clock has been set back.

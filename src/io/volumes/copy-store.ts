@@ -5,8 +5,9 @@
  */
 import { chmod, mkdir, opendir, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
-import type { InstantMs } from "../../lib/clock.ts";
+import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
+import { RetentionTimer } from "../../lib/retention-timer.ts";
 import type { Volume } from "../../model/volume.ts";
 import type { VolumeProbe } from "../../wire/volumes.ts";
 import { copiesDirectoryName, sealName } from "../containers/volume-store.ts";
@@ -38,8 +39,12 @@ export const copyFiles = {
 export class CopyStore {
   readonly #volumesDirectory: string;
   readonly #root: string;
+  readonly #clock: Clock;
+  readonly #retention: RetentionTimer;
 
-  constructor(dataRoot: string) {
+  constructor(dataRoot: string, clock: Clock) {
+    this.#clock = clock;
+    this.#retention = new RetentionTimer(clock, copyRetentionMs);
     this.#volumesDirectory = join(dataRoot, "volumes");
     this.#root = join(this.#volumesDirectory, copiesDirectoryName);
   }
@@ -130,13 +135,14 @@ export class CopyStore {
   }
 
   /** Removes an unassigned copy if it is incomplete or has expired. Returns true if it was removed. */
-  async expire(copyId: string, now: InstantMs): Promise<boolean> {
+  async expire(copyId: string): Promise<boolean> {
     const directory = this.directory(copyId);
     const marker = join(directory, copyFiles.complete);
     if (await pathExists(marker)) {
-      const { mtimeMs: unassignedAt } = await stat(marker);
+      const now = this.#clock.now();
+      const unassignedAt = Math.round((await stat(marker)).mtimeMs) as InstantMs;
       if (unassignedAt === 0) await utimes(marker, new Date(now), new Date(now));
-      if (now - (unassignedAt || now) < copyRetentionMs) return false;
+      if (this.#retention.remainingMs(copyId, unassignedAt || now) > 0) return false;
     }
     await this.remove(copyId);
     return true;
@@ -146,6 +152,7 @@ export class CopyStore {
     const directory = this.directory(copyId);
     if (await this.isComplete(copyId)) await setMarker(join(directory, copyFiles.complete), false);
     await removeTree(directory);
+    this.#retention.forget(copyId);
   }
 }
 

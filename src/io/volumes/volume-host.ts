@@ -64,7 +64,7 @@ export class DiskVolumeHost implements VolumeHost {
   constructor(options: DiskVolumeHostOptions) {
     const { engine, dataRoot, clock, log } = options;
     this.#options = options;
-    this.#copies = new CopyStore(dataRoot);
+    this.#copies = new CopyStore(dataRoot, options.clock);
     this.#room = DiskRoom.of(dataRoot, options.corePath);
     const disk = { store: createVolumeStore(dataRoot), copies: this.#copies };
     this.#local = new LocalVolumes({ volumes: engine.volumes, ...disk, clock, log });
@@ -187,7 +187,7 @@ export class DiskVolumeHost implements VolumeHost {
   }
 
   async cleanUp(isAssigned: (copyId: string) => boolean): Promise<void> {
-    const { engine, clock, log } = this.#options;
+    const { engine, log } = this.#options;
     for (const { name, copyId } of engine.volumes.list().filter(isMarked)) {
       if (!isAssigned(copyId ?? "")) await this.#local.release(name, isAssigned);
     }
@@ -195,7 +195,7 @@ export class DiskVolumeHost implements VolumeHost {
       if (isAssigned(copyId)) continue;
       const path = this.#copies.directory(copyId);
       try {
-        const isRemoved = await this.#copies.expire(copyId, clock.now());
+        const isRemoved = await this.#copies.expire(copyId);
         if (isRemoved) log.info({ path }, "removed an unused copy of a volume");
       } catch (error) {
         log.warn({ path, error: errorMessage(error) }, "removing a copy of a volume failed");

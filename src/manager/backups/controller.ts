@@ -95,6 +95,9 @@ function step(volume: ManagedVolume, context: Context): VolumeBackup | undefined
   if (backup?.schedule !== policy.schedule || isInFuture(backup.scheduledAt, now)) {
     return withSchedule(backup, policy.schedule, now);
   }
+  if (isInFuture(backup.maintenance.at, now)) {
+    return { ...backup, maintenance: { ...backup.maintenance, at: now } };
+  }
   if (backup.job !== null) return superviseJob(volume, backup, backup.job, context);
   return (
     startBackup(volume, backup, policy, context) ??

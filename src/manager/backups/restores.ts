@@ -50,9 +50,10 @@ export function chooseSnapshot(
   name: string,
   snapshots: readonly RelatedSnapshot[],
   options: RestoreOptions,
+  now: InstantMs,
 ): RelatedSnapshot {
   const hasVolume = findVolume(view, name)?.nodeId != null;
-  const query = { at: options.at, swarm: getSwarmIdentity(view), hasVolume };
+  const query = { at: options.at, swarm: getSwarmIdentity(view), hasVolume, now };
   const selection = selectSnapshot(snapshots, query);
   const mayRead = options.limits?.allowsSnapshot ?? (() => true);
   if (selection.kind === "selected" && mayRead(selection.snapshot)) return selection.snapshot;

@@ -71,22 +71,30 @@ export function createClusterFixture(
   seed = 1,
   historyLimit = 5,
   placement: readonly Controller[] = [testPlacement],
+  clock: TestClock = createTestClock(),
 ): ClusterFixture {
-  return new SimulatedCluster([...controllers, ...placement], seed, historyLimit);
+  return new SimulatedCluster([...controllers, ...placement], seed, historyLimit, clock);
 }
 
 class SimulatedCluster implements ClusterFixture {
   readonly store: Store = createStore();
-  readonly clock: TestClock = createTestClock();
-  readonly proposer: TestProposer = createTestProposer(this.store, this.clock);
+  readonly clock: TestClock;
+  readonly proposer: TestProposer;
   readonly loop: ControllerLoop;
   readonly maxRunningBySlot: Map<string, number> = new Map();
   plan: Plan = healthyPlan;
   readonly offlineNodes: Set<string> = new Set();
   readonly #timers = new Map<string, () => void>();
 
-  constructor(controllers: readonly Controller[], seed: number, historyLimit: number) {
-    const { store, proposer, clock } = this;
+  constructor(
+    controllers: readonly Controller[],
+    seed: number,
+    historyLimit: number,
+    clock: TestClock,
+  ) {
+    this.clock = clock;
+    this.proposer = createTestProposer(this.store, clock);
+    const { store, proposer } = this;
     const random = createTestRandom(seed);
     this.loop = createControllerLoop({
       store,

@@ -12,10 +12,11 @@ import { placementController } from "../placement/placement.ts";
 import { volumeAssignments } from "../volumes/assignments.ts";
 import { volumeController } from "../volumes/controller.ts";
 import { volumeDeclarationController } from "../volumes/declare.ts";
-import { fallbackController } from "../volumes/fallback.ts";
+import { createFallbackController } from "../volumes/fallback.ts";
 import { storeLocation } from "../volumes/locate.ts";
 import { requireVolume } from "../volumes/lookup.ts";
 import { storeReport } from "../volumes/reports.ts";
+import { createTestClock } from "./clock.ts";
 import { type ClusterFixture, createClusterFixture } from "./cluster-fixture.ts";
 import { createTestRandom } from "./random.ts";
 import { testServiceSpec, testTaskSpec } from "./rows.ts";
@@ -50,14 +51,15 @@ export interface VolumeCluster {
 
 /** Returns a cluster whose nodes complete every volume assignment. */
 export function createCluster(): VolumeCluster {
+  const clock = createTestClock();
   const controllers = [
     ...orchestratorControllers,
     volumeDeclarationController,
     volumeController,
-    fallbackController,
+    createFallbackController(clock),
   ];
-  const fixture = createClusterFixture(controllers, 1, 5, [placementController]);
-  const { store, proposer, clock } = fixture;
+  const fixture = createClusterFixture(controllers, 1, 5, [placementController], clock);
+  const { store, proposer } = fixture;
   fixture.addNodes(...nodeIds);
   for (const id of nodeIds) {
     const { description } = fixture.node(id);

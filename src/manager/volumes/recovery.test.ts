@@ -55,6 +55,16 @@ describe("the copy that a move leaves behind", () => {
     expect(volume("db")).toMatchObject({ fallback: undefined, oldCopies: [] });
   });
 
+  test("is kept for a day if the clock jumps forward", async () => {
+    const { fixture, view, run } = await startAndMove();
+    fixture.clock.jump(90 * fallbackRetentionMs);
+    await fixture.clock.advance(fallbackRetentionMs / 2);
+    await run(500);
+    expect(volumeAssignments(view(), "n1")).toMatchObject([{ role: "keep" }]);
+    await fixture.clock.advance(fallbackRetentionMs / 2);
+    expect(volumeAssignments(view(), "n1")).not.toMatchObject([{ role: "keep" }]);
+  });
+
   test("outlasts the loss of the target, and can be promoted", async () => {
     const { fixture, view, run, volume, random } = await startAndMove();
     const lineage = lineageOf(volume("db"));
