@@ -1,7 +1,7 @@
 /** Connects the node's image store to its sources: registries, and the managers of its swarm. */
 
 import type { RegistryBackend } from "../backend/registry.ts";
-import { findOnManagers, managersAsPeers } from "../image/distribution/peers.ts";
+import { findOnManagers, holdersAsPeers, managersAsPeers } from "../image/distribution/peers.ts";
 import { createTaskImages } from "../image/distribution/task-images.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
@@ -59,6 +59,10 @@ export function imageSources(
       ...common,
       logins: (request) => fetchRegistryLogins(swarm(), request),
       peers: (digest, signal) => findPeers(peers, digest, signal),
+      async holders(image) {
+        const holders = await holdersAsPeers(swarm, image);
+        return holders && ((digest, signal) => findPeers(holders, digest, signal));
+      },
       named: (name, signal) => names.find(name, platform, signal),
     }),
     listRetained: () =>

@@ -85,13 +85,17 @@ export async function resolveOwnAddresses(
     requested.dataPath === ""
       ? {
           address: dataPathAddress === address ? advertisedAddress : dataPathAddress,
-          problem: null,
+          isLost: false,
         }
       : await currentAddress(dataPathAddress, requested.dataPath, interfaces, async () => null);
   return {
     clusterAddress: `${advertisedAddress}:${port}`,
     dataPathAddress: dataPath.address,
-    problem: advertised.problem ?? dataPath.problem,
+    problem: advertised.isLost
+      ? lostAddressText(state, address, "--advertise-addr")
+      : dataPath.isLost
+        ? lostAddressText(state, dataPathAddress, "--data-path-addr")
+        : null,
   };
 }
 
@@ -100,19 +104,25 @@ async function currentAddress(
   requested: string,
   interfaces: readonly HostInterface[],
   discover: () => Promise<string | null>,
-): Promise<{ readonly address: string; readonly problem: string | null }> {
-  if (isLocalAddress(previous, interfaces)) return { address: previous, problem: null };
+): Promise<{ readonly address: string; readonly isLost: boolean }> {
+  if (isLocalAddress(previous, interfaces)) return { address: previous, isLost: false };
   const newAddress =
     requested === ""
       ? await discover()
       : isIPv4(requested)
         ? null
         : (interfaces.find(({ name }) => name === requested)?.addresses[0] ?? null);
-  if (newAddress !== null) return { address: newAddress, problem: null };
-  return {
-    address: previous,
-    problem: `the address ${previous} is no longer on this machine, so other nodes cannot reach it: restore the address, or leave the swarm and join again with another --advertise-addr`,
-  };
+  if (newAddress !== null) return { address: newAddress, isLost: false };
+  return { address: previous, isLost: true };
+}
+
+/** Both commands keep the node's identity. The only manager has no other manager to join. */
+export function lostAddressText(state: SwarmState, address: string, flag: string): string {
+  const isOnlyManager = state.role === "manager" && state.managers.length <= 1;
+  const command = isOnlyManager
+    ? `docker swarm init --force-new-cluster ${flag} NEW_ADDRESS`
+    : `docker swarm join ${flag} NEW_ADDRESS --token TOKEN MANAGER`;
+  return `the address ${address} is no longer on this machine, so other nodes cannot reach it: restore the address, or run \`${command}\` on this node, which keeps its ID and tasks`;
 }
 
 /**

@@ -7,6 +7,7 @@ import type { ImageNameServer } from "../image/store/content/image-names.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { createWebSocketChannel } from "../io/cluster/ws-channel.ts";
 import { failure } from "../lib/errors.ts";
+import { findImageHolders } from "../manager/control/image-holders.ts";
 import type { Manager } from "../manager/manager.ts";
 import { getNodeRights } from "../manager/node-rights.ts";
 import type { NodeRightsReply } from "../wire/node-rights.ts";
@@ -76,9 +77,11 @@ export function createClusterHandlers(options: {
     },
     logs: options.taskLogs,
     blobs: options.blobs,
-    isLastKnownKey(nodeId: string, key: string) {
-      const node = options.openedManager()?.manager.store.view().table("nodes").get(nodeId);
-      return node?.description?.certificate?.key === key;
+    async isLastKnownKey(nodeId: string, key: string) {
+      // Only current rows show whether the key has been replaced or the node removed.
+      const { raft, store } = requireManager();
+      await raft.linearize();
+      return store.view().table("nodes").get(nodeId)?.description?.certificate?.key === key;
     },
     engine: options.engine,
     taskApi: options.taskApi,
@@ -89,6 +92,7 @@ export function createClusterHandlers(options: {
     usedImages: options.usedImages,
     snapshots: options.snapshots,
     volumes: options.volumes,
+    imageHolders: (image) => findImageHolders(requireManager().store.view(), image),
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {
       const { raft, store } = requireManager();
       await raft.linearize();

@@ -2,6 +2,7 @@
  * Error messages about a node's swarm state. Those that Docker also has are copied exactly, because
  * scripts match on them.
  */
+import type { InstantMs } from "../lib/clock.ts";
 import type { Manager } from "../manager/manager.ts";
 
 export const notManagerText: string =
@@ -23,6 +24,15 @@ export const removedText: string =
   "this node was removed from the swarm; run `docker swarm leave --force` to clear its remaining state";
 export const clonedText: string =
   "another machine uses this node's identity; run `docker swarm leave` on this machine, then join again to give it a new identity";
+
+export const outdatedLogText: string =
+  "this manager has lost Raft entries that it had acknowledged, probably because its disk was restored from a snapshot, so it has stopped acting as a manager; on another manager, run `docker node demote` and then `docker node promote` for this node";
+
+/** Returns the message for an expired certificate that the node still expects to renew. */
+export function renewingText(expiredAt: InstantMs, now: InstantMs): string {
+  const format = (at: InstantMs) => new Date(at).toISOString().replace(/\.\d+Z$/, "Z");
+  return `Swarm certificates have expired. This node's certificate was valid until ${format(expiredAt)}, and its clock shows ${format(now)}. Correct the clock if it is wrong. Otherwise the node renews its certificate as soon as it reaches a manager.`;
+}
 
 /**
  * Returns Docker's warning for a manager that tries to leave without `--force` (moby

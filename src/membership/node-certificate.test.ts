@@ -5,7 +5,7 @@
 import { expect, test } from "vitest";
 import { certificateAuthority, createNodeKey, parseValidity } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
-import type { InstantMs } from "../lib/clock.ts";
+import { after, type InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { silentLog } from "../lib/log.ts";
 import { SerialQueue } from "../lib/serial-queue.ts";
@@ -24,12 +24,18 @@ const subject = { nodeId: "n", clusterId: "c", role: "worker" } as const;
 async function node(lifeMs: number, options: { readonly isManager?: boolean } = {}) {
   const clock = createTestClock();
   const root = await certificateAuthority.createRoot(clock.now());
+  const state = { answers: true, asked: 0, managerAheadMs: 0 };
   const sign = (csrPem: string) =>
-    certificateAuthority.sign(root, csrPem, subject, lifeMs, clock.now());
+    certificateAuthority.sign(
+      root,
+      csrPem,
+      subject,
+      lifeMs,
+      after(clock.now(), state.managerAheadMs),
+    );
   const { keyPem, csrPem } = await createNodeKey();
   const first = { caPem: root.certificatePem, certificatePem: await sign(csrPem), keyPem };
   const given: TlsIdentity[] = [];
-  const state = { answers: true, asked: 0 };
   const changes = new SerialQueue();
   const certificate = new NodeCertificate(first, {
     files: { saveIdentity: async () => {} },
@@ -130,4 +136,48 @@ test("a manager whose certificate has expired issues its own, without another ma
   expect(given).toHaveLength(1);
   expect(certificate.isExpired).toBe(false);
   expect(state.asked).toBe(0);
+});
+
+test.each([
+  [80, false],
+  [80, true],
+  [200, true],
+  [-200, true],
+])(
+  "the certificate is valid again after a jump by %i days is corrected (manager: %s)",
+  async (days, isManager) => {
+    const { certificate, given, pass, clock } = await node(90 * day, { isManager });
+    certificate.startAutoRenewal();
+    clock.jump(days * day);
+    await pass(60_000);
+    expect(given).toHaveLength(1);
+    clock.jump(-days * day);
+    await pass(30_000);
+    const { from, until } = parseValidity(certificate.identity.certificatePem);
+    expect([from <= clock.now(), clock.now() < until]).toEqual([true, true]);
+  },
+);
+
+test("a certificate from a manager whose clock is ahead is not used", async () => {
+  const { certificate, given, state, pass } = await node(90 * day);
+  state.managerAheadMs = 60 * day;
+  await expect(certificate.renew()).rejects.toThrow("check the clocks of both nodes");
+  certificate.renewSoon();
+  await pass(60_000);
+  expect(given).toHaveLength(0);
+  state.managerAheadMs = 0;
+  await pass(30_000);
+  expect(given).toHaveLength(1);
+});
+
+test("a renewal that was requested while the clock was ahead happens after its correction", async () => {
+  const { certificate, given, state, pass, clock } = await node(90 * day);
+  state.answers = false;
+  clock.jump(10 * day);
+  certificate.renewSoon();
+  await pass(60_000);
+  clock.jump(-10 * day);
+  state.answers = true;
+  await pass(30_000);
+  expect(given).toHaveLength(1);
 });

@@ -13,14 +13,14 @@ import type { requestRenewal } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { present } from "../lib/assert.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
-import { errorMessage, failure } from "../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { SerialQueue } from "../lib/serial-queue.ts";
 import { renewalAt } from "../manager/ca/renewal.ts";
 import type { CertificateDigests, NodeRole } from "../model/node.ts";
 import type { TrustedRoot } from "../wire/session.ts";
-import { lockedText, unknownRootText } from "./docker-messages.ts";
+import { expiredText, lockedText, renewingText, unknownRootText } from "./docker-messages.ts";
 import type { SwarmFiles } from "./swarm-state.ts";
 
 /**
@@ -28,6 +28,8 @@ import type { SwarmFiles } from "./swarm-state.ts";
  * sleep and its clock can be set.
  */
 const checkIntervalMs = 30_000;
+/** The first delay after a failed renewal. It doubles up to `checkIntervalMs`. */
+const retryMsMin = 1_000;
 
 export interface CertificateOptions {
   readonly files: Pick<SwarmFiles, "saveIdentity">;
@@ -53,6 +55,9 @@ export class NodeCertificate {
   #renewAt: InstantMs = 0 as InstantMs;
   /** Whether an immediate renewal was requested, regardless of the certificate's age. */
   #isRenewalRequested = false;
+  /** Whether the last renewal failed because a manager does not accept this node's key. */
+  #isRenewalRefused = false;
+  #retryMs = retryMsMin;
   #cancelCheck: () => void = () => {};
   #digests: CertificateDigests | null = null;
   /** The latest root that the managers sent. */
@@ -77,6 +82,13 @@ export class NodeCertificate {
 
   get isExpired(): boolean {
     return this.#validity !== null && this.#validity.until <= this.#options.clock.now();
+  }
+
+  /** The message for an expired certificate, or null. */
+  get expiryProblem(): string | null {
+    if (this.#validity === null || !this.isExpired) return null;
+    if (this.#isRenewalRefused) return expiredText;
+    return renewingText(this.#validity.until, this.#options.clock.now());
   }
 
   hasRole(role: NodeRole): boolean {
@@ -109,10 +121,12 @@ export class NodeCertificate {
     }
     await this.#replace(identity);
     this.#isRenewalRequested = false;
+    this.#isRenewalRefused = false;
+    this.#retryMs = retryMsMin;
     this.#planRenewal();
     // A manager of an earlier release signs with the old root, so the renewal is repeated later.
     if ((this.#root?.issuerKey ?? this.digests.issuerKey) !== this.digests.issuerKey) {
-      this.#renewAt = this.#options.clock.now();
+      this.#renewAt = 0 as InstantMs;
     }
     await this.#trustRoot();
     // Never renew again immediately. If this clock is far ahead of the managers', every new
@@ -125,15 +139,14 @@ export class NodeCertificate {
     const { clock } = this.#options;
     if (this.#isRenewalRequested) return;
     this.#planRenewal();
-    this.#scheduleCheck(clock.now() < this.#renewAt ? this.#nextCheckTime() : clock.now());
+    this.#scheduleCheck(this.#isDue() ? clock.now() : this.#nextCheckTime());
   }
 
   /** Renews the certificate now, and retries until that succeeds. */
   renewSoon(): void {
     if (this.#isRenewalRequested) return;
     this.#isRenewalRequested = true;
-    this.#renewAt = this.#options.clock.now();
-    this.#scheduleCheck(this.#renewAt);
+    this.#scheduleCheck(this.#options.clock.now());
   }
 
   close(): void {
@@ -162,6 +175,19 @@ export class NodeCertificate {
     this.#renewAt = renewalAt(from, until, this.#options.random);
   }
 
+  /** A certificate that is not valid yet was issued while a clock was ahead. */
+  #isDue(): boolean {
+    const isLate = this.#options.clock.now() >= this.#renewAt;
+    return this.#isRenewalRequested || isLate || !this.#isValidNow(this.identity.certificatePem);
+  }
+
+  #isValidNow(certificatePem: string): boolean {
+    const isOwn = certificatePem === this.#identity?.certificatePem;
+    const { from, until } = (isOwn && this.#validity) || parseValidity(certificatePem);
+    const now = this.#options.clock.now();
+    return from <= now && now < until;
+  }
+
   #nextCheckTime(): InstantMs {
     const now = this.#options.clock.now();
     const next = after(now, checkIntervalMs);
@@ -172,7 +198,7 @@ export class NodeCertificate {
     const { clock, changes, log } = this.#options;
     this.#cancelCheck();
     this.#cancelCheck = clock.wakeAt(checkTime, () => {
-      if (clock.now() < this.#renewAt) {
+      if (!this.#isDue()) {
         this.#scheduleCheck(this.#nextCheckTime());
         return;
       }
@@ -186,30 +212,40 @@ export class NodeCertificate {
         })
         .catch((error: unknown) => {
           log.warn({ error: errorMessage(error) }, "renewing this node's certificate failed");
-          if (isOpen) this.#scheduleCheck(this.#nextCheckTime());
+          if (!isOpen) return;
+          this.#scheduleCheck(after(clock.now(), this.#retryMs));
+          this.#retryMs = Math.min(2 * this.#retryMs, checkIntervalMs);
         });
     });
   }
 
   async #obtainCertificate(csrPem: string): Promise<string> {
     const { managers, request, certifyLocally, log } = this.#options;
-    if (this.isExpired) {
-      // Other nodes reject an expired certificate, so a manager signs a new one itself with the
-      // root's key.
+    if (!this.#isValidNow(this.identity.certificatePem)) {
+      // Without valid certificates the managers cannot elect a leader, so a manager signs a new one
+      // itself with the root's key.
       const selfIssued = await certifyLocally(csrPem);
       if (selfIssued !== null) {
-        log.warn({}, "this manager's certificate had expired; it issued a new one locally");
+        log.warn({}, "this manager's certificate was not valid; it issued a new one locally");
         return selfIssued;
       }
     }
     const failures: string[] = [];
+    let isRefused = false;
     for (const manager of managers()) {
       try {
-        return (await request(manager, this.identity, csrPem)).certificatePem;
+        const { certificatePem } = await request(manager, this.identity, csrPem);
+        if (this.#isValidNow(certificatePem)) return certificatePem;
+        // With such a certificate, the node could not reach the managers whose clocks are correct.
+        failures.push(
+          `${manager} issued a certificate that is not valid now; check the clocks of both nodes`,
+        );
       } catch (error) {
+        isRefused ||= error instanceof ShoalError && error.code === "unauthorized";
         failures.push(errorMessage(error));
       }
     }
+    this.#isRenewalRefused = isRefused;
     throw failure(
       "unavailable",
       `no manager renewed this node's certificate: ${failures.join("; ")}`,

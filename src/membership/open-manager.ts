@@ -30,6 +30,7 @@ import { bootstrap } from "../raft/bootstrap.ts";
 import { createRaft } from "../raft/core.ts";
 import { RAFT_DEFAULTS } from "../raft/limits.ts";
 import { createStore } from "../store/store.ts";
+import { watchForOutdatedLog } from "./outdated-log.ts";
 
 /**
  * The snapshot interval, in entries, while the log has entries that use an old data key or are not
@@ -62,6 +63,8 @@ export interface OpenManagerOptions {
   readonly random: Random;
   readonly log: Log;
   readonly onFatal: (error: Error) => void;
+  /** Called once if the log has lost entries that this manager had acknowledged. */
+  readonly onOutdatedLog: () => void;
   readonly timeouts: Timeouts;
 }
 
@@ -120,7 +123,11 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
       core,
       snapshot: saved.snapshot,
       storage,
-      transport,
+      transport: watchForOutdatedLog(
+        transport,
+        () => core.status().lastIndex,
+        options.onOutdatedLog,
+      ),
       store,
       clock,
       random,

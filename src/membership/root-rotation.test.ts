@@ -235,7 +235,7 @@ test("an external CA signs for the swarm, which can then rotate back to a root w
   );
 }, 90_000);
 
-test("after being offline until its certificate expired, a manager recovers automatically and a worker reports what to do", async () => {
+test("after being offline until its certificate expired, a member recovers automatically, and a replaced key stays out", async () => {
   const roots = [await nodes.tempDirectory(), await nodes.tempDirectory()];
   const [manager, worker] = roots.map((root) => nodes.open(root)) as [SwarmNode, SwarmNode];
   const address = await nodes.init(manager);
@@ -243,11 +243,14 @@ test("after being offline until its certificate expired, a manager recovers auto
   const day = 86_400_000;
   const ends = () =>
     [manager, worker].map((node) => parseValidity(node.identity().certificatePem).until);
+  const replaced = worker.identity();
   await rotate(manager, undefined, undefined, 8e9);
   await eventually("both have short certificates", () =>
     ends().every((end) => end < systemClock.now() + day),
   );
+  await eventually("the rotation has finished", () => clusterOf(manager).nextRoot === null);
   const end = Math.max(...ends());
+  const nodeId = worker.state()?.nodeId;
   await Promise.all([manager.stop(), worker.stop()]);
   await eventually("they have expired", () => systemClock.now() > end + 1_000);
 
@@ -255,13 +258,16 @@ test("after being offline until its certificate expired, a manager recovers auto
   await again[1].resume();
   expect(again[1].local()).toMatchObject({
     state: "error",
-    error: "Swarm certificates have expired. To replace them, leave the swarm and join again.",
+    error: expect.stringContaining("renews its certificate as soon as it reaches a manager"),
   });
   await again[0].resume();
-  await eventually("the manager leads, with its own session", () => {
-    const { state, controlAvailable } = again[0].local();
-    return state === "active" && controlAvailable && sessionsOf(again[0]).length === 1;
+  await eventually("both are back", () => {
+    const isActive = again.every((node) => node.local().state === "active");
+    return isActive && sessionsOf(again[0]).length === 2;
   });
-  await again[1].leave(false);
-  await nodes.join(again[1], clusterOf(again[0]).joinTokens.worker, address);
+  expect(again[1].state()?.nodeId).toBe(nodeId);
+  const stolen = { ...replaced, caPem: again[0].identity().caPem };
+  await expect(requestRenewal(address, stolen, (await createNodeKey()).csrPem)).rejects.toThrow(
+    "a certificate of this cluster is needed",
+  );
 }, 90_000);

@@ -32,20 +32,21 @@ import type { Channel } from "../wire/channel.ts";
 import { clusterPaths, type ToAgent, type ToManager } from "../wire/session.ts";
 import {
   dialAddress,
+  lostAddressText,
   type NodeNetworkContext,
   resolveOwnAddresses,
 } from "./advertised-addresses.ts";
 import type { AgentHandle, AgentOptions } from "./agent-contract.ts";
 import { watchUnlockKey } from "./autolock.ts";
-import { clonedText, expiredText, removedText } from "./docker-messages.ts";
+import { clonedText, outdatedLogText, removedText } from "./docker-messages.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { type OpenedManager, openManager } from "./open-manager.ts";
 import { SwarmAccess } from "./swarm-access.ts";
 import type { SwarmFiles, SwarmState } from "./swarm-state.ts";
 import { waitUntilReady } from "./until-ready.ts";
 
-/** The delay before this node retries switching to its role. */
-const roleRetryMs = 5_000;
+/** The delay before this node retries switching to its role or listening on its address. */
+const retryMs = 5_000;
 
 export interface MembershipOptions {
   readonly files: SwarmFiles;
@@ -85,6 +86,8 @@ export class SwarmMembership {
   #agent: AgentHandle | null = null;
   #stopWatchingUnlockKey: () => Promise<void> = async () => {};
   #cancelRoleRetry: () => void = () => {};
+  #cancelListenerRetry: () => void = () => {};
+  #isListenAddressMissing = false;
   #rejectionReason: string | null = null;
   #addressProblem: string | null = null;
   /** The address of the manager that was reached most recently. */
@@ -144,13 +147,29 @@ export class SwarmMembership {
 
   /** The reason why the cluster rejects this node, or null if it is accepted. */
   get refusal(): string | null {
-    return this.#rejectionReason ?? (this.#certificate.isExpired ? expiredText : null);
+    return (
+      this.#rejectionReason ??
+      this.#certificate.expiryProblem ??
+      (this.#hasOutdatedLog() ? outdatedLogText : null)
+    );
   }
 
   /** The reason why this node cannot communicate with the cluster, or an empty string if it can. */
   get problem(): string {
     const quorumProblem = this.opened !== null && this.isDisconnected ? noLeaderText : null;
-    return this.refusal ?? this.#addressProblem ?? this.#agent?.problem() ?? quorumProblem ?? "";
+    return (
+      this.refusal ?? this.#getAddressProblem() ?? this.#agent?.problem() ?? quorumProblem ?? ""
+    );
+  }
+
+  /** True if the host no longer has an address that the node advertises. */
+  get hasLostAddress(): boolean {
+    return this.#getAddressProblem() !== null;
+  }
+
+  #getAddressProblem(): string | null {
+    if (!this.#isListenAddressMissing) return this.#addressProblem;
+    return lostAddressText(this.#state, this.#state.listenHost, "--listen-addr");
   }
 
   /** True if no manager responds, or if the managers have no leader. */
@@ -167,10 +186,9 @@ export class SwarmMembership {
   async open(): Promise<void> {
     if (this.isLocked) return await this.#openAgent();
     await this.#options.files.removeOtherLogs(this.#state.raftId);
-    if (this.#hasCertificateForRole() && this.#state.role === "manager")
-      await this.#openManager(false);
+    if (this.#hasCertificateForRole() && this.#needsManager()) await this.#openManager(false);
     await this.#openAgent();
-    await this.#startListener();
+    await this.#resumeListener();
   }
 
   /** Starts the components that `open` has prepared. */
@@ -251,6 +269,7 @@ export class SwarmMembership {
   async close(): Promise<void> {
     this.#certificate.close();
     this.#cancelRoleRetry();
+    this.#cancelListenerRetry();
     await this.#agent?.stop();
     await this.#stopManager();
     await this.#listener?.close();
@@ -258,6 +277,53 @@ export class SwarmMembership {
 
   #hasCertificateForRole(): boolean {
     return this.#certificate.hasRole(this.#state.role);
+  }
+
+  #needsManager(): boolean {
+    return this.#state.role === "manager" && !this.#hasOutdatedLog();
+  }
+
+  #hasOutdatedLog(): boolean {
+    return this.#state.raftId !== null && this.#state.outdatedRaftId === this.#state.raftId;
+  }
+
+  /**
+   * Stops the manager for good under this Raft ID, because it could help to elect a leader that
+   * lacks committed entries. The node keeps running its tasks.
+   */
+  #retireRaftId(raftId: string): void {
+    const { log, changes, isCurrent, onFatal } = this.#options;
+    log.error({ raftId }, outdatedLogText);
+    changes
+      .run(async () => {
+        if (!isCurrent(this) || this.#state.raftId !== raftId) return;
+        await this.#saveState({ outdatedRaftId: raftId });
+        await this.#stopManager();
+      })
+      .catch(onFatal);
+  }
+
+  /**
+   * Starts the listener, unless the host lacks its address. The daemon must run without it, because
+   * the commands that change the address need the API.
+   */
+  async #resumeListener(): Promise<void> {
+    try {
+      await this.#startListener();
+      this.#isListenAddressMissing = false;
+    } catch (error) {
+      const cause = (error as Error).cause as NodeJS.ErrnoException | undefined;
+      if (cause?.code !== "EADDRNOTAVAIL") throw error;
+      this.#isListenAddressMissing = true;
+      const { clock, changes, isCurrent, onFatal } = this.#options;
+      this.#cancelListenerRetry = clock.wakeAt(after(clock.now(), retryMs), () => {
+        changes
+          .run(async () => {
+            if (isCurrent(this)) await this.#resumeListener();
+          })
+          .catch(onFatal);
+      });
+    }
   }
 
   async #startListener(): Promise<void> {
@@ -300,6 +366,7 @@ export class SwarmMembership {
       random,
       log,
       onFatal,
+      onOutdatedLog: () => this.#retireRaftId(raftId),
     });
     try {
       // Record durably that the log exists before the manager casts its first vote.
@@ -413,7 +480,7 @@ export class SwarmMembership {
       // Only a removed node's certificate is forbidden from opening a session.
       if (error instanceof ShoalError && error.code === "forbidden")
         this.#markRejected(removedText);
-      // The root certificate was rotated while this node was offline.
+      // The certificate has expired, or the root was rotated while this node was offline.
       if (error instanceof ShoalError && error.code === "unauthorized") {
         this.#certificate.renewSoon();
       }
@@ -493,13 +560,12 @@ export class SwarmMembership {
     const { clock, log, changes, isCurrent, onFatal } = this.#options;
     try {
       if (!this.#hasCertificateForRole()) await this.#certificate.renew();
-      if (this.#state.role === "manager" && this.#openedManager === null)
-        await this.#startManager(false);
+      if (this.#needsManager() && this.#openedManager === null) await this.#startManager(false);
     } catch (error) {
       if (!(error instanceof ShoalError && error.code === "unavailable")) throw error;
       log.warn({ error: error.message }, "failed to switch this node to its role; retrying");
       this.#cancelRoleRetry();
-      this.#cancelRoleRetry = clock.wakeAt(after(clock.now(), roleRetryMs), () => {
+      this.#cancelRoleRetry = clock.wakeAt(after(clock.now(), retryMs), () => {
         changes
           .run(async () => {
             if (isCurrent(this)) await this.#applyRole();

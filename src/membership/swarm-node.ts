@@ -36,6 +36,7 @@ import { firstManagerState, prepareNewCluster } from "./init-cluster.ts";
 import { findReachableManager, joinCluster } from "./join.ts";
 import type { BackupContent } from "./recovery/backup-content.ts";
 import { initializeAsOnlyManager, readManagerLog } from "./recovery/manager-log.ts";
+import { resolveRejoinAddresses } from "./rejoin-addresses.ts";
 import { resolveSingleManagerAddresses } from "./single-manager-addresses.ts";
 import { type MembershipOptions, SwarmMembership } from "./swarm-membership.ts";
 import type { SwarmState } from "./swarm-state.ts";
@@ -285,18 +286,20 @@ class DefaultSwarmNode implements SwarmNode {
 
   /**
    * Handles `swarm join` on a node that is already in that swarm but has lost contact with its
-   * managers. The node gets the managers' new address, and keeps its ID, labels and tasks.
+   * managers or lost its own address. The node gets the new addresses, and keeps its ID, labels and tasks.
    */
   async #reconnectToManagers(previous: SwarmMembership, request: JoinSwarmRequest): Promise<void> {
-    if (previous.isLocked || !previous.isDisconnected)
+    if (previous.isLocked || !(previous.isDisconnected || previous.hasLostAddress))
       throw failure("unavailable", alreadyInSwarmText);
     const digest = parseTokenDigest(request.joinToken);
     if (digest !== rootDigest(previous.identity.caPem))
       throw failure("unavailable", alreadyInSwarmText);
     const address = await findReachableManager(request.remoteAddresses, digest);
+    const interfaces = await thisHost.interfaces();
+    const state = resolveRejoinAddresses(request, previous.state, address, interfaces);
     await previous.close();
     try {
-      await this.#options.files.saveState({ ...previous.state, managers: [address] });
+      await this.#options.files.saveState(state);
     } finally {
       await this.#resumeSaved();
     }

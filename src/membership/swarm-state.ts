@@ -41,6 +41,8 @@ export interface SwarmState {
    * missing log is an error.
    */
   readonly raftBegun: boolean;
+  /** A Raft ID whose log has lost acknowledged entries. No manager runs with this ID again. */
+  readonly outdatedRaftId?: string;
   /** The last known `host:port` addresses of the managers. */
   readonly managers: readonly string[];
   readonly listenHost: string;

@@ -369,6 +369,11 @@ export const clusterPaths = {
    */
   nodeRights: "/shoal/v1/node-rights",
   /**
+   * GET ?image=REFERENCE on a manager, with a node's certificate. Returns the `host:port` of nodes
+   * that have run the image. Earlier releases return 404.
+   */
+  imageHolders: "/shoal/v1/image-holders",
+  /**
    * POST a LoginsRequest (see registry-logins.ts) to a manager, with any node's certificate. Returns
    * a LoginsReply. Earlier releases return 404.
    */

@@ -138,6 +138,11 @@ export function createClusterBackend(
         });
       }),
     async update(reference, version, spec) {
+      if (spec.role === "manager") {
+        // Otherwise the promotion would cancel the demotion, and the node would keep its Raft log.
+        const { manager, view } = await linearizedState();
+        await waitForDemotion(manager, lookUp(view, "nodes", reference).id, clock);
+      }
       await change(reference, (view, manager) =>
         updateNode(view, reference, version, spec, manager.raft.status()),
       );

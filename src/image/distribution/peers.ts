@@ -1,5 +1,6 @@
 /** Uses the managers of this node's swarm as image sources. */
 
+import { requestImageHolders } from "../../io/cluster/client.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -19,6 +20,21 @@ export function managersAsPeers(swarm: () => SwarmNode): PeerOptions {
     port: () => swarm().state()?.clusterAddress.split(":").at(-1) ?? "",
     clock: systemClock,
   };
+}
+
+/** Returns the other nodes that have run `image`, or null if the managers name none. */
+export async function holdersAsPeers(
+  swarm: () => SwarmNode,
+  image: string,
+): Promise<PeerOptions | null> {
+  const holders = await swarm()
+    .askManagers((address, identity) => requestImageHolders(address, identity, image))
+    .catch((error: unknown) => {
+      if (!(error instanceof ShoalError)) throw error;
+      return null;
+    });
+  const others = (holders ?? []).filter((address) => address !== swarm().state()?.clusterAddress);
+  return others.length === 0 ? null : { ...managersAsPeers(swarm), addresses: () => others };
 }
 
 /**

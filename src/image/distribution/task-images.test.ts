@@ -2,7 +2,9 @@
  * Verifies that tasks get their images, or a clear error. Uses a registry on loopback and a fake
  * store that records only names.
  */
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -14,6 +16,7 @@ import type { ImageStore } from "../format/image-store.ts";
 import type { BlobSource } from "../format/registry.ts";
 import type { TaskImages } from "../format/task-images.ts";
 import { RegistryClient } from "../registry-client/client.ts";
+import { connectMs } from "../registry-client/limits.ts";
 import { sendJson, serveRegistry, type TestServer } from "../registry-client/testing/server.ts";
 import { createTaskImages } from "./task-images.ts";
 
@@ -28,6 +31,8 @@ let pulls: string[];
 let told: string[];
 let named: Map<string, NamedImage>;
 let peers: { readonly digest: string; readonly source: BlobSource }[];
+/** The nodes that have run an image, other than the managers. */
+let holders: typeof peers;
 let images: TaskImages;
 /** The HTTP status with which the registry rejects every request. */
 let refusal: number | null;
@@ -61,6 +66,7 @@ beforeEach(async () => {
   refusal = null;
   warnings = [];
   peers = [];
+  holders = [];
   named = new Map();
   const store: Pick<ImageStore, "find" | "pull" | "holds"> = {
     find(name) {
@@ -86,6 +92,12 @@ beforeEach(async () => {
     peers: async function* () {
       yield* peers;
     },
+    holders: async () =>
+      holders.length === 0
+        ? null
+        : async function* () {
+            yield* holders;
+          },
     named: async (name) => named.get(name) ?? null,
     clock: systemClock,
     log: { ...silentLog, warn: (fields) => warnings.push(fields) },
@@ -244,4 +256,35 @@ test("fetches a name without a digest from a manager, and replaces a local image
   expect(asked).toEqual([digest, digest]);
   await fetch(nameOf("fresh"));
   expect(asked).toEqual([digest, digest]);
+});
+
+test.each([
+  [500, `1@${digest}`, true],
+  [404, `1@${digest}`, true],
+  [403, `1@${digest}`, false],
+  [500, "1", false],
+])(
+  "after status %i for a:%s, another worker serves the image: %s",
+  async (status, tag, isServed) => {
+    const descriptor = { mediaType: "", digest, size: 0 };
+    const source: BlobSource = {
+      manifest: async () => ({ descriptor, bytes: new Uint8Array() }),
+      blob: () => Promise.reject(new Error("the image has no layers")),
+    };
+    holders = [{ digest, source }];
+    refusal = status;
+    const outcome = await fetch(`${registry.host}/a:${tag}`).then(() => "served", String);
+    expect(outcome).toContain(isServed ? "served" : "No such image");
+  },
+);
+
+test("a registry that accepts connections but never responds delays a task only briefly", async () => {
+  const silent = createServer((socket) => socket.resume()).listen(0, "127.0.0.1");
+  onTestFinished(() => void silent.close());
+  await once(silent, "listening");
+  const image = `127.0.0.1:${(silent.address() as AddressInfo).port}/a:1`;
+  here.add(image);
+  const startedAt = performance.now();
+  await fetch(image);
+  expect(performance.now() - startedAt).toBeLessThan(connectMs / 2);
 });

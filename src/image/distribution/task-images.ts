@@ -23,6 +23,7 @@ import {
 import type { BlobSource } from "../format/registry.ts";
 import type { PullOwner, TaskImages } from "../format/task-images.ts";
 import type { RegistryClient } from "../registry-client/client.ts";
+import { UnknownImage } from "../registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../registry-client/limits.ts";
 import { type LoginOptions, LoginsUnavailable, tryLogins } from "../registry-client/logins.ts";
 import { Repository } from "../registry-client/repository.ts";
@@ -50,6 +51,8 @@ export interface TaskImagesOptions {
     digest: string,
     signal: AbortSignal,
   ) => AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
+  /** Returns the nodes that have run an image, in the form of `peers`, or null if there is none. */
+  readonly holders?: (image: string) => Promise<TaskImagesOptions["peers"] | null>;
   /** Looks up an image by name on the managers, for this node's platform. */
   readonly named: (name: string, signal: AbortSignal) => Promise<NamedImage | null>;
   /** Requests the stored registry logins for a pull from the managers. */
@@ -99,9 +102,8 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       openRepository: (credentials) => new Repository(client, reference, credentials, images),
       signal,
     };
-    try {
-      const manifestTimeoutMs = localImage === null ? null : isLocalOnly ? localLookupMs : lookupMs;
-      await tryLogins(logins, (source) =>
+    const pullFromRegistry = (manifestTimeoutMs: number | null) =>
+      tryLogins(logins, (source) =>
         pullFromSource(
           options,
           familiarReference(reference),
@@ -110,6 +112,13 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
           signal,
         ),
       );
+    try {
+      if (localImage === null) {
+        await pullMissingImage(options, container.image, pullFromRegistry, report, signal);
+      } else {
+        const isWaitShort = isLocalOnly || client.isUnreachable(reference.domain);
+        await pullFromRegistry(isWaitShort ? localLookupMs : lookupMs);
+      }
       return "current";
     } catch (error) {
       signal.throwIfAborted();
@@ -170,6 +179,35 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       }
     },
   };
+}
+
+/**
+ * Pulls an image that neither this node nor a manager has. If its registry is gone or does not
+ * respond promptly, a node that has run the image serves it. This requires a digest, because a
+ * worker must not decide what a tag means for other nodes.
+ */
+async function pullMissingImage(
+  options: TaskImagesOptions,
+  image: string,
+  pullFromRegistry: (manifestTimeoutMs: number | null) => Promise<void>,
+  report: ReportProgress,
+  signal: AbortSignal,
+): Promise<void> {
+  const reference = withDefaultTag(parseReference(image));
+  const lookup = reference.digest === null ? undefined : options.holders?.(image);
+  const peers = lookup === undefined ? null : await abortable(lookup, signal);
+  if (peers === null) return await pullFromRegistry(null);
+  try {
+    await pullFromRegistry(localLookupMs);
+  } catch (error) {
+    signal.throwIfAborted();
+    const isGone =
+      error instanceof UnknownImage ||
+      (error instanceof ShoalError && error.code === "unavailable");
+    if (!isGone) throw error;
+    const problem = await fetchFromNodes({ ...options, peers }, reference, null, report, signal);
+    if (problem !== null) await pullFromRegistry(null);
+  }
 }
 
 async function findLogins(

@@ -39,7 +39,8 @@ export const certificateAuthority: CertificateAuthority = {
     const certificate = await x509.X509CertificateGenerator.createSelfSigned({
       serialNumber: randomSerialNumber(),
       name: "CN=swarm-ca",
-      notBefore: new Date(now - backdateMs),
+      // Unlike a node's certificate, a root from a clock that was ahead cannot be replaced automatically.
+      notBefore: new Date(Math.max(0, now - rootLifetimeMs)),
       notAfter: new Date(now + rootLifetimeMs),
       signingAlgorithm: algorithm,
       keys,

@@ -171,6 +171,17 @@ export async function requestNodeRights(
   }
 }
 
+/** Asks the manager at `address` for the addresses of nodes that have run `image`. */
+export async function requestImageHolders(
+  address: string,
+  identity: TlsIdentity,
+  image: string,
+): Promise<readonly string[]> {
+  const path = `${clusterPaths.imageHolders}?${new URLSearchParams({ image })}`;
+  const options = { ...clientOptions(identity, "manager"), ...splitAddress(address), path };
+  return (await requestJson(options, null, `asking ${address}`)) as readonly string[];
+}
+
 /** Requests the registry logins for a pull from the manager at `address`. */
 export async function requestRegistryLogins(
   address: string,

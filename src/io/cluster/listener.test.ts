@@ -101,6 +101,7 @@ beforeAll(async () => {
       engine: () => {},
       relay: (socket) => socket.close(),
       nodeRights: async () => ({}),
+      imageHolders: () => [],
       access: {
         async check({ nodeId }) {
           if (nodeId === "removed") throw failure("forbidden", "was removed from the cluster");

@@ -82,9 +82,11 @@ export interface ClusterHandlers {
    * Returns the current rights of the node `nodeId`. Workers request them to authorize their peers.
    */
   nodeRights(nodeId: string): Promise<unknown>;
+  /** Returns the addresses of nodes that have run `image`. */
+  imageHolders(image: string): readonly string[];
   readonly access: PeerAccess;
   /** Returns true if this is the node's last known key. `key` is the SHA-256 of the public key. */
-  isLastKnownKey(nodeId: string, key: string): boolean;
+  isLastKnownKey(nodeId: string, key: string): boolean | Promise<boolean>;
 }
 export interface ClusterListener {
   /** The bound address as `host:port`. */
@@ -115,6 +117,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.blobs]: "member",
   [clusterPaths.volumeCopy]: "member",
   [clusterPaths.nodeRights]: "node",
+  [clusterPaths.imageHolders]: "member",
 };
 
 /** The paths that upgrade to a raw stream instead of a WebSocket. */
@@ -238,7 +241,7 @@ class MutualTlsListener implements ClusterListener {
     const socket = request.socket as TLSSocket;
     const peer = getPeerIdentity(socket);
     const isAuthenticated =
-      socket.authorized || (path === clusterPaths.renew && this.#missedRootRotation(socket));
+      socket.authorized || (path === clusterPaths.renew && (await this.#hasLastKnownKey(socket)));
     if (!isAuthenticated || peer === null) {
       throw failure(
         "unauthorized",
@@ -273,18 +276,16 @@ class MutualTlsListener implements ClusterListener {
   }
 
   /**
-   * Returns true for a node that was offline during a root rotation. Such a node may renew its
-   * certificate, because it still has its last known key. An attacker with the old root's key could
+   * Returns true for a node that may renew a certificate that does not verify, because it has
+   * expired, is not valid yet, or is from a root that was rotated while the node was offline. The
+   * handshake proves that the node has its last known key. An attacker with the old root's key could
    * forge the node's certificate, but would not have the node's key.
    */
-  #missedRootRotation(socket: TLSSocket): boolean {
+  async #hasLastKnownKey(socket: TLSSocket): Promise<boolean> {
     const certificate = socket.getPeerX509Certificate();
     const peer = getPeerIdentity(socket);
     if (certificate === undefined || peer === null) return false;
-    return (
-      Date.parse(certificate.validTo) > Date.now() &&
-      this.#handlers.isLastKnownKey(peer.nodeId, keyDigest(certificate))
-    );
+    return await this.#handlers.isLastKnownKey(peer.nodeId, keyDigest(certificate));
   }
 
   async #handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -323,6 +324,9 @@ class MutualTlsListener implements ClusterListener {
     }
     if (path === clusterPaths.nodeRights) {
       return reply(response, 200, await handlers.nodeRights(query.get("node") ?? ""));
+    }
+    if (path === clusterPaths.imageHolders) {
+      return reply(response, 200, handlers.imageHolders(query.get("image") ?? ""));
     }
     if (path === clusterPaths.renew && peer !== null) {
       return reply(response, 200, await handlers.renew(await readBody(request), peer));

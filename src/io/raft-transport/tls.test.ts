@@ -195,6 +195,7 @@ async function open(
       engine: () => {},
       relay: () => {},
       nodeRights: async () => ({}),
+      imageHolders: () => [],
       access: { check: async () => {}, onChange: () => () => {} },
     },
     silentLog,

@@ -7,6 +7,7 @@ import { Readable } from "node:stream";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
 import { errorMessage, failure, type ShoalError } from "../../../lib/errors.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
+import { abortable } from "../../store/content/abortable.ts";
 import type { EndpointTls } from "../endpoints.ts";
 import {
   addressAttemptMs,
@@ -113,17 +114,16 @@ export class Transport {
     const options = { method, signal, dispatcher, headersTimeout: waitMs, bodyTimeout: waitMs };
     const bytes = body === null || typeof body === "string" ? null : await body.open();
     try {
-      const response =
+      const pending =
         body === null || typeof body === "string" || bytes === null
-          ? await request(url, { ...options, headers: allHeaders, body: body as string | null })
-          : await request(url, {
+          ? request(url, { ...options, headers: allHeaders, body: body as string | null })
+          : request(url, {
               ...options,
               headers: { ...allHeaders, "content-length": String(body.length) },
               body: Readable.from(bytes, { objectMode: false }),
             });
-      // A stream error is reported to the code that reads the body. Without this listener, it would
-      // also crash the process.
-      response.body.on("error", () => {});
+      // undici ignores the signal until it has connected.
+      const response = await abortable(pending.then(ignoreBodyErrors), signal);
       const values = (name: string) => [response.headers[name] ?? []].flat();
       return {
         origin: new URL(url).origin,
@@ -247,4 +247,13 @@ function describeNetworkError(url: string, error: unknown): string {
     default:
       return errorMessage(cause);
   }
+}
+
+/**
+ * A stream error is reported to the code that reads the body. Without this listener, it would also
+ * crash the process.
+ */
+function ignoreBodyErrors(response: Dispatcher.ResponseData): Dispatcher.ResponseData {
+  response.body.on("error", () => {});
+  return response;
 }

@@ -111,6 +111,7 @@ async function listen(store: PeerStore): Promise<string> {
     engine: () => {},
     relay: () => {},
     nodeRights: async () => ({}),
+    imageHolders: () => [],
     access: { check: async () => {}, onChange: () => () => {} },
   };
   listeners.push(await listenForCluster("127.0.0.1", port, identity, "c", handlers, silentLog));
