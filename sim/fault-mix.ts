@@ -64,6 +64,8 @@ export interface FaultMix {
   readonly exclusive?: boolean;
   /** If true, managed volumes are moved and promoted. */
   readonly managedVolumes?: boolean;
+  /** If true, new images are deployed while all nodes collect garbage. */
+  readonly images?: boolean;
 }
 
 const defaultFaults: readonly Fault[] = [

@@ -8,6 +8,7 @@ const does: Readonly<Record<string, (result: RunResult) => number>> = {
   "task-exits": ({ faults }) => faults.clockJumps,
   silence: ({ resumedTasks, placementsOnDataNode }) => resumedTasks + placementsOnDataNode,
   volumes: ({ completedMoves }) => completedMoves,
+  images: ({ releasedCopies }) => releasedCopies,
   exclusive: ({ expiredLeases }) => expiredLeases,
   "rolling-restart": ({ faults }) => faults.crashes,
   "partition-minority": ({ faults }) => faults.partitions,

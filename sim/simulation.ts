@@ -2,6 +2,7 @@
  * Runs one cluster simulation. A seed and a scenario determine the cluster, its faults and its
  * clients.
  */
+
 import { ExclusiveChecker } from "./checkers/exclusive.ts";
 import { waitForConvergence } from "./checkers/liveness.ts";
 import { VolumeChecker } from "./checkers/volumes.ts";
@@ -9,6 +10,8 @@ import { Cluster } from "./cluster.ts";
 import { LeaseFaults } from "./exclusive/faults.ts";
 import { ExclusiveWorkload } from "./exclusive/workload.ts";
 import { generateMix } from "./fault-mix.ts";
+import { ImageStores } from "./images/stores.ts";
+import { ImageWorkload } from "./images/workload.ts";
 import { type FaultCounts, Nemesis } from "./nemesis.ts";
 import { createRandom } from "./random.ts";
 import type { Scenario } from "./scenarios/scenario.ts";
@@ -43,6 +46,8 @@ export interface RunResult {
   readonly expiredLeases: number;
   /** The number of managed volumes that were switched to another node by a move. */
   readonly completedMoves: number;
+  /** The number of image copies that workers removed because a manager kept another. */
+  readonly releasedCopies: number;
   /** The time that the cluster took to converge, in ms. */
   readonly convergedMs: number;
 }
@@ -68,6 +73,7 @@ export async function runSeed(
   const workload = new Workload(cluster);
   const exclusive = new ExclusiveChecker(cluster);
   const volumes = cluster.mix.managedVolumes === true ? new VolumeChecker(cluster) : null;
+  const images = cluster.mix.images === true ? new ImageStores(cluster) : null;
   const startedAt = world.now();
   let violation: string | null = null;
   let convergedMs = 0;
@@ -89,10 +95,15 @@ export async function runSeed(
       volumeWorkload.start(world.after(cluster.mix.faultMs));
       volumeWorkload.loseStartingNodes(world.after(cluster.mix.faultMs));
     }
+    if (images !== null) new ImageWorkload(cluster, images).start(world.after(cluster.mix.faultMs));
     await cluster.advance(cluster.mix.faultMs);
     nemesis.heal();
     await workload.settle();
     convergedMs = await waitForConvergence(cluster, () => volumes?.findUnsettled() ?? null);
+    if (images !== null) {
+      images.tick();
+      await cluster.advance(0);
+    }
     if (cluster.mix.losesMinority && nemesis.loseMinority() > 0) {
       convergedMs = Math.max(convergedMs, await waitForConvergence(cluster));
     }
@@ -123,6 +134,7 @@ export async function runSeed(
     resumedTasks: cluster.rows.stops.resumedCount,
     placementsOnDataNode: cluster.rows.data.placementsOnDataNode,
     completedMoves: volumes?.completedMoves ?? 0,
+    releasedCopies: images?.releasedCopies ?? 0,
     expiredLeases: exclusive.expiredLeases,
     convergedMs,
   };

@@ -1,5 +1,6 @@
 // Verifies that all mutants match the source, and that a sample of them is caught within the first
 // seeds. script/mutants runs all of them.
+
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,6 +8,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { simulate } from "./checks.ts";
 import { applyMutant, type Copy, createCopy, createMutatedCopy, removeCopy } from "./copy.ts";
 import { exclusiveMutants, exclusiveViolation } from "./exclusive-mutants.ts";
+import { imageMutants } from "./image-mutants.ts";
 import { type Mutant, mutants } from "./mutants.ts";
 import { silenceMutants } from "./silence-mutants.ts";
 import { formatMarkdown, summarize } from "./table.ts";
@@ -45,7 +47,7 @@ afterAll(() => removeCopy(base));
 test("every mutant matches the source and has a unique name", () => {
   expect(mutants.length).toBeGreaterThanOrEqual(24);
   expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length);
-  for (const mutant of [...mutants, ...exclusiveMutants, ...volumeMutants])
+  for (const mutant of [...mutants, ...exclusiveMutants, ...imageMutants, ...volumeMutants])
     expect(() => applyMutant(mutant, original.sources.get(mutant.file))).not.toThrow();
 });
 
@@ -130,6 +132,16 @@ test.each(volumeMutants)("$name is caught", { timeout: silenceLimitMs }, async (
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringMatching(volumeViolation),
+  });
+});
+
+test.each(imageMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
+  const folder = join(base, mutant.name);
+  createMutatedCopy(original, mutant, folder);
+  const verdict = await simulate(folder, 1, silenceSeedsMax, silenceLimitMs, "images");
+  expect(verdict).toMatchObject({
+    kind: "caught",
+    message: expect.stringContaining("removed the last copy"),
   });
 });
 
