@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
 import type { TaskImages } from "../../image/format/task-images.ts";
-import { readDiskSpace } from "../../io/disk-usage/measure.ts";
+import { readScarcerSpace } from "../../io/disk-usage/measure.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -15,7 +15,7 @@ import type { Config } from "../config/config.ts";
 import type { NodeEngine } from "../open-engine.ts";
 import { askForNeeds } from "./ask-for-needs.ts";
 import { GarbageCollector } from "./collector.ts";
-import { cacheMountGarbage, imageGarbage } from "./image-garbage.ts";
+import { cacheMountGarbage, downloadGarbage, imageGarbage } from "./image-garbage.ts";
 import { logGarbage, ownLogGarbage } from "./log-garbage.ts";
 
 /** How long a task waits for garbage collection before it fetches its image anyway. */
@@ -49,8 +49,14 @@ export class Housekeeping {
     });
     const logs = logGarbage(() => nodeEngine.engine.list());
     this.#collector = new GarbageCollector({
-      sources: [images, cacheMountGarbage(this.cacheMounts), logs, ownLogGarbage(config.execRoot)],
-      readSpace: () => readDiskSpace(config.dataRoot),
+      sources: [
+        downloadGarbage(nodeEngine.images.collection),
+        images,
+        cacheMountGarbage(this.cacheMounts),
+        logs,
+        ownLogGarbage(config.execRoot),
+      ],
+      readSpace: () => readScarcerSpace(config.dataRoot),
       largestDiskUse: nodeEngine.largestDiskUse,
       isEnabled: config.collectsGarbage,
       clock,

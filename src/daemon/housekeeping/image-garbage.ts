@@ -1,4 +1,5 @@
 /** Finds the images and the build cache that garbage collection may remove. */
+
 import type { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
 import {
   type ImageRemovalReason,
@@ -6,6 +7,7 @@ import {
   planImageRemovals,
 } from "../../image/collection/removal-plan.ts";
 import type { CollectableImages, StoredImage } from "../../image/format/collectable-images.ts";
+import { digestHex } from "../../image/format/content-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { ImageNeed } from "../../wire/used-images.ts";
@@ -19,7 +21,7 @@ const reasons: Readonly<Record<ImageRemovalReason, string>> = {
 };
 
 export interface ImageGarbageOptions {
-  readonly images: CollectableImages;
+  readonly images: Pick<CollectableImages, "beginRound" | "noteUse" | "save">;
   readonly isManager: () => boolean;
   /** Returns null outside a swarm. Rejects with a ShoalError if no manager replies. */
   readonly askForNeeds: (keys: readonly string[]) => Promise<readonly ImageNeed[] | null>;
@@ -66,7 +68,7 @@ export function imageGarbage(options: ImageGarbageOptions): GarbageSource {
 
 /** Restarts the retention period of the images that are still in use, and keeps their order. */
 async function recordUses(
-  images: CollectableImages,
+  images: ImageGarbageOptions["images"],
   candidates: readonly StoredImage[],
   needs: readonly ImageNeed[],
 ): Promise<void> {
@@ -74,6 +76,22 @@ async function recordUses(
   const used = candidates.filter(({ keys }) => keys.some((key) => neededKeys.has(key)));
   for (const { id } of used.sort((a, b) => a.usedAt - b.usedAt)) images.noteUse(id);
   if (used.length > 0) await images.save();
+}
+
+/** Yields what interrupted pulls have left. The image store removes it after a day by itself. */
+export function downloadGarbage(images: CollectableImages): GarbageSource {
+  return async function* (scope) {
+    if (scope === "expired") return;
+    for await (const { digest, bytes } of images.listLeftovers()) {
+      yield {
+        kind: "download",
+        name: digestHex(digest).slice(0, 12),
+        bytes,
+        reason: "left by an interrupted pull",
+        remove: () => images.removeLeftover(digest),
+      };
+    }
+  };
 }
 
 /** Yields the directories of `RUN --mount=type=cache` that no build is using. */

@@ -43,6 +43,10 @@ export interface CollectableImages {
   reserve(reference: string): void;
   /** Withdraws an image from the current round. Returns its ID, or null if this node lacks it. */
   keep(reference: string): string | null;
+  /** Yields the blobs and partial downloads of pulls that were interrupted some minutes ago. */
+  listLeftovers(): AsyncIterable<{ readonly digest: string; readonly bytes: number }>;
+  /** Returns false if a pull has started to use the leftover. */
+  removeLeftover(digest: string): Promise<boolean>;
   /** Writes the times of use to the disk. */
   save(): Promise<void>;
   /** Sets the function that is called after each pull, load and build step. */

@@ -126,7 +126,7 @@ export class ImageCatalog {
   async #removeExpired(): Promise<void> {
     const beforeMs = this.#clock.now() - partialRetentionMs;
     await this.fetcher.removeExpired(beforeMs);
-    await this.content.removeUnused(this.#usedBlobs(), beforeMs);
+    await this.content.removeUnused(this.usedBlobs(), beforeMs);
     await this.removeUnused([]);
   }
 
@@ -323,7 +323,7 @@ export class ImageCatalog {
 
   /** Removes unpacked layers that no image uses, and any of `blobs` that are no longer needed. */
   async removeUnused(blobs: readonly Digest[]): Promise<void> {
-    const isUsed = this.#usedBlobs();
+    const isUsed = this.usedBlobs();
     for (const digest of blobs) if (!isUsed(digest)) await this.content.remove(digest);
     await this.fetcher.discard(blobs.filter((digest) => !isUsed(digest)));
     const layers = new Set<Digest>();
@@ -352,7 +352,8 @@ export class ImageCatalog {
     return uses;
   }
 
-  #usedBlobs(): (digest: Digest) => boolean {
+  /** Returns a test for the blobs that an image, an operation or the registry needs. */
+  usedBlobs(): (digest: Digest) => boolean {
     const used = new Set<Digest>();
     for (const { record } of this.#images.values()) {
       for (const digest of referencedBlobs(record)) used.add(digest);

@@ -1,4 +1,7 @@
 /** Gives garbage collection its view of the catalog, and removes the images that it selects. */
+import { stat } from "node:fs/promises";
+import { join } from "node:path";
+import { listManagedEntries } from "../../io/files/own-files.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -12,9 +15,12 @@ import { displayBytes } from "./records.ts";
 
 /** The time that a client gets between resolving an image and deploying it. */
 const reservationMs = 60_000;
+/** The time in which the next attempt of a pull can resume its downloads, even if the disk is low. */
+const resumeMs = 600_000;
 
 export class CatalogCollection implements CollectableImages {
   readonly #catalog: ImageCatalog;
+  readonly #dataRoot: string;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #isNeededElsewhere: (digest: Digest) => boolean;
@@ -28,6 +34,7 @@ export class CatalogCollection implements CollectableImages {
     publish: (event: ImageEvent) => void,
   ) {
     this.#catalog = catalog;
+    this.#dataRoot = options.dataRoot;
     this.#clock = options.clock;
     this.#log = options.log;
     this.#isNeededElsewhere = options.neededElsewhere ?? (() => false);
@@ -68,6 +75,28 @@ export class CatalogCollection implements CollectableImages {
 
   keep(reference: string): string | null {
     return this.#withdraw(reference)?.id ?? null;
+  }
+
+  async *listLeftovers(): AsyncIterable<{ readonly digest: Digest; readonly bytes: number }> {
+    const isUsed = this.#catalog.usedBlobs();
+    for (const kind of ["images/incoming", "images/blobs/sha256"] as const) {
+      const directory = join(this.#dataRoot, kind);
+      for (const name of await listManagedEntries(directory, kind)) {
+        const digest = `sha256:${name.replace(/\.part$/, "")}`;
+        if (digest.includes(".") || isUsed(digest)) continue;
+        const stats = await stat(join(directory, name)).catch(() => null);
+        if (stats === null || stats.mtimeMs > this.#clock.now() - resumeMs) continue;
+        yield { digest, bytes: stats.size };
+      }
+    }
+  }
+
+  removeLeftover(digest: Digest): Promise<boolean> {
+    return this.#catalog.runExclusive(async () => {
+      if (this.#catalog.usedBlobs()(digest)) return false;
+      await this.#catalog.removeUnused([digest]);
+      return true;
+    });
   }
 
   save(): Promise<void> {

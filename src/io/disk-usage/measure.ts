@@ -20,6 +20,14 @@ export async function readDiskSpace(
   return { sizeBytes: blocks * bsize, availableBytes: bavail * bsize, usedBytes };
 }
 
+/** Like `readDiskSpace`, but reports the share of free inodes as the free space if that is smaller. */
+export async function readScarcerSpace(path: string): Promise<DiskSpace> {
+  const { blocks, bavail, bsize, files, ffree } = await statfs(path);
+  // A file system without a fixed number of inodes reports none.
+  const freeBlocks = files > 0 ? Math.min(bavail, (blocks * ffree) / files) : bavail;
+  return { sizeBytes: blocks * bsize, availableBytes: freeBlocks * bsize };
+}
+
 /** Measures paths below `request.root`. It enters no mount point and follows no symbolic link. */
 export async function measurePaths(request: WalkRequest): Promise<WalkResult> {
   const root = await realpath(request.root);
