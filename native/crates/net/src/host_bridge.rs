@@ -126,12 +126,13 @@ pub fn remove(host: &mut Host, device: &str) -> Result<(), SandboxError> {
 }
 
 /// Connects a container to a bridge.
+/// Returns whether the pair is new.
 pub fn add_endpoint(
     host: &mut Host,
     device: &str,
     container: &OwnedFd,
     endpoint: &Endpoint<'_>,
-) -> Result<(), SandboxError> {
+) -> Result<bool, SandboxError> {
     let bridge = require_managed_bridge(host, device)?;
     find_managed_port(host, endpoint.port)?;
     let flags = port_flags(host, endpoint.isolated)?;

@@ -204,7 +204,11 @@ impl Networks {
             Operation::HostBridgeRemove { device } => host_bridge::remove(host, device),
             Operation::HostEndpointAdd(add) => {
                 let (endpoint, namespace) = read_endpoint(add, container)?;
-                host_bridge::add_endpoint(host, &add.sandbox, &namespace, &endpoint)
+                if host_bridge::add_endpoint(host, &add.sandbox, &namespace, &endpoint)? {
+                    let ipv6 = endpoint.ipv6.map(|(cidr, _)| cidr.address.into());
+                    stale.host_addresses(ipv6.into_iter().chain([endpoint.address.address.into()]));
+                }
+                Ok(())
             }
             Operation::HostEndpointRemove { port, .. } => host_bridge::remove_endpoint(host, port),
             _ => self.apply_in_sandbox(operation, container, stale),
@@ -344,19 +348,19 @@ fn add_vxlan(
     vni::add_vxlan(host, sandboxes, &add.sandbox, config, checked_mtu(mtu)?)
 }
 
-/// Connects a container to a sandbox. Returns the addresses of the stale container entries that it
-/// replaced.
+/// Connects a container to a sandbox. Returns the addresses whose tracked connections are stale.
 fn add_endpoint(
     host: &mut Host,
     sandbox: (&str, &mut NamedNetns),
     add: &EndpointAdd,
     container: ContainerNamespace<'_>,
-) -> Result<Vec<Ipv4Addr>, SandboxError> {
+) -> Result<Vec<IpAddr>, SandboxError> {
     let (endpoint, namespace) = read_endpoint(add, container)?;
     match &add.macvlan {
         Some(macvlan) => {
             let container = (add.container_id.as_str(), &namespace);
-            macvlan::add_endpoint(host, sandbox, container, &endpoint, macvlan)
+            let replaced = macvlan::add_endpoint(host, sandbox, container, &endpoint, macvlan)?;
+            Ok(replaced.into_iter().map(IpAddr::from).collect())
         }
         None => sandbox::add_endpoint(sandbox.1, &namespace, &endpoint),
     }

@@ -74,7 +74,7 @@ fn send(
     let (positions, messages): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
     for (position, rejection) in positions.into_iter().zip(sandbox.socket.batch(&messages)?) {
         if let Operation::NeighbourRemove { address, .. } = operations_in_batch[position] {
-            stale.addresses(name, address.parse().ok());
+            stale.addresses(name, address.parse::<std::net::IpAddr>().ok());
         }
         failures[position] = rejection
             .filter(|error| {

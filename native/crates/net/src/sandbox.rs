@@ -14,7 +14,7 @@ use crate::netlink::socket::{NetlinkSocket, ignore};
 use crate::services;
 use crate::types::{Cidr, Mac};
 use crate::veth::{self, Endpoint, PortFlags};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 
 /// The IP TTL of VXLAN packets between nodes.
@@ -90,12 +90,12 @@ pub fn add_vxlan(
 }
 
 /// Connects a container to the bridge with a veth pair, and configures the container's end. Returns
-/// the addresses of the stale container entries that it removed.
+/// the addresses whose tracked connections are stale.
 pub fn add_endpoint(
     sandbox: &mut NamedNetns,
     container: &OwnedFd,
     endpoint: &Endpoint<'_>,
-) -> Result<Vec<Ipv4Addr>, SandboxError> {
+) -> Result<Vec<IpAddr>, SandboxError> {
     let bridge = require(&mut sandbox.socket, BRIDGE)?;
     let flags = PortFlags {
         learning: false,
@@ -103,7 +103,7 @@ pub fn add_endpoint(
         hairpin: true,
         isolated: endpoint.isolated,
     };
-    veth::connect(
+    let is_new = veth::connect(
         &mut sandbox.socket,
         &bridge,
         container,
@@ -117,15 +117,16 @@ pub fn add_endpoint(
     services::prepare(sandbox)?;
     let links = link::all(&mut sandbox.socket)?;
     let (address, description) = (endpoint.address.address, endpoint.port.to_owned());
-    Ok(services::add_container(
-        sandbox,
-        address,
-        description,
-        |element| {
-            let port = element.comment.as_ref();
-            links.iter().all(|link| Some(&link.name) != port)
-        },
-    )?)
+    let replaced = services::add_container(sandbox, address, description, |element| {
+        let port = element.comment.as_ref();
+        links.iter().all(|link| Some(&link.name) != port)
+    })?;
+    // The removal of a container reports only its IPv4 address.
+    let ipv6 = endpoint
+        .ipv6
+        .filter(|_| is_new)
+        .map(|(cidr, _)| cidr.address.into());
+    Ok(replaced.into_iter().map(IpAddr::from).chain(ipv6).collect())
 }
 
 /// Removes a bridge port, and with it the container's interface. Returns false if the port does not

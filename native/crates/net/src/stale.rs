@@ -1,6 +1,9 @@
 //! Deletes conntrack entries whose destination no longer exists. The kernel picks a flow's
 //! destination at its first packet, so such flows would otherwise keep going there.
 //!
+//! The same applies to an address that passes to another container. The filters accept the packets
+//! of a known flow, so that container would inherit the rights of the previous one.
+//!
 //! TCP connections to a backend that was only removed from load balancing are kept, because they
 //! close on their own. UDP flows never close, so they are deleted.
 
@@ -13,9 +16,11 @@ use crate::sandboxes::Sandboxes;
 use crate::uplink::Host;
 use shoal_protocol::Failure;
 use std::collections::{HashMap, HashSet};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 const PROTOCOL_UDP: u8 = 17;
+/// For more addresses, one listing of all flows is faster than a flush for each.
+const FLUSHED_ADDRESSES_MAX: usize = 16;
 
 /// Collects the changes that make conntrack entries stale.
 #[derive(Default)]
@@ -23,12 +28,14 @@ pub struct StaleFlows {
     sandboxes: HashMap<String, Changes>,
     /// The new destination of each changed UDP port on the host.
     host: HashMap<Port, Option<SocketAddrV4>>,
+    /// The addresses on the host's bridges that have just been given to a container.
+    host_addresses: HashSet<IpAddr>,
 }
 
 #[derive(Default)]
 struct Changes {
-    /// Addresses that are no longer in use.
-    released: HashSet<Ipv4Addr>,
+    /// Addresses whose previous owner is gone.
+    released: HashSet<IpAddr>,
     /// The valid UDP backends of each service address.
     services: HashMap<Ipv4Addr, HashSet<Ipv4Addr>>,
     /// The valid UDP targets of each port.
@@ -37,27 +44,41 @@ struct Changes {
 
 impl Changes {
     fn is_stale(&self, flow: &Flow) -> bool {
-        let (to, reply_source) = (flow.to.ip(), flow.reply_source.ip());
-        let is_invalid = |valid: Option<bool>| valid == Some(false);
-        self.released.contains(to)
-            || self.released.contains(reply_source)
-            || flow.protocol == PROTOCOL_UDP
-                && (is_invalid(
-                    self.services
-                        .get(to)
-                        .map(|valid| valid.contains(reply_source)),
-                ) || is_invalid(
-                    self.ports
-                        .get(&flow.to)
-                        .map(|valid| valid.contains(&flow.reply_source)),
-                ))
+        if flow
+            .addresses()
+            .iter()
+            .any(|address| self.released.contains(address))
+        {
+            return true;
+        }
+        let (PROTOCOL_UDP, SocketAddr::V4(to), SocketAddr::V4(reply_source)) =
+            (flow.protocol, flow.to, flow.reply_source)
+        else {
+            return false;
+        };
+        self.services
+            .get(to.ip())
+            .is_some_and(|valid| !valid.contains(reply_source.ip()))
+            || self
+                .ports
+                .get(&to)
+                .is_some_and(|valid| !valid.contains(&reply_source))
     }
 }
 
 impl StaleFlows {
-    /// Records addresses that are no longer in use.
-    pub fn addresses(&mut self, sandbox: &str, released: impl IntoIterator<Item = Ipv4Addr>) {
-        let mut released = released.into_iter().peekable();
+    /// Records the addresses of a new container on one of the host's bridges.
+    pub fn host_addresses(&mut self, assigned: impl IntoIterator<Item = IpAddr>) {
+        self.host_addresses.extend(assigned);
+    }
+
+    /// Records addresses whose previous owner is gone.
+    pub fn addresses<A: Into<IpAddr>>(
+        &mut self,
+        sandbox: &str,
+        released: impl IntoIterator<Item = A>,
+    ) {
+        let mut released = released.into_iter().map(A::into).peekable();
         if released.peek().is_some() {
             self.changes_for(sandbox).released.extend(released);
         }
@@ -100,11 +121,17 @@ impl StaleFlows {
     }
 
     fn delete_host_flows(&self, host: &mut Host) -> Result<(), NetlinkError> {
-        if self.host.is_empty() {
+        if self.host.is_empty() && self.flush_host_addresses(host)? {
             return Ok(());
         }
         let mut changes = Changes::default();
-        for host_address in link::local_addresses(&mut host.socket)? {
+        changes.released.extend(&self.host_addresses);
+        let local_addresses = if self.host.is_empty() {
+            Vec::new()
+        } else {
+            link::local_addresses(&mut host.socket)?
+        };
+        for host_address in local_addresses {
             let is_on_address =
                 |port: &Port| port.address.is_none_or(|address| address == host_address);
             for (port, sandbox) in self.host.iter().filter(|(port, _)| is_on_address(port)) {
@@ -117,6 +144,22 @@ impl StaleFlows {
             }
         }
         delete_flows(host.filter.socket()?, &changes)
+    }
+
+    /// Returns false if the flows must be listed instead.
+    fn flush_host_addresses(&self, host: &mut Host) -> Result<bool, NetlinkError> {
+        if self.host_addresses.is_empty() {
+            return Ok(true);
+        }
+        let to_ipv4 = |address: &IpAddr| match address {
+            IpAddr::V4(address) => Some(*address),
+            IpAddr::V6(_) => None,
+        };
+        let addresses: Option<Vec<_>> = self.host_addresses.iter().map(to_ipv4).collect();
+        match addresses.filter(|addresses| addresses.len() <= FLUSHED_ADDRESSES_MAX) {
+            Some(addresses) => Ok(flows::flush_addresses(host.filter.socket()?, &addresses)),
+            None => Ok(false),
+        }
     }
 
     fn changes_for(&mut self, sandbox: &str) -> &mut Changes {

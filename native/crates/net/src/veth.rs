@@ -48,7 +48,7 @@ pub struct PortFlags {
 }
 
 /// Creates or repairs the pair, and configures the container's end. `socket` is in the bridge's namespace. A new port is put into
-/// the device group `group`, and `prepare` runs before it comes up.
+/// the device group `group`, and `prepare` runs before it comes up. Returns whether the pair is new.
 pub fn connect(
     socket: &mut NetlinkSocket,
     bridge: &Link,
@@ -56,7 +56,7 @@ pub fn connect(
     endpoint: &Endpoint<'_>,
     (flags, group): (PortFlags, u32),
     prepare: impl FnOnce(&str) -> io::Result<()>,
-) -> Result<(), SandboxError> {
+) -> Result<bool, SandboxError> {
     let mut container_socket = namespace::inside(container, NetlinkSocket::open)?;
     if let Some(port) = link::find(socket, endpoint.port)? {
         let other_end = link::find(&mut container_socket, endpoint.name)?;
@@ -114,7 +114,7 @@ pub fn connect(
         }
         interface::announce(&mut container_socket, endpoint)?;
     }
-    Ok(())
+    Ok(is_new)
 }
 
 /// Waits briefly for a link's carrier. The kernel processes it asynchronously, and the link drops

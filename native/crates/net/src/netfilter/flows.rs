@@ -3,33 +3,44 @@
 
 use super::constants as nf;
 use crate::netlink::attributes::Attributes;
-use crate::netlink::constants::{AF_INET, NLA_F_NESTED};
+use crate::netlink::constants::{AF_INET, AF_INET6, NLA_F_NESTED};
 use crate::netlink::message::Message;
 use crate::netlink::socket::{NetlinkError, NetlinkSocket};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+const ALL_FAMILIES: u8 = 0;
 
 /// A conntrack entry. The port is 0 for protocols without ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Flow {
     pub protocol: u8,
-    /// The original destination.
-    pub to: SocketAddrV4,
+    /// The original source and destination.
+    pub from: SocketAddr,
+    pub to: SocketAddr,
     /// The address that replies, which is the destination after NAT.
-    pub reply_source: SocketAddrV4,
+    pub reply_source: SocketAddr,
     /// The raw reply tuple, which identifies the entry for deletion. The original tuple is not
     /// used, because a client may soon reuse its port for a new connection that must be kept.
     reply: Vec<u8>,
 }
 
-/// Lists all flows in the socket's namespace.
+impl Flow {
+    /// Returns the addresses of both ends, before and after destination NAT.
+    pub fn addresses(&self) -> [IpAddr; 3] {
+        [self.from, self.to, self.reply_source].map(|end| end.ip())
+    }
+}
+
+/// Lists all IPv4 and IPv6 flows in the socket's namespace.
 pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Flow>, NetlinkError> {
-    socket.dump(&message(nf::IPCTNL_MSG_CT_GET), |body| {
+    socket.dump(&message(nf::IPCTNL_MSG_CT_GET, ALL_FAMILIES), |body| {
         let attributes = Attributes::new(body.get(4..)?);
         let reply = attributes.get(nf::CTA_TUPLE_REPLY)?;
-        let (protocol, _, to) = parse_tuple(attributes.nest(nf::CTA_TUPLE_ORIG)?)?;
+        let (protocol, from, to) = parse_tuple(attributes.nest(nf::CTA_TUPLE_ORIG)?)?;
         let (_, reply_source, _) = parse_tuple(Attributes::new(reply))?;
         Some(Flow {
             protocol,
+            from,
             to,
             reply_source,
             reply: reply.to_vec(),
@@ -42,28 +53,56 @@ pub fn delete_flows(socket: &mut NetlinkSocket, flows: &[Flow]) -> Result<(), Ne
     let messages: Vec<Message> = flows
         .iter()
         .map(|flow| {
-            message(nf::IPCTNL_MSG_CT_DELETE)
+            let family = if flow.to.is_ipv4() { AF_INET } else { AF_INET6 };
+            message(nf::IPCTNL_MSG_CT_DELETE, family)
                 .attribute(nf::CTA_TUPLE_REPLY | NLA_F_NESTED, &flow.reply)
         })
         .collect();
     socket.request_all(&messages, libc::ENOENT)
 }
 
+/// Deletes the flows that start or end at these addresses, without listing all flows, which is some
+/// 40 times slower. Returns false if the kernel cannot, as before Linux 6.12. It rejects the
+/// incomplete tuple then.
+pub fn flush_addresses(socket: &mut NetlinkSocket, addresses: &[Ipv4Addr]) -> bool {
+    /// With version 0, the kernel ignores the family.
+    const HEADER: [u8; 4] = [AF_INET, 1, 0, 0];
+    let directions = [
+        (nf::CTA_TUPLE_ORIG, nf::CTA_FILTER_ORIG_FLAGS),
+        (nf::CTA_TUPLE_REPLY, nf::CTA_FILTER_REPLY_FLAGS),
+    ];
+    let kind = nf::SUBSYSTEM_CONNTRACK << 8 | nf::IPCTNL_MSG_CT_DELETE;
+    addresses.iter().all(|address| {
+        let source = |ip: Message| ip.attribute(nf::CTA_IP_V4_SRC, &address.octets());
+        directions.into_iter().all(|(tuple, flags)| {
+            let request = Message::new(kind, 0, &HEADER)
+                .nest(tuple, |tuple| tuple.nest(nf::CTA_TUPLE_IP, source))
+                .nest(nf::CTA_FILTER, |filter| {
+                    filter.u32(flags, nf::CTA_FILTER_FLAG_IP_SRC)
+                });
+            socket.request(&request).is_ok()
+        })
+    })
+}
+
 /// Parses a tuple into protocol, source and destination.
-fn parse_tuple(attributes: Attributes<'_>) -> Option<(u8, SocketAddrV4, SocketAddrV4)> {
+fn parse_tuple(attributes: Attributes<'_>) -> Option<(u8, SocketAddr, SocketAddr)> {
     let ip = attributes.nest(nf::CTA_TUPLE_IP)?;
     let protocol = attributes.nest(nf::CTA_TUPLE_PROTO)?;
-    let endpoint = |address, port| -> Option<SocketAddrV4> {
-        let address: Ipv4Addr = ip.ipv4(address)?;
-        Some(SocketAddrV4::new(address, protocol.be16(port).unwrap_or(0)))
+    let endpoint = |ipv4, ipv6, port| -> Option<SocketAddr> {
+        let address = match ip.ipv4(ipv4) {
+            Some(address) => IpAddr::from(address),
+            None => IpAddr::from(*ip.get(ipv6)?.first_chunk::<16>()?),
+        };
+        Some(SocketAddr::new(address, protocol.be16(port).unwrap_or(0)))
     };
     Some((
         protocol.u8(nf::CTA_PROTO_NUM)?,
-        endpoint(nf::CTA_IP_V4_SRC, nf::CTA_PROTO_SRC_PORT)?,
-        endpoint(nf::CTA_IP_V4_DST, nf::CTA_PROTO_DST_PORT)?,
+        endpoint(nf::CTA_IP_V4_SRC, nf::CTA_IP_V6_SRC, nf::CTA_PROTO_SRC_PORT)?,
+        endpoint(nf::CTA_IP_V4_DST, nf::CTA_IP_V6_DST, nf::CTA_PROTO_DST_PORT)?,
     ))
 }
 
-fn message(kind: u16) -> Message {
-    Message::netfilter(nf::SUBSYSTEM_CONNTRACK, kind, 0, AF_INET)
+fn message(kind: u16, family: u8) -> Message {
+    Message::netfilter(nf::SUBSYSTEM_CONNTRACK, kind, 0, family)
 }

@@ -7,13 +7,14 @@
 use super::{SetContents, Table, address_bytes, connections};
 use crate::error::SandboxError;
 use crate::namespace::{self, ContainerNamespace};
-use crate::netfilter::Filter;
 use crate::netfilter::constants::{NF_ACCEPT, NFPROTO_INET};
 use crate::netfilter::expressions::{
     Connection, DESTINATION_PORT, Direction, Expressions, Field, ICMP_TYPE, IP_SOURCE, IPV6_SOURCE,
     Meta, Rejection, TCP_FLAGS, interface_key,
 };
 use crate::netfilter::transaction::{DataType, INTERFACE, LOCAL_INPUT, PROTOCOL_PORT, Transaction};
+use crate::netfilter::{Filter, flows};
+use crate::netlink::socket::NetlinkError;
 use crate::operations::Protocol;
 use crate::port::sandbox_port_key;
 use crate::types::{self, Address};
@@ -86,7 +87,9 @@ pub fn put(
     let outcome = if interfaces.is_empty() {
         TABLE.remove(&mut filter)
     } else {
-        TABLE.put(&mut filter, &sets)
+        TABLE
+            .put(&mut filter, &sets)
+            .and_then(|removed| forget_former_clients(&mut filter, &removed))
     };
     // Closing the socket waits until the kernel has freed the removed elements, which would delay
     // the next container by many milliseconds. If no thread can be created, it is closed here.
@@ -98,6 +101,28 @@ pub fn put(
         })?;
     }
     Ok(())
+}
+
+/// Deletes the container's own flows to addresses that are no longer clients. The next owner of such
+/// an address could otherwise keep sending packets that count as replies.
+fn forget_former_clients(filter: &mut Filter, removed: &[SetContents]) -> Result<(), NetlinkError> {
+    let mut former = HashSet::new();
+    for (family, address_length) in [4, 16].into_iter().enumerate() {
+        let is_client_set = |set| set == CLIENTS[family] || set == CLIENT_PORTS[family];
+        let client_sets = removed.iter().filter(|(set, _)| is_client_set(*set));
+        let keys = client_sets.flat_map(|(_, keys)| keys);
+        former.extend(keys.filter_map(|key| key.get(libc::IFNAMSIZ..)?.get(..address_length)));
+    }
+    if former.is_empty() {
+        return Ok(());
+    }
+    let socket = filter.socket()?;
+    let mut stale = flows::all(socket)?;
+    stale.retain(|flow| {
+        flow.protocol != Protocol::Tcp.number()
+            && former.contains(address_bytes(flow.to.ip()).as_slice())
+    });
+    flows::delete_flows(socket, &stale)
 }
 
 fn open_namespace(id: &str, container: ContainerNamespace<'_>) -> io::Result<Option<OwnedFd>> {

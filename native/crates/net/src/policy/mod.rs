@@ -31,7 +31,12 @@ struct Table {
 impl Table {
     /// Creates or updates the table. Keys are added before others are removed, and a new table gets
     /// its rules last, so that packets that are allowed before and after the change always pass.
-    fn put(&self, filter: &mut Filter, sets: &[SetContents]) -> Result<(), NetlinkError> {
+    /// Returns the keys that it has removed.
+    fn put(
+        &self,
+        filter: &mut Filter,
+        sets: &[SetContents],
+    ) -> Result<Vec<SetContents>, NetlinkError> {
         let is_new = !filter.has_rules_in(self.family, self.chain)?;
         if is_new {
             filter.commit(self.family, |transaction| {
@@ -55,7 +60,7 @@ impl Table {
             }
             stale.push((set, removed));
         }
-        for (set, removed) in stale {
+        for (set, removed) in &stale {
             for chunk in removed.chunks(ELEMENTS_PER_TRANSACTION) {
                 filter.commit(self.family, |transaction| transaction.remove(set, chunk))?;
             }
@@ -63,7 +68,11 @@ impl Table {
         if is_new {
             filter.commit(self.family, self.define_rules)?;
         }
-        Ok(())
+        let keys = |removed: Vec<Element>| removed.into_iter().map(|element| element.key).collect();
+        Ok(stale
+            .into_iter()
+            .map(|(set, removed)| (*set, keys(removed)))
+            .collect())
     }
 
     /// Removes the table if it has the policy's chain.

@@ -51,7 +51,8 @@ pub fn put(filter: &mut Filter, ports: Option<&[GuardedPort]>) -> Result<(), San
             sets[usize::from(address.is_ipv6())].1.insert(key);
         }
     }
-    Ok(TABLE.put(filter, &sets)?)
+    TABLE.put(filter, &sets)?;
+    Ok(())
 }
 
 fn define_sets(transaction: &mut Transaction) {
