@@ -295,6 +295,17 @@ async function opensShell(): Promise<void> {
   await checkLayout("shell");
   await browser.typeLine("exit 7");
   await browser.untilShown("The process exited with code 7.");
+
+  await browser.click("Connect");
+  await browser.untilShown("/ #");
+  await browser.typeLine("sleep 4321");
+  const listProcesses = async () => {
+    const ids = (await swarm.docker(worker, "ps", "-q", "--filter", "name=shop_web")).split("\n");
+    return (await Promise.all(ids.map((id) => swarm.docker(worker, "exec", id, "ps")))).join();
+  };
+  await expect.poll(listProcesses, poll).toContain("sleep 4321");
+  await openService("shop_web");
+  await expect.poll(listProcesses, poll).not.toMatch(/sleep 4321|shoal-reaper/);
 }
 
 async function showsDetails(): Promise<void> {

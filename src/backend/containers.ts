@@ -298,6 +298,11 @@ export interface ContainerControl {
   publishDetach(reference: string): void;
   resize(reference: string, size: TerminalSize): Promise<void>;
 }
+export interface ExecClient {
+  readonly size: TerminalSize | null;
+  /** Whether the process and its children are ended when the client disconnects. */
+  readonly endsWithClient?: boolean;
+}
 export interface ExecBackend {
   /** Creates an exec in a running container and returns its ID. */
   create(reference: string, request: ExecRequest): Promise<string>;
@@ -305,10 +310,7 @@ export interface ExecBackend {
   /** Returns the IDs of the container's execs that have not exited. */
   activeIds(containerId: string): readonly string[];
   /** Starts an exec. If `attached` is null, it runs detached and the result is null. */
-  start(
-    id: string,
-    attached: { readonly size: TerminalSize | null } | null,
-  ): Promise<ProcessStream | null>;
+  start(id: string, attached: ExecClient | null): Promise<ProcessStream | null>;
   /** Reports that the client detached with the detach keys. The process keeps running. */
   publishDetach(id: string): void;
   resize(id: string, size: TerminalSize): Promise<void>;

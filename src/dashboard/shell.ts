@@ -12,7 +12,10 @@ export function parseShellUrl(url: string): string | null {
   return /^\/shell\/([0-9a-f]{64})$/.exec(url)?.[1] ?? null;
 }
 
-/** Starts the exec and copies bytes in both directions. Errors are written to the terminal. */
+/**
+ * Starts the exec and copies bytes in both directions. Errors are written to the terminal. The
+ * node ends the shell and its children when the connection closes.
+ */
 export function connectShell(
   browser: Duplex,
   execId: string,
@@ -35,7 +38,7 @@ export function connectShell(
   const body = JSON.stringify({ Tty: true });
   request({
     method: "POST",
-    path: `/exec/${execId}/start`,
+    path: `/exec/${execId}/start?hangUp=true`,
     createConnection: () => client,
     headers: {
       connection: "Upgrade",

@@ -131,6 +131,8 @@ export interface NativeExec {
   readonly stdin: boolean;
   readonly stdout: boolean;
   readonly stderr: boolean;
+  /** Whether the process and its children are ended when the connection closes. */
+  readonly endsWithClient?: boolean;
 }
 export interface NativeExecState {
   readonly execId: string;

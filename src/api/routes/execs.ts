@@ -1,5 +1,6 @@
 /** Routes for `docker exec`, which runs additional processes in a container. */
 
+import { finished } from "node:stream";
 import type { Exec, ExecRequest, TerminalSize } from "../../backend/containers.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import type { ApiContext } from "../context.ts";
@@ -46,8 +47,15 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
       const isRaw = execRequest.terminal && expectsTerminal;
       const client = request.open(streamContentType(isRaw, request.version));
       try {
-        const processStream = await execs.start(id, { size });
+        const hangsUp = request.query.flag("hangUp");
+        const processStream = await execs.start(id, {
+          size,
+          ...(hangsUp && { endsWithClient: true }),
+        });
         if (processStream === null) return void client.output.end();
+        // A closed connection looks like the end of the input until something is written to it.
+        if (hangsUp)
+          finished(processStream.stream, { readable: false }, () => processStream.stream.destroy());
         const hasDetached = await connectStreams(
           processStream,
           client,

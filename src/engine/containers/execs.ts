@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import type {
   Exec,
   ExecBackend,
+  ExecClient,
   ExecRequest,
   ProcessStream,
   TerminalSize,
@@ -80,10 +81,7 @@ export class Execs implements ExecBackend {
     return this.#require(id);
   }
 
-  async start(
-    id: string,
-    attached: { readonly size: TerminalSize | null } | null,
-  ): Promise<ProcessStream | null> {
+  async start(id: string, attached: ExecClient | null): Promise<ProcessStream | null> {
     const { table } = this.#options;
     const exec = this.#require(id);
     if (exec.state !== "created") {
@@ -103,6 +101,7 @@ export class Execs implements ExecBackend {
       execId: id,
       process,
       consoleSize: request.terminal ? (attached?.size ?? request.size) : null,
+      ...(attached?.endsWithClient && { endsWithClient: true }),
     };
     table.publish(container.id, `exec_start: ${request.command.join(" ")}`, { execID: id });
     try {
@@ -156,7 +155,10 @@ export class Execs implements ExecBackend {
   }
 
   async #spawn(
-    params: Pick<NativeExec, "containerId" | "execId" | "process" | "consoleSize">,
+    params: Pick<
+      NativeExec,
+      "containerId" | "execId" | "process" | "consoleSize" | "endsWithClient"
+    >,
     { stdin, stdout, stderr, terminal }: ExecRequest,
     attached: boolean,
   ): Promise<ProcessStream | null> {

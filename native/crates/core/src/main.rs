@@ -10,6 +10,7 @@ mod layers;
 mod logs;
 mod monitor;
 mod probe;
+mod process_limit;
 mod records;
 mod seccomp;
 mod serve;

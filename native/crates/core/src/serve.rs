@@ -27,7 +27,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 512;
-/// The number of threads for container calls, and the number of calls that may be queued for them.
+/// The number of threads in each pool for container calls, and the number of calls that may be
+/// queued for them.
 const CONTAINER_THREADS_MAX: usize = 32;
 const CONTAINER_CALLS_MAX: usize = 4096;
 /// The queue size for network calls. A single thread runs them, to preserve their order.
@@ -76,12 +77,16 @@ pub fn run(options: &Options) -> Result<(), Failure> {
     })?);
     let listener = listen(&options.socket)?;
     spawn_watcher(&containers)?;
+    let container_pool = |name| ThreadPool::new(name, CONTAINER_THREADS_MAX, CONTAINER_CALLS_MAX);
     let server = Arc::new(Server {
         containers,
         cgroup: layout.mode.name(),
         socket: options.socket.clone(),
-        container_threads: ThreadPool::new("container", CONTAINER_THREADS_MAX, CONTAINER_CALLS_MAX),
-        network_threads: ThreadPool::new("network", 1, NETWORK_CALLS_MAX),
+        container_threads: container_pool("container").with_first_thread(),
+        start_threads: container_pool("start"),
+        delete_threads: container_pool("delete"),
+        exec_threads: container_pool("exec"),
+        network_threads: ThreadPool::new("network", 1, NETWORK_CALLS_MAX).with_first_thread(),
         unpack_threads: ThreadPool::new("unpack", unpack_threads(), UNPACK_CALLS_MAX),
         connection_threads: ThreadPool::new("connection", CONNECTIONS_MAX, CONNECTIONS_MAX),
         connections: AtomicUsize::new(0),
@@ -164,6 +169,10 @@ struct Server {
     cgroup: &'static str,
     socket: PathBuf,
     container_threads: ThreadPool,
+    /// These calls can wait for a mount that does not respond, so each kind has its own threads.
+    start_threads: ThreadPool,
+    delete_threads: ThreadPool,
+    exec_threads: ThreadPool,
     network_threads: ThreadPool,
     unpack_threads: ThreadPool,
     /// A thread for each connection.
@@ -279,16 +288,26 @@ impl Server {
     }
 
     fn queue(self: &Arc<Self>, writer: &Arc<FrameWriter>, header: RequestHeader, body: Vec<u8>) {
-        let threads = match header.call {
-            CallName::Network | CallName::NetworkDump | CallName::Resolver => &self.network_threads,
-            CallName::Unpack => &self.unpack_threads,
-            _ => &self.container_threads,
+        let shared = &self.container_threads;
+        // The shared pool is the fallback for a pool that cannot start its first thread.
+        let pools: &[&ThreadPool] = match header.call {
+            CallName::Network | CallName::NetworkDump | CallName::Resolver => {
+                &[&self.network_threads]
+            }
+            CallName::Unpack => &[&self.unpack_threads],
+            CallName::Create | CallName::Run | CallName::Start => &[&self.start_threads, shared],
+            CallName::Delete => &[&self.delete_threads, shared],
+            CallName::Exec => &[&self.exec_threads, shared],
+            _ => &[shared],
         };
-        let (this, response_writer) = (Arc::clone(self), Arc::clone(writer));
-        let id = header.id;
-        let queued = threads.push(Box::new(move || {
-            this.execute(&response_writer, header, &body);
-        }));
+        let RequestHeader { id, call } = header;
+        let body = Arc::new(body);
+        let queued = pools.iter().any(|threads| {
+            let (this, writer, body) = (Arc::clone(self), Arc::clone(writer), Arc::clone(&body));
+            threads.push(Box::new(move || {
+                this.execute(&writer, RequestHeader { id, call }, &body);
+            }))
+        });
         if !queued {
             let failure = Failure::new(
                 FailureCode::Full,

@@ -41,6 +41,12 @@ impl ThreadPool {
         }
     }
 
+    /// Starts the first thread now, so that the pool also works when no thread can be created.
+    pub fn with_first_thread(self) -> Self {
+        self.push(Box::new(|| {}));
+        self
+    }
+
     /// Queues a job. Returns false, and drops the job, if the queue is full or the pool has no
     /// thread and cannot start one.
     pub fn push(&self, job: Job) -> bool {

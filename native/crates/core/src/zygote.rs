@@ -4,7 +4,7 @@
 //! the exec cannot overwrite the binary on disk.
 
 use crate::monitor;
-use crate::records::Handoff;
+use crate::records::{self, Handoff, Message};
 use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::cgroup::detect::{self, Layout};
 use shoal_runtime::sys::{affinity, cloned_binary, file, memory, process, socket};
@@ -92,8 +92,8 @@ struct ZygoteFds<'a> {
 }
 
 impl ZygoteFds<'_> {
-    /// Forks a monitor, which can outlive the zygote. If the fork fails, the core sees `control`
-    /// close.
+    /// Forks a monitor, which can outlive the zygote. If the fork fails, the reason is sent over
+    /// `control`.
     fn fork_monitor(&self, layout: &Layout, control: OwnedFd, with_network: bool) {
         let (netns_sender, netns_receiver) = match with_network.then(socket::pair).transpose() {
             Ok(pair) => pair.unzip(),
@@ -122,7 +122,11 @@ impl ZygoteFds<'_> {
                     drop(Handoff::Network.send(netns_sender.as_fd(), &[network.as_fd()]));
                 }
             }
-            Err(_) => drop(control),
+            Err(error) => {
+                let failure = Failure::io("forking the container's monitor", &error);
+                let message = records::encode(&Message::Failed { failure });
+                drop(socket::send(control.as_fd(), &message));
+            }
         }
     }
 

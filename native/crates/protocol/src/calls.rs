@@ -252,6 +252,9 @@ pub struct Exec {
     pub stdin: bool,
     pub stdout: bool,
     pub stderr: bool,
+    /// Whether the process and its children are ended when the caller disconnects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ends_with_client: bool,
 }
 
 impl Exec {

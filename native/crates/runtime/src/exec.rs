@@ -43,6 +43,8 @@ pub struct ExecOptions<'a> {
     pub no_new_keyring: bool,
     /// Whether to keep the caller's supplementary groups (`plan::KEEP_GROUPS`).
     pub keep_groups: bool,
+    /// Whether the process is a `reaper`, which runs the command as its child.
+    pub has_reaper: bool,
 }
 
 /// An exec process that has been cloned but may not have executed its command yet.
@@ -328,6 +330,7 @@ fn execute_command(args: &ExecArgs<'_>) -> NoReturn {
         keyring: (!options.no_new_keyring).then_some(options.container_id),
         memory_policy: options.spec.linux.memory_policy.as_ref(),
         keep_groups: options.keep_groups,
+        has_reaper: options.has_reaper,
     };
     program::execute(&program, &program::prepare(&program)?, None)
 }

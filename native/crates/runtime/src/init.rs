@@ -380,6 +380,7 @@ fn start(args: &InitArgs<'_>, null: Option<&OwnedFd>, channel: BorrowedFd<'_>) -
         keyring: args.new_keyring.then_some(&plan.container_id),
         memory_policy: spec.linux.memory_policy.as_ref(),
         keep_groups: plan.keep_groups,
+        has_reaper: false,
     };
     let ready = program::prepare(&program)?;
     if args.exec.is_some() {

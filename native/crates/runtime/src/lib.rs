@@ -26,6 +26,7 @@ mod other_mount_ns;
 pub mod plan;
 pub mod proc;
 mod program;
+pub mod reaper;
 pub mod rlimits;
 pub mod root;
 pub mod rootfs_path;

@@ -39,6 +39,8 @@ pub(crate) struct Program<'a> {
     pub memory_policy: Option<&'a oci::MemoryPolicy>,
     /// Whether to keep the parent's supplementary groups instead of using the configured ones.
     pub keep_groups: bool,
+    /// Whether the command runs below a `reaper`.
+    pub has_reaper: bool,
 }
 
 /// A command that is ready to execute. All privileged setup is complete.
@@ -91,6 +93,9 @@ pub(crate) fn execute(
     clean_up(program)?;
     drop_privileges(program)?;
     hooks.map_or(Ok(()), PreparedHooks::run)?;
+    if program.has_reaper {
+        crate::reaper::fork();
+    }
     let error = process::exec(&ready.path, &ready.args, &ready.env);
     Err(lookup::exec_error(ready.name, &error))
 }

@@ -145,7 +145,9 @@ impl Containers {
                         format!("its monitor was killed {attempt} times"),
                     ));
                 }
-                Err(CreateError::Failed(failure)) => break Err(failure),
+                Err(CreateError::Failed(failure)) => {
+                    break Err(crate::process_limit::explain(failure, &validated.cgroup));
+                }
                 Ok(created) => break Ok(created),
             }
         };
@@ -266,7 +268,8 @@ impl Containers {
             exec: exec_writer,
         };
         if handoff.send(control.as_fd()).is_err() {
-            return Err(CreateError::MonitorKilled);
+            // If the fork has failed, the zygote has sent the reason.
+            return await_created(control, None);
         }
         let should_create_root = no_user_namespace && namespaces.creates(libc::CLONE_NEWNS);
         // Ignore send errors: a monitor that has already failed has sent the reason, which is read
@@ -338,7 +341,12 @@ fn send_root(
 
 /// Waits for the monitor to report the result of the creation.
 fn await_created(control: OwnedFd, exec: Option<OwnedFd>) -> Result<Created, CreateError> {
-    match receive(&control) {
+    // A peer that exits with unread messages causes one error before its last message is delivered.
+    let message = receive(&control).or_else(|error| match error.kind() {
+        std::io::ErrorKind::ConnectionReset => receive(&control),
+        _ => Err(error),
+    });
+    match message {
         Ok(Message::Ready(state)) => Ok(Created {
             state,
             control,

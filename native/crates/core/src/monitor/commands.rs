@@ -176,7 +176,7 @@ impl Monitor {
         self.driver.freeze(&self.container.cgroup)?;
         if let Some(health) = &mut self.health {
             health.suspend();
-            self.execs.kill_probe();
+            self.kill_probe();
         }
         self.set_status(Status::Paused);
         Ok(())

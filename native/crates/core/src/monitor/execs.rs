@@ -4,6 +4,7 @@
 use super::Monitor;
 use super::commands::{initial_response, respond};
 use super::exit::DRAIN_TIMEOUT;
+use super::session::Session;
 use super::streams::{HostStdio, PollResults, Sink, Streams};
 use crate::records::{Attached, Message};
 use shoal_protocol::calls::{Exec, ExecExit, ExecState, Status};
@@ -46,6 +47,8 @@ pub(super) struct Running {
     purpose: Purpose,
     pid: i32,
     pidfd: OwnedFd,
+    /// Set while a process that must leave no children is running.
+    session: Option<Session>,
     /// Set until the process has called exec, at which point its streams are opened.
     startup: Option<Startup>,
     pub(super) streams: Streams,
@@ -65,6 +68,8 @@ struct Startup {
 pub(super) struct Execs {
     running: Vec<Running>,
     exited: VecDeque<ExecState>,
+    /// A health check whose processes have survived SIGKILL.
+    blocked_probe: Option<Session>,
 }
 
 impl Running {
@@ -88,13 +93,16 @@ impl Execs {
         }
     }
 
-    /// Returns the earliest deadline for draining the output of an exited exec.
+    /// Returns the earliest deadline for draining the output of an exited exec, or for ending a
+    /// session.
     pub(super) fn deadline(&self) -> Option<Instant> {
+        let sessions = self.running.iter().flat_map(|exec| &exec.session);
         let has_output = |exec: &&Running| !exec.streams.is_drained();
         self.running
             .iter()
             .filter(has_output)
             .filter_map(|exec| exec.drain_deadline)
+            .chain(sessions.filter_map(Session::deadline))
             .min()
     }
 
@@ -139,16 +147,6 @@ impl Execs {
     fn contains(&self, id: &str) -> bool {
         self.running.iter().any(|exec| exec.has_id(id))
             || self.exited.iter().any(|exec| exec.exec_id == id)
-    }
-
-    /// Kills the health check process, if one is running.
-    pub(super) fn kill_probe(&self) {
-        for exec in &self.running {
-            if matches!(exec.purpose, Purpose::Probe) {
-                // Ignore errors: the process may already have exited.
-                drop(process::signal_pidfd(exec.pidfd.as_fd(), libc::SIGKILL));
-            }
-        }
     }
 
     /// Lists the exited execs in the order in which they exited, followed by the running ones.
@@ -219,17 +217,59 @@ impl Monitor {
             id: exec.exec_id,
             waiter: Some(waiter),
         };
-        self.begin_process(&process, exec.stdin, purpose, Sink::Discard)
+        self.begin_process(
+            &process,
+            exec.stdin,
+            purpose,
+            Sink::Discard,
+            exec.ends_with_client,
+        )
     }
 
     /// Starts a health check process and captures its output.
     pub(super) fn begin_probe(&mut self, process: &Process) -> Result<(), Failure> {
+        let pids = || self.driver.pids(&self.container.cgroup);
+        self.execs
+            .blocked_probe
+            .take_if(|session| !session.kill_leftovers(&pids));
+        if self.execs.blocked_probe.is_some() {
+            return Err(Failure::system(
+                "starting the health check",
+                "the previous check is blocked in the kernel, for example by a mount that is not responding",
+            ));
+        }
         self.begin_process(
             process,
             false,
             Purpose::Probe,
             Sink::Capture(Vec::new(), false),
+            true,
         )
+    }
+
+    /// Kills the health check with its children, if one is running.
+    pub(super) fn kill_probe(&mut self) {
+        let pids = || self.driver.pids(&self.container.cgroup);
+        for exec in &mut self.execs.running {
+            if let (Purpose::Probe, Some(session)) = (&exec.purpose, &mut exec.session) {
+                session.kill(&pids);
+            }
+        }
+    }
+
+    /// Hangs up the shells whose client has disconnected, and kills sessions that are overdue.
+    pub(super) fn end_sessions(&mut self) {
+        let pids = || self.driver.pids(&self.container.cgroup);
+        for exec in &mut self.execs.running {
+            let Some(session) = &mut exec.session else {
+                continue;
+            };
+            let has_started = matches!(exec.purpose, Purpose::Requested { waiter: None, .. });
+            if has_started && exec.streams.has_no_clients() {
+                session.hang_up(&pids);
+            }
+            session.escalate(&pids);
+        }
     }
 
     fn begin_process(
@@ -238,6 +278,7 @@ impl Monitor {
         stdin: bool,
         purpose: Purpose,
         sink: Sink,
+        has_reaper: bool,
     ) -> Result<(), Failure> {
         let operation = "starting a process in a container";
         let (stdio, host_stdio) = HostStdio::new(process.terminal, stdin).context(operation)?;
@@ -257,11 +298,14 @@ impl Monitor {
             state: None,
             no_new_keyring: false,
             keep_groups: false,
-        })?;
+            has_reaper,
+        })
+        .map_err(|failure| crate::process_limit::explain(failure, &self.container.cgroup))?;
         self.execs.running.push(Running {
             purpose,
             pid: spawned.pid,
             pidfd: spawned.pidfd,
+            session: has_reaper.then(|| Session::new(spawned.pid)),
             startup: Some(Startup {
                 channel: spawned.channel,
                 host_stdio,
@@ -336,6 +380,12 @@ impl Monitor {
         self.read_exec_report(index);
         let exec = &mut self.execs.running[index];
         exec.drain_deadline = Some(Instant::now() + DRAIN_TIMEOUT);
+        if let Some(session) = exec.session.take()
+            && session.kill_leftovers(&|| self.driver.pids(&self.container.cgroup))
+            && matches!(exec.purpose, Purpose::Probe)
+        {
+            self.execs.blocked_probe = Some(session);
+        }
         let started_at_ms = exec.started_at_ms;
         let failure = exec.failure.take();
         match &exec.purpose {

@@ -215,7 +215,7 @@ impl Monitor {
                     until,
                     timed_out: true,
                 };
-                self.execs.kill_probe();
+                self.kill_probe();
             }
             _ => {}
         }

@@ -11,6 +11,7 @@ mod execs;
 mod exit;
 mod health;
 mod lease;
+mod session;
 mod streams;
 
 pub use self::create::CreateHandoff;
@@ -204,6 +205,7 @@ impl Monitor {
         if ready.events_for(self.sigchld_fd.as_raw_fd()) != 0 {
             self.reap();
         }
+        self.end_sessions();
         self.check_health();
         Ok(())
     }

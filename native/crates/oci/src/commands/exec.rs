@@ -88,6 +88,7 @@ fn exec(context: &Context<'_>, parsed: &ParsedArgs) -> Result<u8, CliError> {
         state: Some(&container.record.state(Status::Running)),
         no_new_keyring: false,
         keep_groups: plan::keeps_groups(&spec),
+        has_reaper: false,
     })
     .map_err(super::start::to_start_error)?;
     log.debug(|| {

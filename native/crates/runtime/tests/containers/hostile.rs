@@ -58,6 +58,7 @@ fn looked_into() {
         state: None,
         no_new_keyring: false,
         keep_groups: false,
+        has_reaper: false,
     })
     .expect("on its way");
     let _ends = ChildGuard(joined.pid);

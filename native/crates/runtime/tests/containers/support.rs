@@ -275,6 +275,7 @@ impl Container<'_> {
             state: None,
             no_new_keyring: false,
             keep_groups: false,
+            has_reaper: false,
         })
     }
 }

@@ -12,12 +12,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::net::sockopt::{self, Timeout};
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket_with};
 
 /// The time limit for each of a name lookup, a connection attempt and a TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The idle time after which a TCP connection is probed, as in Docker.
 /// The time limit of getent. Name services other than DNS have no limit of their own.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The idle time after which a TCP connection is probed, as in Docker.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 const LOCAL_SYSLOG_PATHS: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
@@ -132,8 +133,15 @@ fn connect_udp(address: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 fn connect_unix(path: &str) -> io::Result<Socket> {
-    let result = UnixStream::connect(path).map(Socket::Unix);
-    result.map_err(|error| dial_error("unix", path, &error))
+    let connect = || -> io::Result<Socket> {
+        let flags = SocketFlags::CLOEXEC;
+        let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
+        // Without a timeout, the call waits forever for a receiver whose backlog is full.
+        set_timeouts(socket.as_fd(), Some(CONNECT_TIMEOUT))?;
+        rustix::net::connect(&socket, &SocketAddrUnix::new(path)?)?;
+        Ok(Socket::Unix(socket.into()))
+    };
+    connect().map_err(|error| dial_error("unix", path, &error))
 }
 
 fn connect_unixgram(path: &str) -> io::Result<Socket> {
