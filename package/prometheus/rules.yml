@@ -62,6 +62,13 @@ groups:
         annotations:
           summary: "A task of {{ $labels.service_name }} has failed and is not restarted"
           description: "For the last error, run shoal service explain {{ $labels.service_name }}"
+      - alert: SwarmJobSkipsRuns
+        expr: shoal_service_skipped_runs > 0 and on (instance) swarm_manager_leader == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Job {{ $labels.service_name }} has not ended, and its scheduled runs are skipped"
+          description: "See shoal service explain {{ $labels.service_name }}"
       - alert: SwarmUpdatePaused
         expr: shoal_service_update_paused == 1 and on (instance) swarm_manager_leader == 1
         labels: { severity: warning }

@@ -4,9 +4,10 @@
  */
 
 import { failure } from "../lib/errors.ts";
-import { type FeatureLevel, isBelowLevel } from "../model/feature-level.ts";
+import { type FeatureLevel, featureLevels, isBelowLevel } from "../model/feature-level.ts";
 import { allLabels, labelText } from "../model/labels.ts";
 import type { Node } from "../model/node.ts";
+import { usesScheduleMacro } from "../model/schedule.ts";
 import { tableDefinitions, tableNames } from "../store/definitions.ts";
 import type { ActionGroup, View } from "../store/types.ts";
 
@@ -67,6 +68,9 @@ function unsupportedFeature(view: View, level: number): string | undefined {
       (definition) => labelText(definition, spec.labels) !== undefined,
     );
     if (usedLabel !== undefined) return `the label ${usedLabel.key}, which this swarm uses`;
+    if (level < featureLevels.housekeeping && usesScheduleMacro(spec.labels)) {
+      return "schedules such as @daily, which this swarm uses";
+    }
   }
   return undefined;
 }

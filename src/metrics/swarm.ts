@@ -211,6 +211,14 @@ function* serviceFamilies(view: View, now: InstantMs): Steps<readonly Family[]> 
     ),
     family(
       "gauge",
+      "shoal_service_skipped_runs",
+      "Scheduled runs that were skipped because the current run of a job has not ended.",
+      services.flatMap(({ labels, service, health }) =>
+        service.job?.scheduledAt === undefined ? [] : [[labels, health.skippedRuns] as const],
+      ),
+    ),
+    family(
+      "gauge",
       "shoal_service_update_paused",
       "Whether an update or rollback of the service is paused after a failure.",
       services.map(({ labels, update }) => [labels, Number(update?.endsWith("paused") ?? false)]),

@@ -63,6 +63,11 @@ export function nextBackupTime(schedule: string, from: InstantMs | null): Instan
 
 function parseBackupSchedule(text: string): Schedule {
   try {
+    // A leader of an earlier release would make no backups with a macro.
+    if (text.trim().split(/\s+/).length !== 5) {
+      const reason = "expected five fields: minute, hour, day, month, day of week";
+      throw invalidLabel(scheduleLabel, text, reason);
+    }
     return parseSchedule({ [scheduleLabel]: text }) as Schedule;
   } catch (error) {
     const { key } = shoalLabels.backupSchedule;

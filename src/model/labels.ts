@@ -82,6 +82,7 @@ interface LabelValues {
   scheduleTimeZone: string;
   secretEnv: readonly parse.SecretEnvEntry[] | null;
   sticky: boolean;
+  timeout: number | null;
   volumeMaxDowntime: number;
   volume: "pinned" | "follow";
   volumeStacks: string | null;
@@ -343,6 +344,13 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     parser: parse.boolean,
     fallback: false,
     level: secrets,
+  }),
+  timeout: label({
+    key: "shoal.timeout",
+    targets: ["service"],
+    parser: parse.positiveDurationMs,
+    fallback: null,
+    level: featureLevels.housekeeping,
   }),
   volumeMaxDowntime: label({
     key: "shoal.volume.max-downtime",

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { InstantMs } from "../lib/clock.ts";
-import { nextDueTime, parseSchedule } from "./schedule.ts";
+import { isEverDue, nextDueTime, parseSchedule } from "./schedule.ts";
 
 /** Returns the first `count` scheduled times, in UTC. */
 function dueTimes(line: string, timeZone: string, from: string, count: number): readonly string[] {
@@ -50,4 +50,30 @@ test.each([
 
 test("a service without the label has no schedule", () => {
   expect(parseSchedule({ "shoal.schedule.timezone": "Mars" })).toBeNull();
+});
+
+test.each([
+  ["@hourly", "2026-01-01T11:00"],
+  ["@daily", "2026-01-02T00:00"],
+  ["@midnight", "2026-01-02T00:00"],
+  ["@weekly", "2026-01-04T00:00"],
+  ["@monthly", "2026-02-01T00:00"],
+  ["@yearly", "2027-01-01T00:00"],
+  ["@annually", "2027-01-01T00:00"],
+])("%s is next due at %s", (text, due) => {
+  const schedule = parseSchedule({ "shoal.schedule": text });
+  const from = Date.parse("2026-01-01T10:30Z") as InstantMs;
+  const until = Date.parse("2028-01-01") as InstantMs;
+  expect(schedule && nextDueTime(schedule, from, until)).toBe(Date.parse(`${due}Z`));
+});
+
+test.each([
+  ["0 0 30 2 *", false],
+  ["0 0 31 4,6 */2", false],
+  ["0 0 29 2 */7", true],
+  ["0 0 31 2,3 *", true],
+  ["0 0 30 2 mon", true],
+])("%s is ever due: %s", (text, expected) => {
+  const schedule = parseSchedule({ "shoal.schedule": text });
+  expect(schedule && isEverDue(schedule)).toBe(expected);
 });

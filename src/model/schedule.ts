@@ -31,6 +31,32 @@ const minuteMs = 60_000;
 const hourMs: number = 60 * minuteMs;
 const dayMs: number = 24 * hourMs;
 
+/** The macros of crontab(5). `@reboot` has no meaning in a swarm. */
+const macros: ReadonlyMap<string, string> = new Map([
+  ["@hourly", "0 * * * *"],
+  ["@daily", "0 0 * * *"],
+  ["@midnight", "0 0 * * *"],
+  ["@weekly", "0 0 * * 0"],
+  ["@monthly", "0 0 1 * *"],
+  ["@yearly", "0 0 1 1 *"],
+  ["@annually", "0 0 1 1 *"],
+]);
+
+/** Returns whether the schedule is a macro such as `@daily`, which earlier releases cannot parse. */
+export function usesScheduleMacro(labels: Labels): boolean {
+  return labels[scheduleLabel]?.trim().startsWith("@") === true;
+}
+
+/** Returns false for a schedule such as February 30. Every other date falls on each weekday in some year. */
+export function isEverDue({ days, months, weekdays }: Schedule): boolean {
+  if (!days.isOpen && !weekdays.isOpen) return true;
+  const leapYear = 2000;
+  const lengths = [...months.values].map((month) =>
+    new Date(Date.UTC(leapYear, month, 0)).getUTCDate(),
+  );
+  return Math.min(...days.values) <= Math.max(...lengths);
+}
+
 /**
  * Parses the schedule in a service's labels, or returns null if there is none. Throws
  * ShoalError("invalid") for the first invalid label.
@@ -38,13 +64,13 @@ const dayMs: number = 24 * hourMs;
 export function parseSchedule(labels: Labels): Schedule | null {
   const expression = labels[scheduleLabel];
   if (expression === undefined) return null;
-  const fields = expression.trim().split(/\s+/);
+  const fields = (macros.get(expression.trim().toLowerCase()) ?? expression).trim().split(/\s+/);
   const [minutes = "", hours = "", days = "", months = "", weekdays = ""] = fields;
   if (fields.length !== 5) {
     throw invalidLabel(
       scheduleLabel,
       expression,
-      "expected five fields: minute, hour, day, month, day of week",
+      `expected five fields (minute, hour, day, month, day of week) or one of ${[...macros.keys()].join(", ")}`,
     );
   }
   const parseField = (

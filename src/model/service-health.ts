@@ -21,6 +21,8 @@ export type HealthState =
   | "update-failed"
   /** The states of jobs. */
   | "running"
+  /** A run has lasted so long that scheduled runs were skipped. */
+  | "overdue"
   | "completed"
   | "scheduled"
   | "failed";
@@ -38,6 +40,7 @@ export const healthStates: Readonly<Record<HealthState, HealthSeverity>> = {
   "given-up": "problem",
   "update-failed": "problem",
   running: "ok",
+  overdue: "notice",
   completed: "ok",
   scheduled: "ok",
   failed: "problem",
@@ -56,6 +59,8 @@ export interface ServiceHealth {
   readonly wanted: number;
   /** The number of tasks with the current spec that are known to have ended on their own recently. */
   readonly recentFailures: number;
+  /** The scheduled runs that were skipped because the current run of a job has not ended. */
+  readonly skippedRuns: number;
   /** When a scheduled job runs next, or null if that is not within a month. */
   readonly nextRunAt: InstantMs | null;
 }

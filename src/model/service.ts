@@ -118,6 +118,8 @@ export interface JobStatus {
    * The time at which a scheduled job's spec was written. Scheduled times before it are ignored.
    */
   readonly scheduledAt?: InstantMs;
+  /** The time at which the current run was ended because it exceeded `shoal.timeout`. */
+  readonly timedOutAt?: InstantMs;
 }
 
 /** Returns whether the service is a job, whose tasks run to completion. */

@@ -12,6 +12,7 @@ export function writeServiceHealth(health: ServiceHealth): object {
     Running: health.running,
     Wanted: health.wanted,
     RecentFailures: health.recentFailures,
+    SkippedRuns: health.skippedRuns,
     NextRunAt: health.nextRunAt === null ? null : formatTime(health.nextRunAt),
   };
 }

@@ -53,6 +53,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   // The label can name only the secrets of its service, which have their own rule.
   secretEnv: "free",
   sticky: "free",
+  timeout: "free",
   volumeMaxDowntime: "free",
   volume: "free",
   // The label only restricts a mount, and the managers replace the value that a user sends.

@@ -2,12 +2,13 @@
 import { expect, test } from "vitest";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
-import { insertRow } from "../../store/actions.ts";
+import { insertRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testCluster, testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { lookUp } from "./lookup.ts";
 import { createService, rollBackService, updateService } from "./services.ts";
 
 const specOf = (forceUpdate: number, labels: ServiceSpec["labels"]): ServiceSpec =>
@@ -62,4 +63,22 @@ test("a scheduled job waits for its scheduled time unless it is forced", () => {
     { iteration: 1, startedAt: 3_000, scheduledAt: 3_000 },
     { iteration: 1, startedAt: 3_000, scheduledAt: 4_000 },
   ]);
+});
+
+test("a schedule that never comes is refused, unless the job already has it", () => {
+  const store = createStore();
+  const proposer = createTestProposer(store, createTestClock());
+  const never = specOf(0, { "shoal.schedule": "0 0 30 2 *" });
+  const create = (spec: ServiceSpec) =>
+    createService(store.view(), spec, createTestRandom(), instant(0));
+  proposer.commit([insertRow("clusters", testCluster())]);
+  expect(() => create(never)).toThrow("shoal.schedule=0 0 30 2 *: this date never occurs");
+  expect(() => create(testServiceSpec({ labels: { "shoal.timeout": "1m" } }))).toThrow("jobs only");
+  const { id, group } = create(specOf(0, {}));
+  const read = () => lookUp(store.view(), "services", id);
+  proposer.commit(group);
+  proposer.commit([updateRow("services", read(), { spec: never })]);
+  const forced = { ...never, task: testTaskSpec({ forceUpdate: 1 }) };
+  proposer.commit(updateService(store.view(), id, read().meta.version, forced, instant(1)).group);
+  expect(read().job).toMatchObject({ iteration: 1 });
 });

@@ -26,6 +26,7 @@ import { requireLevel } from "../feature-levels.ts";
 import { checkServicePolicy } from "../network-policy/checks.ts";
 import { isSameTaskSpec } from "../orchestrator/dirty.ts";
 import { rpcError } from "./commit.ts";
+import { checkJobLabels } from "./job-labels.ts";
 import { lookUp } from "./lookup.ts";
 import { checkCanarySupport } from "./rollouts.ts";
 import { checkFiles } from "./secrets.ts";
@@ -62,6 +63,7 @@ export function createService(
   checkExclusive(view, spec);
   checkCanarySupport(view, spec);
   checkServiceLabels(view, spec, null);
+  checkJobLabels(view, spec, null);
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
   const id = random.id();
@@ -108,6 +110,7 @@ export function updateService(
   checkExclusive(view, spec);
   checkCanarySupport(view, spec);
   checkServiceLabels(view, spec, service.spec);
+  checkJobLabels(view, spec, service.spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
   const changes = {

@@ -9,6 +9,7 @@ import type { ServiceHealth } from "../../model/service-health.ts";
 import type { Task } from "../../model/task.ts";
 import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
 import type { View } from "../../store/types.ts";
+import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
 /** How long a verdict is reused while the service and its tasks are unchanged. */
@@ -53,11 +54,12 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
     : mode.kind === "replicated"
       ? Math.max(0, mode.replicas - survey.completed)
       : survey.live + survey.abandonedSlots;
+  const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
   const verdict = isJob(service.spec)
-    ? judgeJob(service, survey, nextRunAt, now)
+    ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
     : judgeService(service, survey, wanted, now);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
-  const health = { error: null, advice: null, ...verdict, ...counts, nextRunAt };
+  const health = { error: null, advice: null, ...verdict, ...counts, skippedRuns, nextRunAt };
   verdicts.set(service, { stamp, at: now, health });
   return health;
 }

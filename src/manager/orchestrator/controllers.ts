@@ -2,6 +2,7 @@
 import type { Controller } from "../controller.ts";
 import { enforcerController } from "./enforcer.ts";
 import { globalController } from "./global.ts";
+import { jobTimeoutController } from "./job-timeout.ts";
 import { globalJobController, replicatedJobController } from "./jobs.ts";
 import { orphanController } from "./orphans.ts";
 import { reaperController } from "./reaper.ts";
@@ -17,6 +18,7 @@ export const orchestratorControllers: readonly Controller[] = [
   replicatedJobController,
   globalJobController,
   scheduleController,
+  jobTimeoutController,
   orphanController,
   reaperController,
 ];

@@ -38,7 +38,7 @@ export const replicatedJobController: Controller = {
     );
     const locations = saveDataLocations(service, outdated, view);
     if (locations !== null) return { groups: [[locations]], requeueAt: now };
-    if (!(yield* dropEarlierRuns(context, run)) && hasStarted(service)) {
+    if (yield* mayContinue(context, run)) {
       const { maxConcurrent, totalCompletions } = service.spec.mode;
       yield* eachInSteps(run.slots.values(), (slot) => stepJobSlot(context, run, slot, true));
       yield* startSlots(context, run, maxConcurrent, totalCompletions);
@@ -57,7 +57,7 @@ export const globalJobController: Controller = {
     if (service?.spec.mode.kind !== "global-job") return noChange;
     const context = createContext(service, view, now, random);
     const run = yield* loadRun(service, view);
-    if (!(yield* dropEarlierRuns(context, run)) && hasStarted(service)) runOnNodes(context, run);
+    if (yield* mayContinue(context, run)) runOnNodes(context, run);
     return context.builder.decision();
   }),
 };
@@ -97,6 +97,7 @@ function isHistory(task: Task, { job }: Service, view: View): boolean {
 
 /** Returns the time at which the job's current run ended, or null if it has work left. */
 export function runEndedAt(service: Service, view: View): InstantMs | null {
+  if (service.job?.timedOutAt !== undefined) return service.job.timedOutAt;
   const run = runToCompletion(loadRun(service, view));
   const { mode } = service.spec;
   const tasks = [...run.completed.values()];
@@ -108,6 +109,17 @@ export function runEndedAt(service: Service, view: View): InstantMs | null {
   }
   if (mode.kind === "replicated-job" && finishedSlots.size < mode.totalCompletions) return null;
   return tasks.reduce((last, task) => laterInstant(last, endedAt(task)), service.meta.createdAt);
+}
+
+/** Stops the tasks that must not run. Returns whether the current run may start and replace tasks. */
+function* mayContinue(context: ReconcileContext, run: JobRun): Steps<boolean> {
+  const { service, builder, now } = context;
+  if (yield* dropEarlierRuns(context, run)) return false;
+  if (service.job?.timedOutAt === undefined) return hasStarted(service);
+  yield* eachInSteps(run.slots.values(), ({ live, suspended }) => {
+    builder.add([...live, ...suspended].map((task) => setDesiredState(task, "shutdown", now)));
+  });
+  return false;
 }
 
 /** Returns false while a scheduled job waits for its first run. */

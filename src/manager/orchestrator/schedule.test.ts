@@ -1,7 +1,9 @@
 import { describe, expect, test } from "vitest";
+import { runToCompletion } from "../../lib/steps.ts";
 import { parseSchedule } from "../../model/schedule.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
+import { assessService } from "../health/service-health.ts";
 import {
   type ClusterFixture,
   createClusterFixture,
@@ -98,4 +100,53 @@ test.each([
   world.clock.jump(byMs);
   await world.clock.advance(20 * minute);
   expect(runs() - before).toBe(more);
+});
+
+describe.each([
+  { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 1 },
+  { kind: "global-job" },
+] as const)("a $kind that hangs", (mode) => {
+  function startHanging(labels: ServiceSpec["labels"]) {
+    const { world, runs } = start();
+    world.plan = healthyPlan;
+    const spec = { ...specOf(0, labels), name: "hung", mode };
+    world.updateService("job", specOf(0, { "shoal.schedule": "@yearly" }));
+    world.createService("hung", spec);
+    // The fixture creates rows in the past, and an update restarts the schedule.
+    world.updateService("hung", spec);
+    const health = () =>
+      runToCompletion(assessService(world.service("hung"), world.store.view(), world.clock.now()));
+    return { world, runs, health };
+  }
+
+  test("keeps running without a timeout, and counts the skipped runs", async () => {
+    const { world, runs, health } = startHanging({});
+    await world.clock.advance(8 * minute);
+    expect(health()).toMatchObject({ state: "running", skippedRuns: 0 });
+    for (const skippedRuns of [3, 6]) {
+      await world.clock.advance(30 * minute);
+      expect(health()).toMatchObject({ state: "overdue", skippedRuns, running: 1 });
+    }
+    expect(runs()).toBe(1);
+  });
+
+  test("is stopped at its timeout under any leader, and runs again at its next time", async () => {
+    const { world, runs, health } = startHanging({ "shoal.timeout": "5m" });
+    await world.clock.advance(11 * minute);
+    expect(health()).toMatchObject({ state: "running", running: 1 });
+    world.loop.stop();
+    world.loop.start();
+    await world.clock.advance(2 * minute);
+    expect([runs(), health()]).toMatchObject([1, { state: "failed", running: 0 }]);
+    await world.clock.advance(4 * minute);
+    expect([runs(), health()]).toMatchObject([2, { state: "running", running: 1 }]);
+  });
+});
+
+test("a run that has completed in time does not time out later", async () => {
+  const { world } = start();
+  world.updateService("job", specOf(0, { "shoal.timeout": "1m" }));
+  await world.clock.advance(10 * minute);
+  expect(world.service("job").job).toMatchObject({ iteration: 0, startedAt: expect.any(Number) });
+  expect(world.service("job").job?.timedOutAt).toBeUndefined();
 });

@@ -45,7 +45,7 @@ export const scheduleController: Controller = {
       return { groups: [], requeueAt: Math.min(next, now + scheduleCheckMs) as InstantMs };
     }
     const iteration = job.startedAt === null ? job.iteration : job.iteration + 1;
-    const update = { job: { ...job, iteration, startedAt: now } };
+    const update = { job: { iteration, startedAt: now, scheduledAt: job.scheduledAt } };
     return { groups: [[updateRow("services", service, update)]], requeueAt: null };
   },
 };

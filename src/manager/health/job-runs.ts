@@ -1,0 +1,62 @@
+/** Finds the scheduled runs that a long run keeps from starting, and judges a run that takes too long. */
+import { type InstantMs, laterInstant } from "../../lib/clock.ts";
+import type { Steps } from "../../lib/steps.ts";
+import { labelText, shoalLabels } from "../../model/labels.ts";
+import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
+import type { Service } from "../../model/service.ts";
+import type { ServiceHealth } from "../../model/service-health.ts";
+
+type Verdict = Pick<ServiceHealth, "state" | "summary"> &
+  Partial<Pick<ServiceHealth, "error" | "advice">>;
+
+/** The count stops at this number. */
+const skippedRunsMax = 1_000;
+
+/** The skipped runs up to the latest one, so that each scheduled time is searched only once. */
+const counts = new WeakMap<Service, { count: number; lastAt: InstantMs }>();
+
+/** Returns how many scheduled times have passed since the current run started. It must be active. */
+export function* countSkippedRuns(service: Service, now: InstantMs): Steps<number> {
+  const { job, spec } = service;
+  if (job?.scheduledAt === undefined || job.startedAt === null) return 0;
+  const schedule = parseSchedule(spec.labels);
+  if (schedule?.overlap !== "skip" || job.timedOutAt !== undefined) return 0;
+  let { count, lastAt } = counts.get(service) ?? {
+    count: 0,
+    lastAt: laterInstant(job.startedAt, job.scheduledAt),
+  };
+  while (count < skippedRunsMax) {
+    const dueAt = nextDueTime(schedule, lastAt, now);
+    if (dueAt === null) break;
+    [count, lastAt] = [count + 1, dueAt];
+    yield;
+  }
+  counts.set(service, { count, lastAt });
+  return count;
+}
+
+/** Adds a timeout or the skipped runs to the verdict on a job. */
+export function withOverrun(
+  verdict: Verdict,
+  { spec, job }: Service,
+  skippedRuns: number,
+): Verdict {
+  const { key } = shoalLabels.timeout;
+  if (job?.timedOutAt !== undefined) {
+    const timeout = labelText(shoalLabels.timeout, spec.labels);
+    return {
+      state: "failed",
+      summary: `the run was stopped because it exceeded ${key}${timeout ? `=${timeout}` : ""}`,
+      advice: `Read the output of the tasks with "docker service logs ${spec.name}". "docker service update --force ${spec.name}" runs the job again.`,
+    };
+  }
+  if (skippedRuns === 0) return verdict;
+  const runs = skippedRuns === 1 ? "1 scheduled run was" : `${skippedRuns} scheduled runs were`;
+  const summary = `${verdict.summary}; ${runs} skipped because this run has not ended`;
+  if (verdict.state !== "running") return { ...verdict, summary };
+  return {
+    state: "overdue",
+    summary,
+    advice: `If the run hangs, replace it with "docker service update -d --force ${spec.name}". The label ${key} ends such runs automatically.`,
+  };
+}
