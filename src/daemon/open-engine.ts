@@ -26,6 +26,8 @@ import { readNameServers } from "../io/host-inspection/network.ts";
 import { packArchive } from "../io/native/archives.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
 import { type CoreSupervisor, spawnCore } from "../io/native/core-supervisor.ts";
+import { fileSystemWarnings } from "../io/user-paths/file-helpers.ts";
+import { dependOn } from "../io/user-paths/user-paths.ts";
 import type { Clock } from "../lib/clock.ts";
 import { ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -137,6 +139,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     publish,
     upstreams: async () => (await resolvConf()).nameservers,
   });
+  await Promise.all([dataRoot, execRoot].map(dependOn));
   const records = createContainerRecords(dataRoot, execRoot);
   const appArmor = new AppArmor(log);
   const appArmorProfile = (requested: string) => appArmor.resolve(requested);
@@ -217,6 +220,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
       ...firewall.warnings(),
       ...engine.warnings(),
       ...plugins.warnings(),
+      ...fileSystemWarnings(),
       ...appArmor.warnings(),
       ...bridge.warnings,
       ...networks.warnings(),

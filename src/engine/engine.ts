@@ -17,6 +17,7 @@ import { ContainerDeadlines } from "./containers/deadlines.ts";
 import type { ContainerDefaults } from "./containers/defaults.ts";
 import { ContainerEndpoints } from "./containers/endpoints.ts";
 import { Execs } from "./containers/execs.ts";
+import { LogReceivers } from "./containers/log-receivers.ts";
 import type { ContainerLogLine, ContainerLogs } from "./containers/logs.ts";
 import { findByReference } from "./containers/lookup.ts";
 import type { ContainerNetworks } from "./containers/networks.ts";
@@ -215,7 +216,7 @@ class NativeEngine implements Engine {
       native,
       table: this.#table,
       volumes: this.volumes,
-      context: { ...options, volumes: this.volumes },
+      context: { ...options, volumes: this.volumes, logReceivers: new LogReceivers() },
       attachments: new PendingAttachments(),
       containerLocks: new KeyedQueue(),
       onExit: (id: string) => this.execs.markAllKilled(id),
@@ -343,6 +344,7 @@ class NativeEngine implements Engine {
   }
 
   async stop(id: string, graceMs: number | null, signal: string | null = null): Promise<void> {
+    this.#tasks.cancelCreation(id);
     await this.#stopper.stop(id, graceMs, signal);
   }
 
@@ -378,6 +380,7 @@ class NativeEngine implements Engine {
   }
 
   async remove(id: string, force: boolean, keepsVolumes = false): Promise<void> {
+    if (this.#tasks.cancelCreation(id)) return;
     const entry = this.#table.find(id);
     if (entry === undefined) return;
     if (entry.container.state === "running" && !force) {

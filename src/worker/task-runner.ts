@@ -171,7 +171,8 @@ export class TaskRunner {
         return this.#report("accepted", "accepted", {});
       case "prepare":
         this.#throwIfBlocked(step);
-        this.#report("preparing", "preparing", {});
+        // A retry keeps the reason why the previous attempt has to wait.
+        if (this.#status.state !== "preparing") this.#report("preparing", "preparing", {});
         // Fetch the image outside the semaphore so that a slow registry does not block other tasks.
         await this.#runAbortable((signal) =>
           executor.fetch(

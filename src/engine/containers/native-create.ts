@@ -31,8 +31,10 @@ import type { Volumes } from "../volumes/volumes.ts";
 import type { ContainerDefaults } from "./defaults.ts";
 import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
+import { type LogReceivers, receiverPaths } from "./log-receivers.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
 import { joinedContainerId } from "./shared-namespaces.ts";
+import { describePathWait, type WaitFor } from "./slow-steps.ts";
 import { supportedLimits } from "./unsupported-limits.ts";
 
 /** The maximum length of a log record's `attrs` field, serialized as JSON. */
@@ -45,6 +47,7 @@ export interface CreateContext {
   readonly records: ContainerRecords;
   readonly host: HostFacts;
   readonly volumes: Volumes;
+  readonly logReceivers: LogReceivers;
   readonly initPath: string;
   readonly cgroupParent: string;
   readonly log: Log;
@@ -58,6 +61,7 @@ export interface CreateInputs {
   readonly files: readonly ContainerFile[];
   /** The namespaces of other containers that this container joins. */
   readonly joins: JoinedNamespaces;
+  readonly waitFor: WaitFor;
 }
 
 /**
@@ -66,7 +70,7 @@ export interface CreateInputs {
 export async function prepareCreate(
   context: CreateContext,
   container: Container,
-  { image, user, files, joins }: CreateInputs,
+  { image, user, files, joins, waitFor }: CreateInputs,
 ): Promise<NativeCreate> {
   const { images, records, host } = context;
   const { id, spec, hostname, hostNetwork = false, devices } = container;
@@ -75,11 +79,14 @@ export async function prepareCreate(
   const hostConfig = withRuntimeDevices(baseHostConfig, container.env, context.defaults);
   const log = await buildLogConfig(container, host);
   const logForward = await prepareLogForward(container);
+  for (const path of logForward === null ? [] : receiverPaths(logForward.receiver)) {
+    await waitFor(describePathWait(path), () => host.requireResponsive(path));
+  }
   const etc = await writeEtcFiles(context, container);
   const filePaths = await records.writeInMemory(id, files);
   const envFile = filePaths.find((_path, index) => files[index]?.target === null);
   const layers = images.layerDirectories(image);
-  const mounts = await prepareMounts(context, container, layers);
+  const mounts = await prepareMounts(context, container, layers, waitFor);
   const interfaces = container.networks.flatMap(({ interfaceName }) => interfaceName ?? []);
   return {
     containerId: id,
@@ -108,7 +115,10 @@ export async function prepareCreate(
       ...(await prepareSharedMemory(records, container)),
       ...(hostConfig !== undefined && {
         host: hostConfig,
-        resolvedDevices: await resolveHostDevices(hostConfig, mounts, host),
+        resolvedDevices: await resolveHostDevices(hostConfig, mounts, {
+          ...host,
+          devices: (path) => waitFor(describePathWait(path), () => host.devices(path)),
+        }),
       }),
     }),
     rootfs: {
@@ -210,15 +220,25 @@ async function prepareMounts(
   { host, volumes }: Pick<CreateContext, "host" | "volumes">,
   container: Pick<Container, "id" | "host" | "mounts" | "volumeUse">,
   layers: readonly string[],
+  waitFor: WaitFor,
 ): Promise<readonly MountPoint[]> {
   volumes.admission.admit(container);
   const preparedMounts: MountPoint[] = [];
   for (const mount of container.mounts) {
     if (mount.kind === "volume") {
-      preparedMounts.push({ ...mount, source: await volumes.attach(container, mount, layers) });
+      const source = await waitFor(volumes.describeWait(mount), async () => {
+        const path = await volumes.attach(container, mount, layers);
+        await host.requireResponsive(path);
+        return path;
+      });
+      preparedMounts.push({ ...mount, source });
     } else if (mount.kind === "bind") {
-      const source = await host.bindSource(mount.source ?? "");
-      if (mount.createSource) await host.createBindSource(source);
+      const source = await waitFor(describePathWait(mount.source), async () => {
+        const path = await host.bindSource(mount.source ?? "");
+        if (mount.createSource) await host.createBindSource(path);
+        await host.requireResponsive(path);
+        return path;
+      });
       preparedMounts.push({ ...mount, source });
     } else {
       preparedMounts.push(mount);

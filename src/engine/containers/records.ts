@@ -101,7 +101,10 @@ export interface HostFacts {
    * uplink interfaces is used.
    */
   gateway?(): string;
+  /** Like all methods that take a path, it throws "unavailable" if the file system does not respond. */
   exists(path: string): Promise<boolean>;
+  /** Checks that the file system of a path responds, before the path is passed to the core. */
+  requireResponsive(path: string): Promise<void>;
   /** Creates a directory and its parents, unless the path already exists as any type of file. */
   createBindSource(path: string): Promise<void>;
   /**

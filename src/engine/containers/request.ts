@@ -23,6 +23,7 @@ import type { VolumeStore } from "../volumes/volume-store.ts";
 import { type ContainerDefaults, withDefaults } from "./defaults.ts";
 import { mergeHealthcheck } from "./health.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
+import { describePathWait, type WaitFor, waitInForeground } from "./slow-steps.ts";
 
 const defaultStopTimeoutSeconds = 10;
 /** The length of the short form of a container ID, which is also the default hostname. */
@@ -74,13 +75,14 @@ export interface RequestContext {
 export async function prepareContainer(
   { images, host, architecture }: RequestContext,
   request: ContainerRequest,
+  waitFor: WaitFor = waitInForeground,
 ): Promise<{ readonly image: Image; readonly user: ContainerUser }> {
   const { spec } = request;
   const image = images.find(spec.image);
   if (image === null) throw failure("not-found", `No such image: ${spec.image}`);
   const problem = platformProblem(image, spec.image, architecture);
   if (problem !== null) throw failure("invalid", problem);
-  await checkRequest(host, request, image);
+  await checkRequest(host, request, image, waitFor);
   const user = await resolveImageUser(images, image, spec.user ?? image.config.user, spec.groups);
   return { image, user };
 }
@@ -90,13 +92,14 @@ export async function checkRequest(
   host: HostFacts,
   request: Pick<ContainerRequest, "spec" | "logDriver">,
   image: Image,
+  waitFor: WaitFor = waitInForeground,
 ): Promise<void> {
   const { spec } = request;
   resolveCommand(image.config, spec);
   parseLogOptions(request.logDriver);
   // Reject an unknown stop signal now, because it would make a graceful stop impossible.
   resolveStopSignal(spec, image);
-  await checkBinds(host, spec.mounts);
+  await checkBinds(host, spec.mounts, waitFor);
 }
 
 /**
@@ -135,11 +138,15 @@ export async function resolveImageUser(
   });
 }
 
-async function checkBinds(host: HostFacts, mounts: readonly Mount[]): Promise<void> {
+async function checkBinds(
+  host: HostFacts,
+  mounts: readonly Mount[],
+  waitFor: WaitFor,
+): Promise<void> {
   for (const { kind, source, createSource } of mounts) {
     if (kind !== "bind" || createSource) continue;
-    const path = await host.bindSource(source ?? "");
-    if (await host.exists(path)) continue;
+    const exists = async () => await host.exists(await host.bindSource(source ?? ""));
+    if (await waitFor(describePathWait(source), exists)) continue;
     throw failure(
       "invalid",
       `invalid mount config for type "bind": bind source path does not exist: ${source}`,

@@ -17,6 +17,7 @@ import type { ContainerNetworks } from "./networks.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
 import { resolveImageUser } from "./request.ts";
 import { resolveJoinedNamespaces } from "./shared-namespaces.ts";
+import { waitInForeground } from "./slow-steps.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
 /** The interval for polling a start that a previous core process initiated. */
@@ -65,12 +66,15 @@ export class ContainerRuns {
       user,
       joins,
       files: [],
+      waitFor: waitInForeground,
     });
     await requireCoreSupport(native, request);
     const { pid } = await this.#retryOnCoreCrash(async () => {
       if (entry.existsInCore) await this.delete(entry);
       entry.existsInCore = true;
-      return await native.call("create", request);
+      return await context.logReceivers.connect(request, waitInForeground, () =>
+        native.call("create", request),
+      );
     });
     table.change(entry, { pid });
     await this.#retryOnCoreCrash(() => this.openAttachments(id));

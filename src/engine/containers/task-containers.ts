@@ -24,6 +24,7 @@ import {
   prepareContainer,
   type RequestContext,
 } from "./request.ts";
+import { SlowSteps, type WaitFor } from "./slow-steps.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
 export interface TaskContainersOptions {
@@ -43,16 +44,22 @@ export interface TaskContainersOptions {
 
 export class TaskContainers {
   readonly #options: TaskContainersOptions;
+  readonly #checks: SlowSteps;
+  readonly #creations: SlowSteps;
 
   constructor(options: TaskContainersOptions) {
     this.#options = options;
+    this.#checks = new SlowSteps(options.clock);
+    this.#creations = new SlowSteps(options.clock);
   }
 
   async check(originalRequest: ContainerRequest): Promise<void> {
     // The daemon may have restarted without the task's status, which a full disk did not accept.
     if (this.#options.table.find(originalRequest.id)?.existsInCore) return;
     const request = withDefaultLog(originalRequest, this.#options.logDriver);
-    await prepareContainer(this.#options.requestContext, request);
+    await this.#checks.run(request.id, (waitFor) =>
+      prepareContainer(this.#options.requestContext, request, waitFor),
+    );
     const freeBytes = await this.#options.records.freeBytes();
     if (freeBytes < taskStartBytesMin) {
       throw failure(
@@ -68,14 +75,30 @@ export class TaskContainers {
     }
   }
 
-  async create(originalRequest: ContainerRequest): Promise<Container> {
+  create(request: ContainerRequest): Promise<Container> {
+    return this.#creations.run(request.id, (waitFor, signal) =>
+      this.#create(request, waitFor, signal),
+    );
+  }
+
+  /** Returns true if a creation is in progress. It then removes the container when its wait ends. */
+  cancelCreation(id: string): boolean {
+    this.#checks.cancel(id);
+    return this.#creations.cancel(id);
+  }
+
+  async #create(
+    originalRequest: ContainerRequest,
+    waitFor: WaitFor,
+    signal: AbortSignal,
+  ): Promise<Container> {
     const { native, records, context, requestContext, table, logDriver } = this.#options;
     const { logDriver: driver } = withDefaultLog(originalRequest, logDriver);
     const limitedDriver = withTaskLogLimit(driver, await records.diskBytes());
     const request = { ...originalRequest, logDriver: limitedDriver };
     const existing = table.find(request.id);
     if (existing?.existsInCore) return existing.container;
-    const { image, user } = await prepareContainer(requestContext, request);
+    const { image, user } = await prepareContainer(requestContext, request, waitFor);
     const appArmorProfile = await context.host.appArmorProfile(requestedAppArmorProfile(request));
     const container = { ...buildContainerRecord(requestContext, request, image), appArmorProfile };
     // There is no `await` between this check and the insert, so the image cannot be removed in
@@ -87,24 +110,33 @@ export class TaskContainers {
     entry.operationsInFlight++;
     try {
       await records.save(entry.container, true);
-      const inputs = { image, user, files: request.files(), joins: {} };
+      const inputs = { image, user, files: request.files(), joins: {}, waitFor };
       const createRequest = await prepareCreate(context, entry.container, inputs);
       await requireCoreSupport(native, createRequest);
-      const created = await native.call("create", createRequest).catch(async (error: unknown) => {
-        // The container was created earlier, but the response was lost in a crash. The ID proves
-        // that it belongs to this request.
-        if (!isNativeError(error, "already-exists")) throw error;
-        return await native.call("state", { containerId: request.id });
-      });
+      const createInCore = async () => {
+        signal.throwIfAborted();
+        return await native.call("create", createRequest);
+      };
+      const created = await context.logReceivers
+        .connect(createRequest, waitFor, createInCore)
+        .catch(async (error: unknown) => {
+          // The container was created earlier, but the response was lost in a crash. The ID proves
+          // that it belongs to this request.
+          if (!isNativeError(error, "already-exists")) throw error;
+          return await native.call("state", { containerId: request.id });
+        });
       entry.existsInCore = true;
+      signal.throwIfAborted();
       entry.container = { ...entry.container, pid: created.pid };
       if ("status" in created) await this.applyCoreState(entry, created);
       table.publish(request.id, "create", {});
       return entry.container;
     } catch (error) {
-      // If the core is unavailable, the container may or may not exist. Keep the record so that a
-      // retry can find out.
-      if (!(error instanceof ShoalError && error.code === "unavailable")) {
+      if (signal.aborted) {
+        await this.remove(entry, false);
+      } else if (!(error instanceof ShoalError && error.code === "unavailable")) {
+        // If the core is unavailable, the container may or may not exist. The record is then kept,
+        // so that a retry can find out.
         await this.#discardContainer(entry, null);
       }
       throw error;

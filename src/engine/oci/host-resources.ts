@@ -1,5 +1,5 @@
 /** Looks up the host resources that a container uses, before its OCI configuration is generated. */
-import { errorMessage, failure } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import type { Mount } from "../../model/task.ts";
 import type { HostDevice, HostFacts } from "../containers/records.ts";
@@ -32,6 +32,7 @@ export async function resolveHostDevices(
   const lookUpDevice = async (path: string, errorPrefix: string) => {
     if (devices.has(path)) return;
     const found = await facts.devices(path).catch((error: unknown) => {
+      if (error instanceof ShoalError) throw error;
       throw failure("invalid", `${errorPrefix}: ${systemErrorText(error)}`, error);
     });
     if (found.length === 0) throw failure("invalid", `${errorPrefix}: not a device node`);

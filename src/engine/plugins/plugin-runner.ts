@@ -89,8 +89,10 @@ export class PluginRunner {
   async #run(plugin: Plugin): Promise<readonly string[]> {
     const { native, store, host, baseLayer, cgroupParent } = this.#options;
     const paths = store.paths(plugin);
-    const bindSource = async (path: string) =>
-      host.bindSource(await store.prepareMountSource(path));
+    const bindSource = async (path: string) => {
+      await host.requireResponsive(path);
+      return await host.bindSource(await store.prepareMountSource(path));
+    };
     const spec = await buildPluginSpec(plugin, paths, { ...host, bindSource }, cgroupParent);
     await this.#delete(plugin);
     const leftoverMounts = await store.prepareRun(plugin);

@@ -186,6 +186,7 @@ function fakeHostFacts(): HostFacts {
     hostname: () => "node",
     exists: async () => true,
     createBindSource: async () => {},
+    requireResponsive: async () => {},
     bindSource: async (path) => path,
     openFilesMax: async () => 1_024,
     cgroupSupport: () => fullCgroupSupport,

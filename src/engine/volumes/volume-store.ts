@@ -52,6 +52,6 @@ export interface VolumeStore {
    * outside the volume.
    */
   resolveSubpath(volume: Volume, subpath: string): Promise<string>;
-  /** Returns the disk usage of the volume's content. */
+  /** Returns the disk usage of the volume's content, or -1 if its file system does not respond. */
   diskUsage(volume: Volume): Promise<number>;
 }

@@ -18,8 +18,10 @@ import {
   volumeSpecForMount,
 } from "../../model/volume.ts";
 import { validateManagedVolume } from "../../model/volume-declarations.ts";
+import { isLocalDriver } from "../../model/volume-driver.ts";
 import type { EventLog } from "../event-log.ts";
 import { KeyedQueue } from "../keyed-queue.ts";
+import { waitAtMost } from "../plugins/wait-at-most.ts";
 import { VolumeAdmission } from "./admission.ts";
 import { PluginVolumes, type PluginVolumesOptions } from "./plugin-volumes.ts";
 import { isPrunable, VolumeProtection } from "./protection.ts";
@@ -30,6 +32,9 @@ import type { PopulateRequest, VolumeStore } from "./volume-store.ts";
  * a copy operation.
  */
 type Holder = string | symbol;
+
+/** How long the exit or removal of a container waits for a volume with a device of its own. */
+const deviceReleaseWaitMs = 2_000;
 
 /** `change` means that an operation of `withLock` has added a volume or renamed it away. */
 type VolumeListener = (action: "create" | "remove" | "change", volume: Volume) => void;
@@ -220,7 +225,7 @@ export class Volumes {
             "skipped pruning a volume",
           );
         }
-        diskUsage += size;
+        diskUsage += Math.max(size, 0);
         removed.push(name);
       });
     }
@@ -252,6 +257,15 @@ export class Volumes {
         await this.#unmountIfUnused(volume, null);
       }
     });
+  }
+
+  /** Describes what `attach` waits for, as the end of a sentence. */
+  describeWait({ source, volume }: MountPoint): string {
+    const name = source ?? "";
+    const driver = this.plugins?.catalog.findKnown(name)?.driver ?? volume?.driver?.name ?? "";
+    return isLocalDriver(driver)
+      ? `volume ${name} to be mounted and populated`
+      : `volume plugin ${driver} to mount volume ${name}`;
   }
 
   /**
@@ -425,7 +439,7 @@ export class Volumes {
     const pluginVolumes = this.plugins?.volumeNames(container) ?? [];
     for (const { kind, source } of container.mounts) {
       if (kind !== "volume" || source === null || pluginVolumes.includes(source)) continue;
-      await this.#volumeLocks
+      const released = this.#volumeLocks
         .run(source, async () => {
           const volume = this.#volumes.get(source);
           if (volume !== undefined) await operation(volume);
@@ -438,6 +452,9 @@ export class Volumes {
             "releasing a volume failed",
           );
         });
+      // A mount whose server does not respond holds the lock. The release then follows later.
+      if (this.#volumes.get(source)?.options["device"] === undefined) await released;
+      else await waitAtMost(this.#options.clock, deviceReleaseWaitMs, released);
     }
   }
 

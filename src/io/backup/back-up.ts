@@ -1,5 +1,4 @@
 /** Takes one backup: captures the volume, confirms the snapshot, and removes the obsolete ones. */
-import { realpath } from "node:fs/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { isOwnSnapshot, isRemovableSnapshot } from "../../model/backup-owner.ts";
 import { findExpiredSnapshots } from "../../model/backup-retention.ts";
@@ -7,6 +6,7 @@ import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import { writeOriginTags } from "../../model/backup-tags.ts";
 import type { BackupRequest, BackupResult } from "../../worker/backup/backup-store.ts";
 import { mountsBelow } from "../files/mount.ts";
+import { realpath, requireResponsive } from "../user-paths/user-paths.ts";
 import { type Capture, captureVolume } from "./capture.ts";
 import type { Restic, ResticListing } from "./restic.ts";
 import { hasResticProblem } from "./restic-errors.ts";
@@ -20,6 +20,7 @@ type Backup = Omit<Capture, "tags" | "parentId">;
 export async function backUp(backup: Backup, signal: AbortSignal): Promise<BackupResult> {
   const { restic, files, request } = backup;
   const { volumeName, directory, owner } = request;
+  await requireResponsive(directory);
   await refuseNestedMounts(directory);
   const before = readSnapshotList(await listOrCreate(restic, request, signal)).complete;
   const { diskBytes, nonUtf8Link } = await files.inspect(directory, signal);

@@ -3,12 +3,13 @@
  * cannot write. It clones the volume if the file system supports reflinks. Otherwise, a first pass
  * uploads most data while the containers run, and a second pass adds what has changed.
  */
-import { mkdir, stat, writeFile } from "node:fs/promises";
+import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { VolumeFreeze } from "../../engine/volumes/freeze.ts";
 import { failure } from "../../lib/errors.ts";
 import type { BackupRequest } from "../../worker/backup/backup-store.ts";
 import { removeTree } from "../files/remove-tree.ts";
+import { stat } from "../user-paths/user-paths.ts";
 import type { BackupFiles } from "./backup-files.ts";
 import type { BackupSummary, Restic } from "./restic.ts";
 

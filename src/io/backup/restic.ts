@@ -8,7 +8,7 @@ import type { BackupProgress } from "../../model/backup-snapshot.ts";
 import type { Proxies } from "../../model/proxies.ts";
 import type { CheckedPart } from "../../model/volume-backup.ts";
 import type { OnActivity } from "../../worker/backup/backup-store.ts";
-import { listDirectory } from "../files/own-files.ts";
+import { nullUnlessBlocked, readdir, requireResponsive } from "../user-paths/user-paths.ts";
 import { type ConfinedCommand, confinedRoot, dataName, runConfined } from "./confined-process.ts";
 import type { BackupTimeouts } from "./limits.ts";
 import { repositoryEnvironment, repositoryOptions } from "./restic-command.ts";
@@ -89,7 +89,7 @@ export class Restic {
   async init(signal: AbortSignal): Promise<void> {
     const { location } = this.#options.repository;
     if (location.kind === "directory") {
-      const entries = await listDirectory(location.path);
+      const entries = (await readdir(location.path).catch(nullUnlessBlocked)) ?? [];
       if (entries.some((entry) => !repositoryEntries.includes(entry))) {
         throw failure(
           "failed-precondition",
@@ -257,6 +257,7 @@ export class Restic {
   /** Returns the error output of a command that has succeeded. */
   async #run(args: readonly string[], options: RunOptions): Promise<string> {
     const { repository, workDirectory, program, proxies, timeouts, onActivity } = this.#options;
+    if (repository.location.kind === "directory") await requireResponsive(repository.location.path);
     const cache = join(workDirectory, "cache");
     await mkdir(cache, { recursive: true, mode: 0o700 });
     const { exitCode, errorOutput } = await runConfined({

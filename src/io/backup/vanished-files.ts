@@ -2,9 +2,9 @@
  * Tells files that were deleted during a backup from files that could not be read. restic before 0.18
  * reports both as errors, and exits with code 3.
  */
-import { lstat } from "node:fs/promises";
 import { constants } from "node:os";
 import { join, relative } from "node:path";
+import { lstat } from "../user-paths/user-paths.ts";
 import { confinedRoot, dataName } from "./confined-process.ts";
 
 /** The maximum number of errors that are kept for a check of their files. */

@@ -2,12 +2,20 @@
  * Gives the daemon access to a container's root file system. For a stopped container, the root and
  * its volumes are mounted temporarily.
  */
-import { mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, rm, symlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { Container, MountPoint } from "../../model/container.ts";
 import { followWithin, resolveWithin } from "../files/link-free-path.ts";
 import { detachAllBelow, mountFileSystem } from "../files/mount.ts";
 import { removeIfEmpty } from "../files/remove-tree.ts";
+import {
+  createEmptyFile,
+  makeDirectory,
+  nullUnlessBlocked,
+  PathView,
+  requireResponsive,
+  stat,
+} from "../user-paths/user-paths.ts";
 import { volumeSubpath } from "./volume-store.ts";
 
 export interface ContainerRoot {
@@ -87,7 +95,8 @@ export class ContainerRoots {
     const mounts = container.mounts.toSorted((a, b) => a.target.length - b.target.length);
     for (const mount of mounts) {
       const source = await resolveMountSource(mount);
-      const sourceStats = source === null ? null : await stat(source).catch(() => null);
+      if (source !== null) await requireResponsive(source);
+      const sourceStats = source === null ? null : await stat(source).catch(nullUnlessBlocked);
       // Skip a source that does not exist yet. It is created when the container first starts.
       if (source === null || sourceStats === null) continue;
       const mountTarget = await ensureMountTarget(target, mount.target, sourceStats.isDirectory());
@@ -150,10 +159,10 @@ async function ensureMountTarget(
   path: string,
   isDirectory: boolean,
 ): Promise<string> {
-  const found = await resolveWithin(root, path);
+  const found = await resolveWithin(root, path, await PathView.open(root));
   if (found !== null) return found;
   const mountTarget = join(await ensureMountTarget(root, dirname(path), true), basename(path));
-  if (isDirectory) await mkdir(mountTarget);
-  else await writeFile(mountTarget, "");
+  if (isDirectory) await makeDirectory(mountTarget);
+  else await createEmptyFile(mountTarget);
   return mountTarget;
 }

@@ -19,6 +19,7 @@ import { packArchive, unpackStream } from "../native/archives.ts";
 import { toAbsolutePath } from "../tar/tar-filter.ts";
 import { peekFirstEntry } from "../tar/tar-header.ts";
 import { readTar } from "../tar/tar-reader.ts";
+import { PathView, requireResponsive } from "../user-paths/user-paths.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
 import { listLogFiles } from "./logs/log-files.ts";
 import { readSmallFile } from "./small-file.ts";
@@ -73,6 +74,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       // The kernel reports no sizes in these file systems, so an archive would hold empty files.
       if (/^\/(?:proc|sys)(?:\/|$)/.test(parent)) throw fileNotFoundError(path, reference);
       const target = await pathInRoot(root.path, absolute);
+      await requireResponsive(join(root.path, target), { includesSubmounts: true });
       const { archive } = await packArchive(native, "export", {
         layers: [root.path],
         upper: null,
@@ -118,9 +120,11 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
         ownedByUser && container.user !== "" ? await findOwner({ read }, container) : null;
       const root = await roots.open(container);
       try {
-        if ((await resolveWithin(root.path, path)) === null)
+        if ((await resolveWithin(root.path, path, await PathView.open(root.path))) === null)
           throw fileNotFoundError(path, reference);
-        const writeError = findWriteError(container, await pathInRoot(root.path, path));
+        const target = await pathInRoot(root.path, path);
+        await requireResponsive(join(root.path, target), { includesSubmounts: true });
+        const writeError = findWriteError(container, target);
         if (writeError !== null) throw failure("forbidden", writeError);
         const merge = { owner, replacesOtherTypes };
         const destination = { destination: root.path, into: absolutePath(path), merge };
@@ -212,7 +216,8 @@ function absolutePath(path: string): string {
 
 /** Resolves the symlinks in `path` as the container would. */
 async function pathInRoot(root: string, path: string): Promise<string> {
-  return `/${relative(root, (await followWithin(root, path)).resolved)}`;
+  const { resolved } = await followWithin(root, path, await PathView.open(root));
+  return `/${relative(root, resolved)}`;
 }
 
 /** Converts an error to Docker's equivalent, if there is one. */

@@ -1,5 +1,5 @@
 /** Copies the files that an image has at a mount's target into an empty volume. */
-import { mkdir, mkdtemp, readdir, stat, symlink } from "node:fs/promises";
+import { mkdir, mkdtemp, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import type { PopulateRequest } from "../../engine/volumes/volume-store.ts";
 import { failure } from "../../lib/errors.ts";
@@ -8,6 +8,7 @@ import { mountFileSystem, unmountAllBelow } from "../files/mount.ts";
 import { pathExists } from "../files/own-files.ts";
 import { removeIfEmpty, removeTree } from "../files/remove-tree.ts";
 import { execute } from "../programs/execute.ts";
+import { isEmptyDirectory, stat } from "../user-paths/user-paths.ts";
 
 /** The timeout for the copy. */
 const copyTimeoutMs = 600_000;
@@ -37,7 +38,7 @@ export async function fillVolume(
   // overwrite the container's files.
   if (copyMode === "never") return await removeIfEmpty(marker);
   const isInterrupted = await pathExists(marker);
-  if (!isInterrupted && (copyMode === "interrupted" || (await readdir(directory)).length > 0))
+  if (!isInterrupted && (copyMode === "interrupted" || !(await isEmptyDirectory(directory))))
     return;
   const workDirectory = await mkdtemp(join(root, ".image-"));
   try {

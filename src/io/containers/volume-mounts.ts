@@ -3,19 +3,35 @@
  * operator created are left unchanged.
  */
 import { lookup } from "node:dns/promises";
-import { realpath, stat } from "node:fs/promises";
-import { errorMessage, failure } from "../../lib/errors.ts";
+import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Volume } from "../../model/volume.ts";
-import { type MountEntry, mountAt, mountFileSystem, unmountTree } from "../files/mount.ts";
-import { pathExists } from "../files/own-files.ts";
+import {
+  isProgramTimeout,
+  type MountEntry,
+  mountAt,
+  mountFileSystem,
+  unmountTree,
+} from "../files/mount.ts";
+import { nullUnlessBlocked, realpath, requireResponsive, stat } from "../user-paths/user-paths.ts";
+
+/**
+ * After a mount has timed out, further attempts fail at once for this long. Otherwise each container
+ * that has queued for the volume would wait for a timeout of its own.
+ */
+const retryDelayMs = 2_000;
 
 export class VolumeMounts {
   /** The IDs of the mounts that this process created, keyed by volume name. */
   readonly #mountIds = new Map<string, string>();
+  /** The errors of the mounts that have just timed out, keyed by volume name. */
+  readonly #timeouts = new Map<string, ShoalError>();
 
   async mount({ name, options, mountpoint }: Volume): Promise<void> {
     const { type, device } = options;
     if (!type || !device || (await mountAt(mountpoint)) !== null) return;
+    const recentTimeout = this.#timeouts.get(name);
+    if (recentTimeout !== undefined) throw recentTimeout;
+    if (device.startsWith("/") && !device.startsWith("//")) await requireResponsive(device);
     try {
       await mountFileSystem({
         type,
@@ -24,6 +40,15 @@ export class VolumeMounts {
         options: await resolveServerAddress(options["o"] ?? "", type),
       });
     } catch (error) {
+      if (isProgramTimeout(error)) {
+        const timeout = failure(
+          "unavailable",
+          `waiting for volume ${name}: the ${type} file system ${device} is not responding; restore its server or device`,
+        );
+        this.#timeouts.set(name, timeout);
+        setTimeout(() => this.#timeouts.delete(name), retryDelayMs).unref();
+        throw timeout;
+      }
       throw failure(
         "invalid",
         `error while mounting volume '${mountpoint}': failed to mount local volume: mount ${device}:${mountpoint}: ${errorMessage(error)}`,
@@ -39,7 +64,7 @@ export class VolumeMounts {
    */
   async unmount(volume: Volume): Promise<void> {
     const { name, options, mountpoint } = volume;
-    if (!options["type"] || !options["device"] || !(await pathExists(mountpoint))) return;
+    if (!options["type"] || !options["device"]) return;
     const mount = await mountAt(mountpoint);
     if (mount === null) return;
     if (mount.id !== this.#mountIds.get(name) && !(await matchesOptions(mount, volume))) return;
@@ -56,7 +81,7 @@ async function matchesOptions(mount: MountEntry, { options }: Volume): Promise<b
   const { type = "", device = "", o = "" } = options;
   if (o.split(",").some((option) => option === "bind" || option === "rbind")) {
     const [source, target] = await Promise.all(
-      [device, mount.point].map((path) => stat(path).catch(() => null)),
+      [device, mount.point].map((path) => stat(path).catch(nullUnlessBlocked)),
     );
     return source != null && source.dev === target?.dev && source.ino === target.ino;
   }

@@ -2,20 +2,20 @@
  * Stores volumes in DATA_ROOT/volumes/NAME, with the record in `volume.json` and the content in
  * `_data`.
  */
-import { chmod, lstat, mkdir, realpath, rename, rm, stat } from "node:fs/promises";
+import { chmod, lstat, mkdir, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { VolumeStore } from "../../engine/volumes/volume-store.ts";
 import type { InstantMs } from "../../lib/clock.ts";
-import { errorMessage, failure } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { completeKeptCopy } from "../../model/kept-copy.ts";
 import { isVolumeName, type Volume } from "../../model/volume.ts";
 import { readJson } from "../files/atomic-files.ts";
-import { directorySize } from "../files/bytes-below.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { isDiskFull } from "../files/disk-full.ts";
-import { unmountAllBelow } from "../files/mount.ts";
+import { mountAt, unmountAllBelow } from "../files/mount.ts";
 import { listDirectory, pathExists } from "../files/own-files.ts";
 import { refuseIfMounted, removeIfEmpty, removeTree } from "../files/remove-tree.ts";
+import * as userPaths from "../user-paths/user-paths.ts";
 import { fillVolume, imageMountName } from "./volume-fill.ts";
 import { VolumeMounts } from "./volume-mounts.ts";
 
@@ -98,7 +98,11 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     },
     async save(volume) {
       const directory = join(root, volume.name);
-      const firstCreated = await mkdir(volume.mountpoint, { recursive: true });
+      // Do not touch existing content, because its file system may not respond.
+      const hasContent = (await listDirectory(directory)).includes("_data");
+      const firstCreated = hasContent
+        ? undefined
+        : await mkdir(volume.mountpoint, { recursive: true });
       // Set the modes explicitly, so that they do not depend on the umask.
       if (firstCreated !== undefined) await chmod(volume.mountpoint, 0o755);
       if (firstCreated !== undefined && firstCreated !== volume.mountpoint)
@@ -143,7 +147,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     unmount: (volume) => mounts.unmount(volume),
     populate: (volume, request) => fillVolume(root, volume.name, request),
     resolveSubpath: ({ mountpoint }, subpath) => volumeSubpath(mountpoint, subpath),
-    diskUsage: ({ mountpoint }) => directorySize(mountpoint),
+    diskUsage: ({ mountpoint }) => userPaths.treeSize(mountpoint).catch(() => -1),
   };
 }
 
@@ -152,9 +156,10 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
  * "invalid" if a symlink points outside the volume.
  */
 export async function volumeSubpath(mountpoint: string, subpath: string): Promise<string> {
-  const base = await realpath(mountpoint);
+  const base = await userPaths.realpath(mountpoint);
   const path = join(base, subpath);
-  const real = await realpath(path).catch((error: NodeJS.ErrnoException) => {
+  const real = await userPaths.realpath(path).catch((error: NodeJS.ErrnoException) => {
+    if (error instanceof ShoalError) throw error;
     const reason = error.code === "ENOENT" ? "no such file or directory" : errorMessage(error);
     throw failure("not-found", `cannot access path ${path}: lstat ${path}: ${reason}`, error);
   });
@@ -180,7 +185,7 @@ async function readVolumeWithoutRecord(
     const options = Object.entries(savedOptions).filter(
       (option): option is [string, string] => typeof option[1] === "string" && option[1] !== "",
     );
-    if (!(await stat(location.mountpoint)).isDirectory()) return null;
+    if (!(await isContentDirectory(location.mountpoint))) return null;
     const createdAt = Math.floor((await stat(directory)).mtimeMs) as InstantMs;
     const spec = { labels: {}, options: Object.fromEntries(options) };
     return { ...location, ...spec, createdAt, containerId: null };
@@ -189,6 +194,15 @@ async function readVolumeWithoutRecord(
     // have the expected content.
     return null;
   }
+}
+
+/** A file system that does not respond is assumed to hold the content, so that the volume stays listed. */
+async function isContentDirectory(mountpoint: string): Promise<boolean> {
+  if ((await mountAt(mountpoint).catch(() => null)) !== null) return true;
+  return await userPaths.stat(mountpoint).then(
+    (stats) => stats.isDirectory(),
+    (error: unknown) => error instanceof ShoalError,
+  );
 }
 
 /**

@@ -8,9 +8,20 @@ import { join } from "node:path";
 /** The maximum number of symlinks in one path, the same as in the kernel. */
 const linksMax = 40;
 
+/** The calls that resolve a path. Pass a `PathView` for a tree that may contain users' mounts. */
+interface LinkReader {
+  lstat(path: string): Promise<{ isSymbolicLink(): boolean }>;
+  readlink(path: string): Promise<string>;
+}
+const direct: LinkReader = { lstat, readlink };
+
 /** Resolves `path` below `root` to a path without symlinks. Returns null if it does not exist. */
-export async function resolveWithin(root: string, path: string): Promise<string | null> {
-  const { resolved, exists } = await followWithin(root, path);
+export async function resolveWithin(
+  root: string,
+  path: string,
+  reader: LinkReader = direct,
+): Promise<string | null> {
+  const { resolved, exists } = await followWithin(root, path, reader);
   return exists ? resolved : null;
 }
 
@@ -21,6 +32,7 @@ export async function resolveWithin(root: string, path: string): Promise<string 
 export async function followWithin(
   root: string,
   path: string,
+  reader: LinkReader = direct,
 ): Promise<{ readonly resolved: string; readonly exists: boolean }> {
   const remaining = splitPath(path);
   let resolvedParts: string[] = [];
@@ -31,7 +43,7 @@ export async function followWithin(
       continue;
     }
     const next = join(root, ...resolvedParts, part);
-    const stats = await lstat(next).catch((error: NodeJS.ErrnoException) => {
+    const stats = await reader.lstat(next).catch((error: NodeJS.ErrnoException) => {
       if (error.code === "ENOENT" || error.code === "ENOTDIR") return null;
       throw error;
     });
@@ -45,7 +57,7 @@ export async function followWithin(
       resolvedParts.push(part);
       continue;
     }
-    const target = await readlink(next);
+    const target = await reader.readlink(next);
     if (target.startsWith("/")) resolvedParts = [];
     remaining.unshift(...splitPath(target));
   }

@@ -4,6 +4,8 @@ import { readFile, realpath } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { execute } from "../programs/execute.ts";
+import { decodeMountField } from "../user-paths/mount-table.ts";
+import { resolveMountPoint } from "../user-paths/user-paths.ts";
 
 /** The timeout for a mount, which can hang if a file server is unreachable. */
 const mountTimeoutMs = 30_000;
@@ -52,7 +54,7 @@ export interface MountEntry {
 
 /** Returns the topmost mount at `path`, or null if it is not a mount point. */
 export async function mountAt(path: string): Promise<MountEntry | null> {
-  const realPath = await realpath(path);
+  const realPath = await resolveMountPoint(path);
   return (await mountsBelow(realPath)).findLast(({ point }) => point === realPath) ?? null;
 }
 
@@ -73,8 +75,10 @@ export async function detachAllBelow(path: string): Promise<void> {
 export async function unmountTree(point: string, mode: "--recursive" | "--lazy"): Promise<void> {
   // Make the mounts private first. In a bind mount of a shared mount, unmounting a submount would
   // also unmount its original on the host.
-  await runProgram("mount", ["--make-rprivate", "--", point], mountTimeoutMs);
-  await runProgram("umount", [mode, "--", point], mountTimeoutMs);
+  // With these flags, the programs do not access the file system, which may not respond.
+  const args = ["--no-canonicalize", "--internal-only", "--", point];
+  await runProgram("mount", ["--make-rprivate", ...args], mountTimeoutMs);
+  await runProgram("umount", [mode, ...args], mountTimeoutMs);
 }
 
 /** Returns the outermost mount points at or below `path`. */
@@ -92,7 +96,7 @@ export async function mountsBelow(
   { followsLink }: { readonly followsLink: boolean } = { followsLink: true },
 ): Promise<readonly MountEntry[]> {
   // The kernel lists paths with symlinks resolved.
-  const resolved = await realpath(followsLink ? path : dirname(path)).catch(
+  const resolved = await (followsLink ? resolveMountPoint(path) : realpath(dirname(path))).catch(
     (error: NodeJS.ErrnoException) => {
       if (error.code === "ENOENT") return null;
       throw error;
@@ -107,10 +111,6 @@ export async function mountsBelow(
 /** Parses the lines of a mount table that mention `path`. */
 function parseMounts(table: string, path: string): readonly MountEntry[] {
   const encode = (character: string) => `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`;
-  const decode = (field = "") =>
-    field.replaceAll(/\\([0-7]{3})/g, (_, octal: string) =>
-      String.fromCharCode(Number.parseInt(octal, 8)),
-    );
   const escaped = path.replaceAll(/[ \t\n\\]/g, encode);
   return table
     .split("\n")
@@ -118,7 +118,12 @@ function parseMounts(table: string, path: string): readonly MountEntry[] {
     .map((line) => {
       const fields = line.split(" ");
       const [type = "", source] = fields.slice(fields.indexOf("-", 6) + 1);
-      return { id: fields[0] ?? "", point: decode(fields[4]), type, source: decode(source) };
+      return {
+        id: fields[0] ?? "",
+        point: decodeMountField(fields[4]),
+        type,
+        source: decodeMountField(source),
+      };
     });
 }
 
@@ -132,7 +137,13 @@ export async function runProgram(
   timeoutMs: number,
   directory = "/",
 ): Promise<string> {
-  const { problem, stdout } = await execute(program, args, { timeoutMs, directory });
+  const { outcome, problem, stdout } = await execute(program, args, { timeoutMs, directory });
   if (problem === null) return stdout;
-  throw failure("invalid", `${program}: ${problem.replace(`${program}: `, "")}`);
+  const cause = outcome === "timed-out" ? outcome : undefined;
+  throw failure("invalid", `${program}: ${problem.replace(`${program}: `, "")}`, cause);
+}
+
+/** Returns true if a function of this module has failed because its program did not finish. */
+export function isProgramTimeout(error: unknown): boolean {
+  return error instanceof Error && error.cause === "timed-out";
 }

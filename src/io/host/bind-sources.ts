@@ -2,10 +2,10 @@
  * Resolves the sources of bind mounts: maps the paths that tools expect on a Docker host, and
  * creates the directories for `-v`.
  */
-import { mkdir, stat } from "node:fs/promises";
 import { connect } from "node:net";
 import { join, posix } from "node:path";
-import { failure } from "../../lib/errors.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
+import { makeDirectory, nullUnlessBlocked, stat } from "../user-paths/user-paths.ts";
 
 /** The socket paths at which container management tools expect the Engine API. */
 const dockerSockets = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -55,8 +55,9 @@ export async function resolveBindSource(engine: EnginePaths, source: string): Pr
 export async function createBindSource(path: string): Promise<void> {
   if ((await statOrNull(path)) !== null) return;
   try {
-    await mkdir(path, { recursive: true, mode: 0o755 });
+    await makeDirectory(path);
   } catch (error) {
+    if (error instanceof ShoalError) throw error;
     const { message, path: failedPath = path } = error as NodeJS.ErrnoException;
     const reason = /^[A-Z]+: ([^,]+),/.exec(message)?.[1] ?? message;
     const description = `error while creating mount source path '${path}': mkdir ${failedPath}: ${reason}`;
@@ -64,7 +65,7 @@ export async function createBindSource(path: string): Promise<void> {
   }
 }
 
-const statOrNull = (path: string) => stat(path).catch(() => null);
+const statOrNull = (path: string) => stat(path).catch(nullUnlessBlocked);
 
 function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {

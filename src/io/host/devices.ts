@@ -1,7 +1,7 @@
 /** Lists the host's device nodes with their numbers and owners. */
-import type { Stats } from "node:fs";
-import { lstat, readdir, realpath } from "node:fs/promises";
+import { constants } from "node:fs";
 import type { HostDevice } from "../../engine/containers/records.ts";
+import { nullUnlessBlocked, type PathStats, PathView } from "../user-paths/user-paths.ts";
 
 /**
  * The entries of /dev that are skipped because each container has its own, such as terminals,
@@ -23,32 +23,36 @@ const skippedNames = new Set([
  * even if it is a symlink.
  */
 export async function devicesAt(path: string): Promise<readonly HostDevice[]> {
-  const real = await realpath(path);
-  const stats = await lstat(real);
-  return stats.isDirectory() ? await devicesBelow(real, path) : toHostDevice(path, stats);
+  const view = await PathView.open(path);
+  const real = await view.resolve(path);
+  const stats = await view.lstat(real);
+  return stats.isDirectory() ? await devicesBelow(view, real, path) : toHostDevice(path, stats);
 }
 
 async function devicesBelow(
+  view: PathView,
   directory: string,
   reportedDirectory: string,
 ): Promise<readonly HostDevice[]> {
-  const names = (await readdir(directory)).filter((name) => !skippedNames.has(name)).toSorted();
+  const entries = (await view.call("readdir", directory)) as string[];
+  const names = entries.filter((name) => !skippedNames.has(name)).toSorted();
   const found = await Promise.all(
     names.map(async (name) => {
       const [path, reportedPath] = [`${directory}/${name}`, `${reportedDirectory}/${name}`];
       // Skip a device that was unplugged in the meantime.
-      const stats = await lstat(path).catch(() => null);
+      const stats = await view.lstat(path).catch(nullUnlessBlocked);
       if (stats === null) return [];
       return stats.isDirectory()
-        ? await devicesBelow(path, reportedPath)
+        ? await devicesBelow(view, path, reportedPath)
         : toHostDevice(reportedPath, stats);
     }),
   );
   return found.flat();
 }
 
-function toHostDevice(path: string, stats: Stats): readonly HostDevice[] {
-  const kind = stats.isCharacterDevice() ? "c" : stats.isBlockDevice() ? "b" : null;
+function toHostDevice(path: string, stats: PathStats): readonly HostDevice[] {
+  const type = stats.mode & constants.S_IFMT;
+  const kind = type === constants.S_IFCHR ? "c" : type === constants.S_IFBLK ? "b" : null;
   if (kind === null) return [];
   const { uid, gid } = stats;
   return [{ path, kind, ...decodeDeviceNumber(stats.rdev), mode: stats.mode & 0o7777, uid, gid }];

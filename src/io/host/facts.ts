@@ -3,17 +3,21 @@
  * processes.
  */
 
-import { readFileSync } from "node:fs";
-import { access, readdir, readFile, realpath } from "node:fs/promises";
+import { existsSync, readFileSync } from "node:fs";
+import { readdir, readFile } from "node:fs/promises";
 import { hostname } from "node:os";
 import { parseResolvConf } from "../../engine/containers/etc-files.ts";
 import type { HostFacts } from "../../engine/containers/records.ts";
 import { failure } from "../../lib/errors.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
 import { execute } from "../programs/execute.ts";
+import { nullUnlessBlocked, realpath, requireResponsive, stat } from "../user-paths/user-paths.ts";
 import { createBindSource, type EnginePaths, resolveBindSource } from "./bind-sources.ts";
 import { deviceFiles } from "./device-files.ts";
 import { devicesAt } from "./devices.ts";
+
+/** The errors of a mount whose server or FUSE process is gone. They do not mean that a path is missing. */
+const disconnectedCodes = ["ENOTCONN", "ECONNABORTED", "EHOSTDOWN", "ETIMEDOUT"];
 
 /** The timeout for `ps`. */
 const psTimeoutMs = 5_000;
@@ -56,11 +60,14 @@ export const hostFacts: StaticFacts = {
   },
   hostname,
   async exists(path) {
-    return await access(path).then(
-      () => true,
-      () => false,
-    );
+    const stats = await stat(path).catch((error: NodeJS.ErrnoException) => {
+      if (!disconnectedCodes.includes(error.code ?? "")) return nullUnlessBlocked(error);
+      const reason = `its file system is disconnected (${error.code}); mount it again`;
+      throw failure("unavailable", `waiting for ${path}: ${reason}`, error);
+    });
+    return stats !== null;
   },
+  requireResponsive: (path) => requireResponsive(path),
   createBindSource,
   bindSource: (path) => Promise.resolve(path),
   async openFilesMax() {
@@ -95,6 +102,5 @@ export async function findThermalThrottlePaths(directory: string): Promise<reado
   const paths = names
     .filter((name) => /^cpu\d+$/.test(name))
     .map((name) => `${directory}/${name}/thermal_throttle`);
-  const exists = await Promise.all(paths.map((path) => hostFacts.exists(path)));
-  return paths.filter((_, index) => exists[index]);
+  return paths.filter((path) => existsSync(path));
 }

@@ -10,6 +10,7 @@ import type {
   PluginTransport,
 } from "../../engine/plugins/plugin-host.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { readText, requireResponsive } from "../user-paths/user-paths.ts";
 
 const responseBytesMax: number = 4 * 1024 * 1024;
 const specBytesMax: number = 64 * 1024;
@@ -66,7 +67,15 @@ export function createPluginTransport(
         throw failure("invalid", `reading ${path}: ${errorMessage(error)}`, error);
       });
     },
-    post,
+    async post(address, method, body, timeoutMs) {
+      try {
+        // The path of a socket is looked up on the event loop.
+        if ("socketPath" in address) await requireResponsive(address.socketPath);
+      } catch (error) {
+        return { kind: "unreachable", reason: errorMessage(error) };
+      }
+      return await post(address, method, body, timeoutMs);
+    },
     isListening: (socketPath) =>
       new Promise((resolve) => {
         const socket = connect(socketPath, () => {
@@ -90,7 +99,7 @@ async function readSpec(path: string): Promise<PluginAddress> {
   const url = new URL(address);
   const tlsConfig = lowercaseKeys(spec["tlsconfig"]);
   const readPem = async (option: string, field: string) =>
-    tlsConfig[field] ? { [option]: await readFile(String(tlsConfig[field]), "utf8") } : {};
+    tlsConfig[field] ? { [option]: await readText(String(tlsConfig[field])) } : {};
   const tls =
     url.protocol === "https:"
       ? {

@@ -1,8 +1,12 @@
 /** Runs another program to completion, with a deadline and a limit on its output. */
-import { type StdioOptions, spawn } from "node:child_process";
+import { type ChildProcess, type StdioOptions, spawn } from "node:child_process";
 import { constants } from "node:os";
 
 const defaultOutputBytesMax: number = 1024 * 1024;
+/** A command is not started again while this many of its earlier runs have survived SIGKILL. */
+const blockedRunsMax = 4;
+/** The command lines of the processes that were killed at their deadline and have not exited. */
+const blockedRuns = new Map<ChildProcess, string>();
 
 export interface ProgramOptions {
   readonly timeoutMs: number;
@@ -50,11 +54,15 @@ export function execute(
     problem: string | null,
     exitCode: number | null = null,
   ) => ({ outcome, exitCode, problem, stdout: text("stdout"), stderr: text("stderr") });
-  const toStartFailure = ({ code, message }: NodeJS.ErrnoException) =>
-    code === "ENOENT"
+  const toStartFailure = (error: NodeJS.ErrnoException) =>
+    error.code === "ENOENT"
       ? toResult("missing", "it is not installed")
-      : toResult("not-started", `it could not be started: ${message}`);
+      : toResult("not-started", `it could not be started: ${describeSpawnError(error)}`);
   if (signal?.aborted) return Promise.resolve(toResult("aborted", "it was canceled"));
+  const command = JSON.stringify([program, args]);
+  if ([...blockedRuns.values()].filter((other) => other === command).length >= blockedRunsMax) {
+    return Promise.resolve(toResult("timed-out", "its earlier runs are blocked in the kernel"));
+  }
 
   return new Promise<ProgramResult>((resolve) => {
     const { env, directory: cwd } = options;
@@ -70,6 +78,10 @@ export function execute(
       if (usesTerminal || !killGroup(child.pid)) child.kill("SIGKILL");
       for (const stream of child.stdio ?? []) stream?.destroy();
       child.unref();
+      if (outcome === "timed-out" && child.exitCode === null && child.signalCode === null) {
+        blockedRuns.set(child, command);
+        child.once("exit", () => blockedRuns.delete(child));
+      }
       finish(toResult(outcome, problem));
     };
     const onAbort = () => kill("aborted", "it was canceled");
@@ -97,6 +109,12 @@ export function execute(
     child.stdin?.on("error", () => {}).end(options.input);
     // `spawn` throws for some errors, such as an argument that contains a null byte.
   }).catch(toStartFailure);
+}
+
+/** The kernel reports every limit on the number of processes as EAGAIN. */
+export function describeSpawnError({ code, message }: NodeJS.ErrnoException): string {
+  if (code !== "EAGAIN") return message;
+  return "no new process can be created, because a limit on process IDs is reached (pids.max or kernel.pid_max); stop containers that have many processes (see `docker stats`), or raise the limit";
 }
 
 /** Returns the environment for a system tool: untranslated messages, and the sbin directories. */

@@ -1,5 +1,4 @@
 /** Examines and seals the directory of a local volume. */
-import { lstat, opendir, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
@@ -8,6 +7,7 @@ import { sealName } from "../containers/volume-store.ts";
 import { setMarker } from "../files/atomic-files.ts";
 import { mountsBelow } from "../files/mount.ts";
 import { pathExists } from "../files/own-files.ts";
+import { isEmptyDirectory, lstat, nullUnlessBlocked, stat } from "../user-paths/user-paths.ts";
 
 /** Returns true if the volume is, or was, the valid copy of a managed volume. */
 export function isMarked({ copyId }: Volume): boolean {
@@ -24,7 +24,7 @@ export async function setSealed(volume: Volume, isSealed: boolean): Promise<void
 }
 
 export async function requireData({ mountpoint }: Volume): Promise<void> {
-  const stats = await stat(mountpoint).catch(() => null);
+  const stats = await stat(mountpoint).catch(nullUnlessBlocked);
   if (stats?.isDirectory() !== true) throw problem(`${mountpoint} does not exist`);
 }
 
@@ -39,13 +39,7 @@ export async function hasVanished({ mountpoint }: Volume): Promise<boolean> {
 export async function isEmpty(volume: Volume): Promise<boolean> {
   if (!isPlainDirectory(volume)) return false;
   if (await hasVanished(volume)) return true;
-  const directory = await opendir(volume.mountpoint).catch(() => null);
-  if (directory === null) return false;
-  try {
-    return (await directory.read()) === null;
-  } finally {
-    await directory.close();
-  }
+  return (await isEmptyDirectory(volume.mountpoint).catch(nullUnlessBlocked)) ?? false;
 }
 
 export function refuseIfUsed(users: readonly Container[]): void {

@@ -1,0 +1,57 @@
+/**
+ * Keeps the daemon from calling node:fs on a path that a user names. One mount that does not
+ * respond would occupy all four of its file threads. Use src/io/user-paths for such a path.
+ */
+import { readdirSync, readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+
+/** Matches the files that handle bind sources, devices, repositories or the content of volumes. */
+const handlesUserPaths =
+  /\b(mountpoint|hostPath|pathOnHost|bindSource|location\.path)\b|\/user-paths\.ts"/;
+
+/** The functions that such files call directly, on Shoal's own files or after `requireResponsive`. */
+const reviewed: Readonly<Record<string, string>> = {
+  "image/builder/steps/copy-step.ts": "chmod chown lstat mkdir",
+  "io/backup/capture.ts": "mkdir writeFile",
+  "io/backup/restic.ts": "mkdir",
+  "io/containers/container-root.ts": "mkdir mkdtemp readdir rm symlink",
+  "io/containers/files.ts": "stat",
+  "io/containers/volume-fill.ts": "mkdir mkdtemp symlink",
+  "io/containers/volume-store.ts": "chmod lstat mkdir rename rm stat",
+  "io/files/mount.ts": "readFile realpath",
+  "io/host/facts.ts": "existsSync readFileSync readdir readFile",
+  "io/plugins/plugin-transport.ts": "readdir readFile stat",
+  "io/volumes/copy-store.ts": "chmod mkdir opendir rename rm stat utimes",
+  "io/volumes/local-volumes.ts": "rename rmdir",
+};
+
+const sources = readdirSync("src", { recursive: true, encoding: "utf8" })
+  .filter((file) => file.endsWith(".ts") && !/\.test\.ts$|\/testing\//.test(file))
+  .filter((file) => !/^(cli|machine|docker-import|io\/user-paths)\//.test(file))
+  .map((file) => [file, readFileSync(`src/${file}`, "utf8")] as const);
+
+function directCalls(text: string): readonly string[] {
+  const imports = text.matchAll(/^import (?!type )([^;]+) from "node:fs(?:\/promises)?";/gm);
+  return [...imports]
+    .flatMap(([, names = ""]) => names.replaceAll(/[{}]/g, "").split(","))
+    .map((name) => name.trim())
+    .filter((name) => !/^(type |constants$|$)/.test(name));
+}
+
+test("the files that handle users' paths make only reviewed calls to node:fs", () => {
+  const handlers = sources.filter(([, text]) => handlesUserPaths.test(text));
+  expect(handlers.length).toBeGreaterThan(20);
+  const unreviewed = handlers.flatMap(([file, text]) =>
+    directCalls(text)
+      .filter((name) => !reviewed[file]?.split(" ").includes(name))
+      .map((name) => `${file}: ${name}`),
+  );
+  expect(unreviewed).toEqual([]);
+});
+
+test("the engine and the worker reach the file system only through adapters", () => {
+  const direct = sources.filter(
+    ([file, text]) => /^(engine|worker)\//.test(file) && directCalls(text).length > 0,
+  );
+  expect(direct.map(([file]) => file)).toEqual([]);
+});
