@@ -7,10 +7,11 @@ import { Level } from "level";
 import { getNumber, putNumber, toDataView } from "../src/io/raft-log/bytes.ts";
 import { GROUP_BYTES_MAX, QUEUED_OPERATIONS_MAX } from "../src/io/raft-log/segmented-log.ts";
 import { encodeSnapshot, openSnapshot, parseSnapshotFrame } from "../src/io/raft-log/snapshot.ts";
-import { estimateSaveBytes, mergeSaves, type SaveChange } from "../src/io/raft-log/sync/group.ts";
+import { estimateSaveBytes, mergeSaves } from "../src/io/raft-log/sync/group.ts";
 import { assert } from "../src/lib/assert.ts";
 import { crc32c } from "../src/lib/crc32c.ts";
 import { errorMessage, failure, type ShoalError } from "../src/lib/errors.ts";
+import type { SaveChange } from "../src/raft/save-change.ts";
 import type { Entry, HardState, SavedState, Snapshot, Storage } from "../src/raft/types.ts";
 
 const HEAD = "head";

@@ -125,3 +125,23 @@ for (const shortage of ["bytes", "inodes"] as const) {
     },
   );
 }
+
+test.runIf(isLong)(
+  "a node that is promoted without space for a log starts, and joins later",
+  async () => {
+    // Leave enough space for the manager's certificate, but not for a segment of its log.
+    const room = join(worker.dataRoot, "room");
+    await worker.inside("fallocate", "-l", "2M", room);
+    await exhaust(worker, "bytes");
+    await worker.inside("rm", room);
+    await manager.docker("node", "promote", worker.name);
+    await until("the log to be refused", async () =>
+      /creating the raft log .*ENOSPC/.test(worker.output) ? true : null,
+    );
+    await worker.stop();
+    await worker.start();
+    await worker.docker("system", "prune", "-f");
+    await release(worker);
+    await until("the new manager to answer", () => worker.docker("node", "ls"));
+  },
+);

@@ -6,13 +6,13 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { must, until } from "./lib/command.ts";
+import { must, programs, until } from "./lib/command.ts";
 import { dockerArchive } from "./lib/images.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
 /**
- * A manager reserves 32 MiB for its log. Two segments, the image and the records need about the
- * same again.
+ * A manager's log takes 16 MiB and wants 10 MiB to stay free. The rest is for the images of the
+ * tests.
  */
 const dataBytes = 160 * 1024 * 1024;
 const create = [
@@ -52,94 +52,72 @@ async function free(node: LoneNode): Promise<void> {
   await node.inside("rm", "-f", join(node.dataRoot, "filler"));
 }
 
-test("a manager with a full disk rejects new services, keeps existing ones, and recovers when space is freed", async () => {
-  const services = await manager.docker("service", "ls", "--format", "{{.Name}} {{.Replicas}}");
+async function untilRestricted(isRestricted: boolean): Promise<void> {
+  await until(`the state to be ${isRestricted ? "restricted" : "open"}`, async () => {
+    const { Warnings } = await manager.get<{ Warnings: string[] | null }>("/info");
+    return /state is restricted/.test(String(Warnings)) === isRestricted ? true : null;
+  });
+}
+
+test("the only manager replaces tasks, scales down and removes while a service floods its disk", async () => {
+  const onWorker = ["--constraint", "node.role==worker", "--replicas", "2"];
+  await manager.docker(...create, ...onWorker, "--name", "web", "busybox", "sleep", "2d");
+  await manager.converged("web", 2);
   const pids = await manager.processes("sleep 7d");
-  await fill(manager);
-  const refusal = await until("a service to be refused", async () => {
-    const answer = await manager.dockerRun(
-      ...create,
-      "--name",
-      `x${Date.now()}`,
-      "busybox",
-      "sleep",
-      "1d",
-    );
-    return answer.code === 0 ? null : answer.err;
+  const onManager = ["--constraint", "node.role==manager", "--name", "flood"];
+  const flood = "while :; do cat /dev/zero >>/flood; sleep 0.02; done 2>/dev/null";
+  await manager.docker(...create, ...onManager, "busybox", "sh", "-c", flood);
+  await untilRestricted(true);
+  // The reserve must also survive a restart, during which the flood takes every byte that is freed.
+  await manager.stop("KILL");
+  await manager.start();
+  await untilRestricted(true);
+  const logStart = manager.output.length;
+
+  const advice =
+    /the swarm's state is restricted, .* `docker system prune`, .* `docker service rm`/;
+  const spec = { Name: "raw", TaskTemplate: { ContainerSpec: { Image: "busybox" } } };
+  expect(await manager.call("POST", "/services/create", spec)).toMatchObject({
+    status: 503,
+    message: expect.stringMatching(advice),
   });
-  expect(refusal).toMatch(
-    /the disk of this manager's Raft log has less than \d+ bytes left; free up disk space/,
+  expect((await manager.dockerRun("service", "scale", "-d", "web=3")).err).toMatch(advice);
+  const explain = ["-H", `unix://${manager.socket}`, "service", "explain", "web"];
+  expect(await must(join(programs, "shoal"), explain)).toMatch(advice);
+
+  const [killed = ""] = await worker.processes("sleep 2d");
+  await worker.inside("kill", "-KILL", killed);
+  await until("the killed task to be replaced", async () => {
+    const running = await worker.processes("sleep 2d");
+    return running.length === 2 && !running.includes(killed) ? true : null;
+  });
+  await manager.docker("node", "update", "--label-add", "seen=yes", worker.name);
+  await manager.docker("service", "scale", "-d", "web=1");
+  await until("the scale-down", async () =>
+    (await worker.processes("sleep 2d")).length === 1 ? true : null,
   );
-  const accepted = (await manager.docker("service", "ls", "--format", "{{.Name}}"))
-    .split("\n")
-    .filter((name) => name.startsWith("x"));
-  expect(accepted.length).toBeLessThan(60);
-  expect(await manager.processes("sleep 7d")).toEqual(pids);
-  expect(manager.exitCode).toBe(null);
-  // Reads still work and the nodes stay ready while the disk is full.
-  expect(
-    await manager.docker(
-      "service",
-      "ls",
-      "--filter",
-      "name=base",
-      "--format",
-      "{{.Name}} {{.Replicas}}",
-    ),
-  ).toBe(services);
-  const raw = await manager.call("POST", "/services/create", {
-    Name: "raw",
-    TaskTemplate: { ContainerSpec: { Image: "busybox" } },
-  });
-  expect(raw.status).toBe(503);
-  await free(manager);
-  await until("a service to be taken again", async () => {
-    const { code } = await manager.dockerRun(
-      ...create,
-      "--name",
-      "after",
-      "busybox",
-      "sleep",
-      "1d",
-    );
-    return code === 0 ? true : null;
-  });
+  await manager.docker("system", "prune", "-f");
+  await manager.docker("service", "rm", "web", "flood");
+  await untilRestricted(false);
+  expect(manager.output.slice(logStart)).not.toMatch(/not committed|failed to store/);
+  await manager.docker(...create, "--name", "after", "busybox", "sleep", "1d");
   await manager.converged("after", 1);
   await manager.docker("service", "rm", "after");
-  for (const name of accepted) {
-    await manager.converged(name, 1);
-    await manager.docker("service", "rm", name);
-  }
+  expect(await manager.processes("sleep 7d")).toEqual(pids);
 });
 
-test("a manager that dies on a full disk restarts with all acknowledged writes", async () => {
-  await manager.docker(
-    "service",
-    "create",
-    "-d",
-    "--no-resolve-image",
-    "--name",
-    "kept",
-    "--replicas",
-    "0",
-    "busybox",
-    "true",
-  );
-  const before = await manager.docker("service", "ls", "--format", "{{.ID}} {{.Name}}");
+test("a manager starts on a full disk with all acknowledged writes", async () => {
+  await manager.docker(...create, "--name", "kept", "--replicas", "0", "busybox", "true");
+  const list = () => manager.docker("service", "ls", "--format", "{{.ID}} {{.Name}}");
+  const before = await list();
   const pids = await manager.processes("sleep 7d");
+  await manager.stop();
   await fill(manager);
-  await manager.stop("KILL");
-  expect(await manager.processes("sleep 7d")).toEqual(pids);
-  const up = await manager.tryStart();
-  if (up)
-    expect(await manager.docker("service", "ls", "--format", "{{.ID}} {{.Name}}")).toBe(before);
-  else expect(manager.output).toMatch(/no space left on device|ENOSPC/i);
-  expect(await manager.processes("sleep 7d")).toEqual(pids);
-  await free(manager);
-  if (up) await manager.stop();
   await manager.start();
-  expect(await manager.docker("service", "ls", "--format", "{{.ID}} {{.Name}}")).toBe(before);
+  expect(await list()).toBe(before);
   await manager.converged("base", 2);
+  await free(manager);
+  await untilRestricted(false);
   expect(await manager.processes("sleep 7d")).toEqual(pids);
 });
 
@@ -231,10 +209,8 @@ test("on a full disk, docker run and commit fail with the reason and no partial 
     ["run", "--rm", "busybox", "true"],
     ["run", "--rm", "-v", "/data", "busybox", "true"],
     ["start", "wrote"],
-    ["rename", "wrote", "other"],
     ["commit", "wrote", "image:1"],
     ["volume", "create", "data"],
-    ["network", "create", "net"],
   ];
   for (const args of refused) {
     // Also fill any space that the node has freed in the meantime.

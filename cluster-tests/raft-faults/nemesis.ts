@@ -4,9 +4,10 @@
  * repeating any, so that every run covers every kind.
  */
 
+import { readFile, stat } from "node:fs/promises";
 import type { SimRandom } from "../../sim/random.ts";
 import { until } from "../lib/command.ts";
-import type { End, FaultyManager } from "./manager.ts";
+import type { FaultyManager } from "./manager.ts";
 import type { Direction, FaultyNetwork } from "./network.ts";
 import { pause } from "./workload.ts";
 
@@ -22,18 +23,14 @@ const attemptsMax = 8;
  * The maximum duration of a fault as a fraction of the run, so that short runs have shorter faults.
  */
 const faultPart = 1 / 7;
-/** The time limit for a daemon to exit after a sync of its Raft log fails, in milliseconds. */
-const failStopMs = 5_000;
+/** The time limit for a daemon to report that its Raft log has failed or recovered, in milliseconds. */
+const reportMs = 15_000;
 /** How long to wait for a sync to fail. A manager without a leader has nothing to sync. */
 const syncWaitMs = 3_000;
 /** How long the next fault waits for starting daemons. */
 const settleMs = 8_000;
 /** How long a kill waits for a write to be acknowledged, so that it can strike right afterward. */
 const writeWaitMs = 1_500;
-/** The exit code of a manager that can no longer write its log (EX_IOERR in src/daemon/main.ts). */
-const failStopCode = 74;
-/** The exit code of a daemon that detected an internal bug. */
-const bugCode = 70;
 
 export const processFaults = ["kill", "kill-all", "stop", "disk-full", "sync-fails"] as const;
 export const networkFaults = ["split", "isolate", "one-way", "half-open", "bridge"] as const;
@@ -168,78 +165,53 @@ export class Nemesis {
     return true;
   }
 
-  /**
-   * Fills a manager's disk, and sometimes restarts it. The manager may reject writes or exit
-   * cleanly, but must recover when space is freed.
-   */
+  /** Fills a manager's disk, and sometimes restarts it. The manager must start and keep running. */
   async #fillDisk(random: SimRandom): Promise<boolean> {
     const victim = this.#victim(random);
     const restarts = random.chance(300);
     this.#options.say(`disk of ${victim.name} full${restarts ? ", kill -9, start on it" : ""}`);
-    victim.endExpected = true;
+    await victim.answers();
     await victim.fillDisk();
     if (restarts) {
       await victim.kill();
-      await victim.start(true);
-      // A starting daemon that has found the disk full exits even if space is freed in the
-      // meantime.
+      await victim.start();
       await victim.finishesStarting();
     }
-    const end = await victim.waitEnd(this.#between(fullMs, random));
-    if (end !== null) {
-      this.#mustSay(victim, "a full disk", end, /no space|ENOSPC/i);
-      if (end.code === bugCode)
-        this.#options.violation(
-          `${victim.name} took a full disk for a bug: ${end.said.slice(-600)}`,
-        );
-    }
+    await pause(this.#between(fullMs, random));
     await victim.freeDisk();
-    victim.endExpected = false;
     await victim.start();
     return true;
   }
 
   /**
-   * Makes syncs of a Raft log fail. The manager must exit, report the cause and a remedy, and
-   * restart with all acknowledged writes.
+   * Makes syncs of a Raft log fail. The manager must keep running, report the cause, and open its
+   * log again when syncs succeed.
    */
   async #failSync(random: SimRandom): Promise<boolean> {
     const victim = this.#victim(random);
     const mode = random.chance(500) ? "always" : "once";
     this.#options.say(`syncs of ${victim.name} fail: ${mode}`);
     await victim.answers();
-    victim.endExpected = true;
+    const logFrom = (await stat(victim.logPath)).size;
     await victim.failSyncs(mode);
-    const met = await until(
+    await until(
       "a sync",
       async () => ((await victim.failedSyncs()).length > 0 ? true : null),
       syncWaitMs,
     ).catch(() => false);
-    let end = met ? await victim.waitEnd(failStopMs) : null;
-    const failed = await victim.healSyncs();
-    // A sync may have failed just before the fault was healed.
-    if (!met && failed.length > 0) end = await victim.waitEnd(failStopMs);
-    const segments = failed.filter((path) => path.includes("/segment-"));
-    if (segments.length > 0 && end === null && victim.runs) {
-      this.#options.violation(
-        `${victim.name} went on for ${failStopMs} ms after a sync of ${segments[0]} had failed`,
-      );
-      await victim.kill();
-    }
-    if (end !== null) {
-      this.#options.say(`${victim.name} stopped itself: exit ${end.code ?? end.signal}`);
-      this.#mustSay(victim, "a failed sync", end, /EIO[^"]*check the device and start/i);
-      if (end.code !== failStopCode)
-        this.#options.violation(
-          `${victim.name} ended with ${end.code ?? end.signal} after a failed sync, not with ${failStopCode}`,
-        );
-    }
+    await pause(this.#between(downMs, random));
+    const segments = (await victim.healSyncs()).filter((path) => path.includes("/segment-"));
+    if (segments.length === 0) return false;
     if (segments.length > 1)
       this.#options.violation(`${victim.name} synced a segment again after it failed: ${segments}`);
-    await pause(this.#between(downMs, random));
-    victim.endExpected = false;
-    await victim.start();
-    return segments.length > 0;
+    const hasRecovered = async (): Promise<true | null> => {
+      const said = (await readFile(victim.logPath)).subarray(logFrom).toString();
+      return /EIO.*the raft log is writable again/s.test(said) ? true : null;
+    };
+    await until("the log to recover", hasRecovered, reportMs).catch(() =>
+      this.#options.violation(`${victim.name} did not report a failed sync and its recovery`),
+    );
+    return true;
   }
 
   async #part(kind: FaultKind, random: SimRandom): Promise<boolean> {
@@ -266,13 +238,6 @@ export class Nemesis {
     const leader = this.#options.leader();
     const any = random.pick(this.#options.managers);
     return random.chance(500) && leader !== null ? leader : any;
-  }
-
-  #mustSay(victim: FaultyManager, what: string, { said }: End, pattern: RegExp): void {
-    if (!pattern.test(said))
-      this.#options.violation(
-        `${victim.name} ended because of ${what}, but did not say so: ${said.slice(-600)}`,
-      );
   }
 
   #between({ least, most }: { least: number; most: number }, random: SimRandom): number {

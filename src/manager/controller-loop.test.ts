@@ -12,6 +12,7 @@ import {
   groupsPerEntryMax,
   keysPerTurnMax,
   proposeRetryMs,
+  refusedRetryMs,
   sliceMsMax,
 } from "./loop-limits.ts";
 import { createTestClock, settle } from "./testing/clock.ts";
@@ -65,6 +66,22 @@ function setUp(...controllers: Controller[]) {
 }
 
 describe("the controller loop", () => {
+  test("holds back a refused write, and proposes it once it is admitted", async () => {
+    const { clock, store, proposer, node, mark } = setUp();
+    await proposer.propose([[insertRow("nodes", testNode("a"))]]);
+    let isAdmitted = false;
+    const controllers = [
+      nodesController((id, state) => (state === "done" ? {} : { groups: [mark(id, "done")] })),
+    ];
+    const dependencies = { store, proposer, clock, random: createTestRandom(), log: silentLog };
+    createControllerLoop({ ...dependencies, controllers, admits: () => isAdmitted }).start();
+    await clock.advance(5_000);
+    expect(node("a").stateMessage).not.toBe("done");
+    isAdmitted = true;
+    await clock.advance(refusedRetryMs);
+    expect(node("a").stateMessage).toBe("done");
+  });
+
   test("runs every controller in a pass, even if one has more keys than it can handle", async () => {
     const looked: string[] = [];
     const named = (name: string) =>

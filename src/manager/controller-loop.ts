@@ -18,6 +18,7 @@ import {
   jsonBytesPerEntryMax,
   keysPerTurnMax,
   proposeRetryMs,
+  refusedRetryMs,
   sliceMsMax,
   turnMsMin,
 } from "./loop-limits.ts";
@@ -29,6 +30,8 @@ export interface ControllerLoopOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** Returns false for a write that is refused at present. Its key is reconciled again later. */
+  readonly admits?: (group: ActionGroup) => boolean;
   /** The controllers, in the order in which each pass runs them. */
   readonly controllers: readonly Controller[];
   /**
@@ -303,8 +306,14 @@ class Leadership {
       item.inFlight += 1;
       const decision = yield* this.#reconcile(item);
       if (decision === null) return;
+      const { admits = () => true, clock } = this.#options;
+      let isRefused = false;
       this.#timers.set(item, decision.requeueAt);
-      yield* eachInSteps(decision.groups, (group) => this.#enqueue(item, group));
+      yield* eachInSteps(decision.groups, (group) => {
+        if (admits(group)) this.#enqueue(item, group);
+        else isRefused = true;
+      });
+      if (isRefused) this.#timers.set(item, after(clock.now(), refusedRetryMs));
       this.#release(item, false);
       yield;
     }

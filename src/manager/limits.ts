@@ -28,8 +28,6 @@ export const entryBytesMax: number = 1_500_000;
 export const learnerLagMax = 64;
 /** The interval between comparisons of the Raft membership with the node rows. */
 export const membershipCheckMs = 200;
-/** The minimum free space on the log's disk. Below it, a manager rejects new proposals. */
-export const diskReserveBytes: number = 32 * 1024 * 1024;
 /** The interval between checks of the free space on the log's disk. */
 export const diskCheckMs = 1_000;
 /** Maximum number of Raft log saves in flight. Further changes are batched into the next save. */

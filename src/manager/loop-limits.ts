@@ -19,3 +19,5 @@ export const keysPerTurnMax = 4_096;
 export const turnMsMin = 50;
 /** The time after which a pass pauses until the next event loop iteration. */
 export const sliceMsMax = 10;
+/** The delay before a key is reconciled again after the managers' disks refused its write. */
+export const refusedRetryMs = 1_000;

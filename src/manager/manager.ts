@@ -185,7 +185,11 @@ class ClusterManager implements Manager {
       const { term } = raft.status();
       const proposer: Proposer = { propose: (groups) => raft.propose(groups, term) };
       const dependencies = { store, proposer, clock, random, log };
-      const loop = createControllerLoop({ ...dependencies, controllers: this.#controllers });
+      const loop = createControllerLoop({
+        ...dependencies,
+        controllers: this.#controllers,
+        admits: (group) => raft.admits(group),
+      });
       const { timeouts, probeHost } = this.#options;
       const confirmLeadership = async (): Promise<void> => {
         // A read also succeeds on a follower, so check afterward that the term has not changed.

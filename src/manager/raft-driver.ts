@@ -6,6 +6,7 @@
 import { assert } from "../lib/assert.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
+import { mergeChanges, type SaveChange } from "../raft/save-change.ts";
 import type {
   Entry,
   HardState,
@@ -26,6 +27,7 @@ import {
   savesBytesMax,
   savesInFlightMax,
 } from "./limits.ts";
+import type { DiskMonitor } from "./raft-disk/monitor.ts";
 import type { RaftTiming } from "./raft-timing.ts";
 
 /**
@@ -68,6 +70,7 @@ export interface RaftDriverOptions {
   readonly tickMs: number;
   /** If absent, the election timeout does not adapt. */
   readonly timing?: RaftTiming;
+  readonly diskMonitor?: Pick<DiskMonitor, "noteTick" | "noteSave">;
   readonly machine: RaftStateMachine;
   /**
    * Runs `work` after all input of the current turn has been handled, in the order of the calls.
@@ -104,8 +107,6 @@ export interface RaftDriver {
   readonly running: boolean;
   readonly compacting: boolean;
 }
-
-type SaveChange = Pick<Ready, "hardState" | "entries" | "snapshot">;
 
 /** The work of one Ready that waits until its save and all earlier saves are durable. */
 interface PendingAck {
@@ -262,6 +263,7 @@ class CoreDriver implements RaftDriver {
     const countTick = (): void => {
       if (!this.#running) return;
       this.#runOrFail(() => {
+        this.#options.diskMonitor?.noteTick(this.#savesInFlight.length > 0);
         if (this.#options.timing?.countTick() === false) this.#core.tickHeartbeat();
         else this.#core.tick();
         if (this.#leaderless) this.#campaignIfOnlyVoter();
@@ -438,7 +440,7 @@ class CoreDriver implements RaftDriver {
     const bytes = saveBytes(change);
     this.#savingBytes += bytes;
     if (this.#batchedSave !== null && this.#batchedSave.change !== null) {
-      this.#batchedSave.change = mergeSaves(this.#batchedSave.change, change);
+      this.#batchedSave.change = mergeChanges(this.#batchedSave.change, change);
       this.#batchedSave.bytes += bytes;
       if (pendingAck !== null) this.#batchedSave.pendingAcks.push(pendingAck);
       return;
@@ -473,18 +475,19 @@ class CoreDriver implements RaftDriver {
     }
     // A follower is idle until it can reply. With a fast disk, it saves synchronously and replies
     // before it applies entries.
+    const startedAt = this.#clock.now();
     if (blocksReply && this.#storage.saveNow?.(change) === true) {
-      this.#finishSave(save);
+      this.#finishSave(save, (this.#clock.now() - startedAt) / this.#tickMs);
       return;
     }
-    const startedAt = this.#clock.now();
     this.#storage.save(change).then(() => {
       this.#options.timing?.noteSave(startedAt);
       this.#finishSave(save);
     }, this.fail);
   }
 
-  #finishSave(save: Save): void {
+  #finishSave(save: Save, blockedTicks = 0): void {
+    this.#options.diskMonitor?.noteSave(blockedTicks);
     save.durable = true;
     for (;;) {
       const first = this.#savesInFlight[0];
@@ -596,21 +599,6 @@ class CoreDriver implements RaftDriver {
     if (this.#savesInFlight.length > 0 || this.#compacting) return;
     for (const notify of this.#idleWaiters.splice(0)) notify();
   }
-}
-
-/** Merges two saves into one that has the same effect as `first` followed by `second`. */
-function mergeSaves(first: SaveChange, second: SaveChange): SaveChange {
-  const hardState = second.hardState ?? first.hardState;
-  // A snapshot from the leader replaces the whole log.
-  if (second.snapshot !== null) return { ...second, hardState };
-  const from = second.entries[0]?.index;
-  if (from === undefined) return { ...first, hardState };
-  const base = first.entries[0]?.index ?? from;
-  return {
-    hardState,
-    snapshot: first.snapshot,
-    entries: [...first.entries.slice(0, Math.max(0, from - base)), ...second.entries],
-  };
 }
 
 function saveBytes({ entries, snapshot }: SaveChange): number {

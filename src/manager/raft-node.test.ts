@@ -69,6 +69,7 @@ function follower(rows: number) {
     storageAcked: () => {},
     applied: () => {},
     forgetLeader: () => {},
+    setCampaignPolicy: () => {},
     deferredThrough: () => null,
     sendDeferred: () => {},
     status: () => status,

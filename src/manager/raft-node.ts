@@ -25,7 +25,11 @@ import { snapshotInSteps } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
 import { decodeBody, decodeStore, decodeStoreInSteps, encodeStoreInSteps } from "../wire/codec.ts";
 import { requireTables } from "./feature-levels.ts";
-import { diskCheckMs, diskReserveBytes, snapshotSyncDecodeBytesMax, tickMs } from "./limits.ts";
+import { diskCheckMs, snapshotSyncDecodeBytesMax, tickMs } from "./limits.ts";
+import { admitsRequest, admitsUpkeep } from "./raft-disk/admission.ts";
+import { fullHysteresisBytes } from "./raft-disk/limits.ts";
+import { failureText, restrictionText } from "./raft-disk/messages.ts";
+import { DiskMonitor, type DiskStatus, type LogHealth } from "./raft-disk/monitor.ts";
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
 import { createReads, type Reads } from "./raft-reads.ts";
@@ -36,7 +40,8 @@ export interface RaftNodeOptions {
   readonly core: RaftCore;
   /** The snapshot that the core started from, if any. It is loaded into the store. */
   readonly snapshot: Snapshot | null;
-  readonly storage: Storage & { hasSpaceFor?(bytes: number): Promise<boolean> };
+  readonly storage: Storage &
+    LogHealth & { hasSpaceFor?(bytes: number): Promise<boolean>; stopRetrying?(): void };
   readonly transport: Transport;
   readonly store: Store;
   readonly clock: Clock;
@@ -49,7 +54,7 @@ export interface RaftNodeOptions {
    * called before each check.
    */
   readonly snapshotPolicy: () => { readonly interval: number; readonly keep: number };
-  /** Called once if the log can no longer be written. The manager must then stop. */
+  /** Called once if the log has failed and cannot recover. The manager must then stop. */
   readonly onFatal: (error: Error) => void;
   /** The daemon's timeouts. If absent, the Raft node creates its own. */
   readonly timeouts?: Timeouts | undefined;
@@ -62,6 +67,10 @@ export interface RaftNode extends Proposer {
   start(): void;
   stop(): Promise<void>;
   status(): RaftStatus;
+  /** Returns the state of the log's disk, and the writes that the swarm accepts. */
+  diskStatus(): DiskStatus;
+  /** Returns whether the managers' disks allow this write of a controller. */
+  admits(group: ActionGroup): boolean;
   /**
    * Returns whether this manager is the leader and has applied everything that earlier leaders
    * committed.
@@ -99,6 +108,7 @@ class StoreRaftNode implements RaftNode {
   readonly #proposals: Proposals;
   readonly #reads: Reads;
   readonly #timing: RaftTiming;
+  readonly #disk: DiskMonitor;
   readonly #leadershipObservers = new Set<() => void>();
   readonly #membershipObservers = new Set<() => void>();
   #isLeader = false;
@@ -110,7 +120,8 @@ class StoreRaftNode implements RaftNode {
   #appliedTerm = 0;
   #membershipApplied = false;
   #started = false;
-  #diskFull = false;
+  /** The size of the last snapshot. The disk needs space for the next one. */
+  #snapshotBytes = 0;
   #isEncodingSnapshot = false;
   #lastSnapshotIndex: number;
   /** Functions that complete the loading of a snapshot that was decoded in slices. */
@@ -125,10 +136,13 @@ class StoreRaftNode implements RaftNode {
     this.#options = options;
     this.#lastSnapshotIndex = options.snapshot?.index ?? 0;
     if (options.snapshot !== null) this.#loadSnapshot(options.snapshot);
+    const onFailed = (): void => this.#rejectWaitingForDisk();
+    this.#disk = new DiskMonitor({ core, storage, log: options.log, onFailed });
     this.#driver = createRaftDriver({
       core,
       storage,
-      transport,
+      transport: this.#disk.wrap(transport),
+      diskMonitor: this.#disk,
       clock,
       tickMs: tickMs * timeouts.minimumFactor,
       timing: this.#timing,
@@ -159,6 +173,7 @@ class StoreRaftNode implements RaftNode {
   async stop(): Promise<void> {
     this.#cancelDiskCheck();
     const stopped = this.#driver.stop();
+    this.#options.storage.stopRetrying?.();
     this.#rejectAll(failure("unavailable", "this manager is stopping"));
     await stopped;
     this.#isLeader = false;
@@ -167,7 +182,15 @@ class StoreRaftNode implements RaftNode {
   }
 
   status(): RaftStatus {
-    return this.#options.core.status();
+    return this.#disk.markFailedPeers(this.#options.core.status());
+  }
+
+  diskStatus(): DiskStatus {
+    return this.#disk.status();
+  }
+
+  admits(group: ActionGroup): boolean {
+    return this.#disk.error === null && admitsUpkeep(this.#disk.mode, group);
   }
 
   isLeader(): boolean {
@@ -202,12 +225,7 @@ class StoreRaftNode implements RaftNode {
 
   async propose(groups: readonly ActionGroup[], term?: number): Promise<Committed> {
     this.#requireRunning();
-    if (this.#diskFull) {
-      throw failure(
-        "unavailable",
-        `writing to the cluster's state: the disk of this manager's Raft log has less than ${diskReserveBytes} bytes left; free up disk space`,
-      );
-    }
+    this.#requireAdmitted(groups, term !== undefined);
     const { clock, store } = this.#options;
     requireTables(store.view(), groups);
     const startedAt = clock.now();
@@ -218,7 +236,47 @@ class StoreRaftNode implements RaftNode {
 
   async linearize(): Promise<void> {
     this.#requireRunning();
-    await this.#reads.linearize();
+    // A follower that cannot write receives no entries, so its rows are outdated.
+    if (!this.#isLeader) this.#requireWritableLog("reading");
+    try {
+      await this.#reads.linearize();
+    } catch (error) {
+      if (this.status().leader === null || this.#disk.status().state !== "slow") throw error;
+      throw failure(
+        "unavailable",
+        "reading the cluster's state: this manager is behind, because the disk of its Raft log takes seconds for a write; use another manager, or try again",
+        error,
+      );
+    }
+  }
+
+  #requireAdmitted(groups: readonly ActionGroup[], isUpkeep: boolean): void {
+    this.#requireWritableLog("writing to");
+    const { mode } = this.#disk;
+    if (mode === "open") return;
+    const view = this.#options.store.view();
+    const isAdmitted = (group: ActionGroup): boolean =>
+      isUpkeep ? admitsUpkeep(mode, group) : admitsRequest(mode, view, group);
+    if (groups.every(isAdmitted)) return;
+    const reason = restrictionText(this.#disk.status());
+    throw failure("unavailable", `writing to the cluster's state: ${reason}`);
+  }
+
+  #requireWritableLog(operation: string): void {
+    const reason = failureText(this.#disk);
+    if (reason !== null)
+      throw failure("unavailable", `${operation} the cluster's state: ${reason}`);
+  }
+
+  /** Fails the requests that wait for a save. Their entries may still be committed later. */
+  #rejectWaitingForDisk(): void {
+    const reason = failureText(this.#disk);
+    const outcome = "whether it was written is unknown";
+    this.#proposals.rejectAll(
+      failure("unavailable", `writing to the cluster's state: ${outcome}, because ${reason}`),
+    );
+    if (this.status().membership.voters.length > 1)
+      this.#reads.rejectAll(failure("unavailable", `reading the cluster's state: ${reason}`));
   }
 
   #requireRunning(): void {
@@ -266,6 +324,7 @@ class StoreRaftNode implements RaftNode {
     else load();
     this.#appliedTerm = Math.max(this.#appliedTerm, snapshot.term);
     this.#lastSnapshotIndex = snapshot.index;
+    this.#snapshotBytes = snapshot.data.byteLength;
   }
 
   #onTurnEnd(): void {
@@ -328,15 +387,15 @@ class StoreRaftNode implements RaftNode {
 
   #compact(snapshot: Snapshot, keepFrom: number): void {
     const { log } = this.#options;
+    this.#snapshotBytes = snapshot.data.byteLength;
     this.#driver.compact(snapshot, keepFrom).then(
       (hasSpace) => {
         if (hasSpace || !this.#driver.running) return;
         // The log is intact and still usable. The next attempt follows after another interval.
         log.warn(
           { index: snapshot.index },
-          "taking a snapshot failed: the log's disk has no room for it",
+          "taking a snapshot failed: the log's disk is full or cannot be written",
         );
-        this.#diskFull = true;
       },
       (error: Error) => this.#handleFatalError(error),
     );
@@ -346,17 +405,12 @@ class StoreRaftNode implements RaftNode {
    * Polls the free disk space, to detect a full disk before a save fails and to detect recovery.
    */
   #checkDisk(): void {
-    const { storage, clock, log } = this.#options;
+    const { storage, clock } = this.#options;
     if (!this.#driver.running || storage.hasSpaceFor === undefined) return;
-    storage.hasSpaceFor(diskReserveBytes).then(
+    storage.hasSpaceFor(this.#snapshotBytes + (this.#disk.isFull ? fullHysteresisBytes : 0)).then(
       (hasSpace) => {
-        if (hasSpace === this.#diskFull) {
-          log.warn(
-            { room: hasSpace },
-            hasSpace ? "the log's disk has free space again" : "the log's disk is full",
-          );
-        }
-        this.#diskFull = !hasSpace;
+        // A log that has failed reports no space, whatever the cause.
+        if (this.#disk.error === null) this.#disk.isFull = !hasSpace;
         if (!this.#driver.running) return;
         const next = after(clock.now(), diskCheckMs);
         this.#cancelDiskCheck = clock.wakeAt(next, () => this.#checkDisk());

@@ -4,8 +4,9 @@ import { createManagerAuthority } from "../io/cluster/external-authority.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import type { NodeKeyFile } from "../io/cluster/node-key-file.ts";
 import { probeHost } from "../io/cluster/probe-host.ts";
+import { isDiskUnwritable } from "../io/files/disk-full.ts";
 import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
-import { openRaftLog } from "../io/raft-log/raft-log.ts";
+import { openRecoveringRaftLog } from "../io/raft-log/raft-log.ts";
 import { lostLogRemedy } from "../io/raft-log/recovery.ts";
 import { createCertificateValidator } from "../io/raft-transport/identity.ts";
 import { scaledLimits } from "../io/raft-transport/limits.ts";
@@ -15,7 +16,7 @@ import {
   type RaftTransport,
 } from "../io/raft-transport/raft-transport.ts";
 import type { Clock } from "../lib/clock.ts";
-import { failure } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
@@ -70,9 +71,23 @@ export interface OpenManagerOptions {
 
 /**
  * Opens the log and creates the manager, which runs after `manager.start()`. Throws an error that
- * names the file if the log is corrupt.
+ * names the file if the log is corrupt, and ShoalError("unavailable") if there is no log yet and the
+ * disk cannot take one.
  */
 export async function openManager(options: OpenManagerOptions): Promise<OpenedManager> {
+  try {
+    return await assembleManager(options);
+  } catch (error) {
+    if (!isDiskUnwritable(error)) throw error;
+    throw failure(
+      "unavailable",
+      `creating the raft log in ${options.directory}: ${errorMessage(error)}; free space on that disk`,
+      error,
+    );
+  }
+}
+
+async function assembleManager(options: OpenManagerOptions): Promise<OpenedManager> {
   const { directory, raftId, clock, random, log, timeouts } = options;
   await mkdir(directory, { recursive: true, mode: 0o700 });
   if (options.hasExistingLog && !options.isNewCluster) await requireLogFiles(directory);
@@ -83,7 +98,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
     return cluster?.spec ?? defaultClusterSpec;
   };
   const oldSnapshotsMax = (): number => currentSpec().keepOldSnapshots;
-  const storage = await openRaftLog({ directory, log, cipher, oldSnapshotsMax });
+  const storage = await openRecoveringRaftLog({ directory, log, cipher, oldSnapshotsMax, clock });
   /** Whether there is a leader, which keeps this manager's rows up to date. */
   let hasLeader = (): boolean => false;
   const validatePeer = createCertificateValidator((nodeId, peer) =>
@@ -116,8 +131,8 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
     );
     hasLeader = () => {
       const { leader, id, membership } = core.status();
-      // Only voters detect a lost leader promptly. Learners do not.
-      return leader !== null && membership.voters.includes(id);
+      // Only voters detect a lost leader promptly, and a log that has failed receives no entries.
+      return leader !== null && membership.voters.includes(id) && storage.writeError() === null;
     };
     const raft = createRaftNode({
       core,

@@ -86,7 +86,31 @@ test.each<[string, "current" | "behind" | "leaderless", string, RequiredRight, s
       linearize: state === "current" ? async () => {} : noAnswer,
       onLeadership: () => () => {},
       status: () => ({ leader: state === "leaderless" ? null : "r1" }),
+      diskStatus: () => ({ error: null }),
     },
   });
   expect(await outcome(access, nodeId, need, key)).toBe(expected);
+});
+
+test("a manager whose log has failed takes rights from the leader instead of its old rows", async () => {
+  const store = createStore();
+  const manager = { raftId: "r2", address: "192.0.2.2:2377" };
+  const rows = [insertRow("clusters", aCluster()), insertRow("nodes", aNode("n", { manager }))];
+  store.apply(1, { proposalId: "p", at: instant(0), groups: [rows] });
+  const access = new SwarmAccess({
+    clock: systemClock,
+    summary: { managerIds: [], lastRemoved: [], removedCount: 0 },
+    queryManager: noAnswer,
+  });
+  let error: string | null = null;
+  const raft = {
+    linearize: noAnswer,
+    onLeadership: () => () => {},
+    status: () => ({ leader: "r1" }),
+    diskStatus: () => ({ error }),
+  };
+  access.setManager({ store, raft });
+  expect(await outcome(access, "n", "manager")).toBe("allowed");
+  error = "EROFS";
+  expect(await outcome(access, "n", "manager")).toBe("forbidden");
 });

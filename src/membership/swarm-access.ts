@@ -21,6 +21,7 @@ export interface LocalManager {
   readonly store: Store;
   readonly raft: Pick<RaftNode, "linearize" | "onLeadership"> & {
     status(): { readonly leader: string | null };
+    diskStatus(): { readonly error: string | null };
   };
 }
 
@@ -116,7 +117,7 @@ export class SwarmAccess implements PeerAccess {
   async #checkRaftPeer({ nodeId, key }: Peer): Promise<void> {
     const manager = this.#manager;
     if (manager !== null) {
-      if (this.#view()?.table("nodes").get(nodeId)?.demotedKey === key())
+      if (manager.store.view().table("nodes").get(nodeId)?.demotedKey === key())
         throw notManagerError(nodeId);
       if (manager.raft.status().leader === null) return;
       const rights = await this.#queryRights(nodeId);
@@ -126,12 +127,17 @@ export class SwarmAccess implements PeerAccess {
   }
 
   /**
-   * Returns the rows of this node's manager. Returns null on a worker, and on a new manager that
-   * has not received them yet.
+   * Returns the rows of this node's manager. Returns null on a worker, on a new manager that has
+   * not received them yet, and on a manager whose failed log keeps them from being updated.
    */
   #view(): View | null {
+    if (this.#summary !== undefined && this.#hasFailedLog()) return null;
     const view = this.#manager?.store.view();
     return view === undefined || findCluster(view) === null ? null : view;
+  }
+
+  #hasFailedLog(): boolean {
+    return (this.#manager?.raft.diskStatus().error ?? null) !== null;
   }
 
   #isRemoved(nodeId: string): boolean {
@@ -165,7 +171,7 @@ export class SwarmAccess implements PeerAccess {
     const { clock, queryManager } = this.#options;
     const manager = this.#manager;
     const query =
-      manager === null
+      manager === null || this.#hasFailedLog()
         ? queryManager(nodeId)
         : manager.raft.linearize().then(() => getNodeRights(manager.store.view(), nodeId));
     const result = new Promise<NodeRights | null>((resolve) => {

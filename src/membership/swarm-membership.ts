@@ -186,7 +186,12 @@ export class SwarmMembership {
   async open(): Promise<void> {
     if (this.isLocked) return await this.#openAgent();
     await this.#options.files.removeOtherLogs(this.#state.raftId);
-    if (this.#hasCertificateForRole() && this.#needsManager()) await this.#openManager(false);
+    if (this.#hasCertificateForRole() && this.#needsManager()) {
+      await this.#openManager(false).catch((error: unknown) => {
+        // A node that was promoted on a full disk starts without its log, and `run` tries again.
+        if (!(error instanceof ShoalError && error.code === "unavailable")) throw error;
+      });
+    }
     await this.#openAgent();
     await this.#resumeListener();
   }
@@ -198,7 +203,8 @@ export class SwarmMembership {
     if (this.#openedManager !== null) this.#runManager();
     await this.#agent?.start();
     this.#certificate.startAutoRenewal();
-    if (!hasCertificateForRole) await this.#applyRole();
+    const lacksManager = this.#needsManager() && this.#openedManager === null;
+    if (!hasCertificateForRole || lacksManager) await this.#applyRole();
   }
 
   /** Creates a new cluster with the initial `rows` and this node as its manager. */

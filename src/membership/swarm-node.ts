@@ -21,6 +21,7 @@ import { encryptionWarnings } from "../manager/encryption-warnings.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
 import { mtuWarnings } from "../manager/network-mtu.ts";
+import { raftDiskWarnings } from "../manager/raft-disk/messages.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
 import { thisHost } from "./advertised-addresses.ts";
 import { createClusterHandlers } from "./cluster-handlers.ts";
@@ -360,10 +361,11 @@ class DefaultSwarmNode implements SwarmNode {
       // Compute the warnings lazily, because they scan whole tables. Only `docker info` reads them,
       // whereas every ping reads the other fields.
       get warnings() {
-        const view = manager?.store.view();
-        if (view === undefined) return [];
+        if (manager === null) return [];
+        const view = manager.store.view();
         return [
           ...conditionWarnings(view, state?.nodeId ?? ""),
+          ...raftDiskWarnings(manager.raft.diskStatus(), view),
           ...massOutageWarnings(view),
           ...rotationWarnings(view, clock.now()),
           ...swarmLabelWarnings(view),

@@ -54,6 +54,8 @@ export interface ServiceHealth {
   readonly error: string | null;
   /** The next step for an operator, or null if none is needed. */
   readonly advice: string | null;
+  /** Set while the managers' disks restrict the swarm's state, in which case the verdict may be outdated. */
+  readonly warning?: string;
   readonly running: number;
   /** The number of tasks that should be running now. It is 0 for a job between its runs. */
   readonly wanted: number;

@@ -25,6 +25,7 @@ import { step } from "./step.ts";
 import { tick, tickHeartbeat } from "./tick.ts";
 import { traceStep } from "./trace-emit.ts";
 import type {
+  CampaignPolicy,
   Entry,
   HardState,
   MembershipChange,
@@ -109,6 +110,10 @@ class Core implements RaftCore {
   campaign(): void {
     campaign(this.#r, "timeout");
     checkInvariants(this.#r);
+  }
+
+  setCampaignPolicy(policy: CampaignPolicy): void {
+    this.#r.campaignPolicy = policy;
   }
 
   propose(data: Uint8Array): ProposeResult {

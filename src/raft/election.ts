@@ -223,7 +223,7 @@ export function loseLeader(r: RaftState): void {
   // With lease reads, a follower keeps its leader until the lease has certainly expired.
   if (r.config.readMode === "lease") return;
   r.leader = null;
-  if (!r.canCampaign()) return;
+  if (!r.canCampaign() || r.campaignPolicy === "late") return;
   const rank = rankAmongVoters(r, lostLeader);
   if (rank === 0) campaign(r, "timeout");
   else r.campaignInTicks = Math.min(rank + 1, CAMPAIGN_SOON_TICKS_MAX);

@@ -8,7 +8,15 @@ import { EMPTY_MEMBERSHIP, isVoter, members } from "./membership.ts";
 import { Inflights, Progress } from "./progress.ts";
 import { ReadRounds } from "./read-index.ts";
 import { traceMessage, traceStep } from "./trace-emit.ts";
-import type { Membership, Message, PeerId, Ready, Role, SavedState } from "./types.ts";
+import type {
+  CampaignPolicy,
+  Membership,
+  Message,
+  PeerId,
+  Ready,
+  Role,
+  SavedState,
+} from "./types.ts";
 
 /** The mutable state of one core. Only functions in src/raft modify it, one call at a time. */
 export class RaftState {
@@ -54,6 +62,7 @@ export class RaftState {
    * The ticks until this follower campaigns early because the connection to its leader has closed.
    */
   campaignInTicks: number | null = null;
+  campaignPolicy: CampaignPolicy = "normal";
 
   /**
    * The target of a leadership transfer in progress. The leader accepts no proposals during a
@@ -105,6 +114,7 @@ export class RaftState {
 
   /** Returns whether this peer may campaign. It must be a voter without a pending snapshot. */
   canCampaign(): boolean {
+    if (this.campaignPolicy === "never") return false;
     return isVoter(this.membership, this.id) && this.log.pendingSnapshot === null;
   }
 

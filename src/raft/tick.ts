@@ -53,7 +53,8 @@ function tickElection(r: RaftState): void {
       return;
     }
   }
-  if (r.electionElapsed < r.electionTimeout || !r.canCampaign()) return;
+  const delayTicks = r.campaignPolicy === "late" ? 2 * r.config.electionTicks : 0;
+  if (r.electionElapsed < r.electionTimeout + delayTicks || !r.canCampaign()) return;
   r.electionElapsed = 0;
   campaign(r, "timeout");
 }

@@ -3,6 +3,11 @@
 /** A random ID that is never reused. A wiped or demoted manager rejoins with a new one. */
 export type PeerId = string;
 export type Role = "follower" | "precandidate" | "candidate" | "leader";
+/**
+ * When a peer campaigns. With "late", it waits until the election timeouts of all other peers have
+ * passed, so that it wins only if none of them can.
+ */
+export type CampaignPolicy = "normal" | "late" | "never";
 
 export interface Entry {
   readonly index: number;
@@ -71,8 +76,18 @@ export type Message = Envelope &
         readonly hintIndex: number;
         readonly hintTerm: number;
       }
-    | { readonly kind: "heartbeat"; readonly commit: number; readonly readId: number | null }
-    | { readonly kind: "heartbeat-reply"; readonly readId: number | null }
+    /** The core neither sets nor reads `writeMode` and `diskState` (see manager/raft-disk). */
+    | {
+        readonly kind: "heartbeat";
+        readonly commit: number;
+        readonly readId: number | null;
+        readonly writeMode?: number;
+      }
+    | {
+        readonly kind: "heartbeat-reply";
+        readonly readId: number | null;
+        readonly diskState?: number;
+      }
     | {
         readonly kind: "vote" | "prevote";
         readonly lastIndex: number;
@@ -212,6 +227,7 @@ export interface RaftCore {
   step(message: Message): void;
   /** Starts an election now (pre-vote first). */
   campaign(): void;
+  setCampaignPolicy(policy: CampaignPolicy): void;
   propose(data: Uint8Array): ProposeResult;
   proposeMembership(change: MembershipChange): ProposeResult;
   /**

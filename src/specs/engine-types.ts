@@ -333,6 +333,7 @@ export interface ServiceHealthJson {
   readonly Summary: string;
   readonly Error: string;
   readonly Advice: string;
+  readonly Warning?: string;
   readonly Running: number;
   readonly Wanted: number;
 }

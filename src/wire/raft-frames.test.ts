@@ -46,6 +46,8 @@ const everyKind: readonly Message[] = [
   { ...envelope, kind: "propose", entries: [{ kind: "normal", data: new Uint8Array([255]) }] },
   { ...envelope, kind: "read-index", readId: 12 },
   { ...envelope, kind: "read-index-reply", readId: 12, index: 9 },
+  { ...envelope, kind: "heartbeat", commit: 3, readId: 0, writeMode: 1 },
+  { ...envelope, kind: "heartbeat-reply", readId: null, diskState: 2 },
 ];
 const everyLinkFrame: readonly LinkFrame[] = [
   {

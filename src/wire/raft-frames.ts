@@ -174,6 +174,13 @@ const indexOrNull: Field<number | null> = {
   },
   read: (from, name) => (from.flag(name) ? from.u53(name) : null),
 };
+/** An optional last field. It needs no new wire version, because earlier releases skip it. */
+const trailingByte: Field<number | undefined> = {
+  write(to, value) {
+    if (value !== undefined) to.u8(value);
+  },
+  read: (from, name) => (from.remaining > 0 ? from.u8(name) : undefined),
+};
 const optionalEntryId: Field<{ readonly index: number; readonly term: number } | undefined> = {
   write(to, value) {
     to.u8(value === undefined ? 0 : 1);
@@ -243,8 +250,8 @@ const voteReply: Fields<"vote-reply"> = { granted: flag, committed: optionalEntr
 const fieldCodecs: { readonly [K in Kind]: Fields<K> } = {
   append: { prevIndex: index, prevTerm: index, entries, commit: index },
   "append-reply": { index, rejected: flag, hintIndex: index, hintTerm: index },
-  heartbeat: { commit: index, readId: indexOrNull },
-  "heartbeat-reply": { readId: indexOrNull },
+  heartbeat: { commit: index, readId: indexOrNull, writeMode: trailingByte },
+  "heartbeat-reply": { readId: indexOrNull, diskState: trailingByte },
   vote,
   prevote: vote,
   "vote-reply": voteReply,

@@ -9,6 +9,7 @@ export function writeServiceHealth(health: ServiceHealth): object {
     Summary: health.summary,
     Error: health.error ?? "",
     Advice: health.advice ?? "",
+    ...(health.warning !== undefined && { Warning: health.warning }),
     Running: health.running,
     Wanted: health.wanted,
     RecentFailures: health.recentFailures,

@@ -13,6 +13,7 @@ export function verdictText(name: string, health: ServiceHealthJson): string {
     `${name}: ${State.replaceAll("-", " ")}: ${Summary}`,
     ...(error === "" ? [] : [`${State === "waiting" ? "Reason" : "Last error"}: ${error}`]),
     ...(Advice === "" ? [] : [`Next step: ${Advice}`]),
+    ...(health.Warning === undefined ? [] : [`Warning: ${health.Warning}`]),
   ];
   return lines.map((line) => `${escapeLine(line)}\n`).join("");
 }

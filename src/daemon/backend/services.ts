@@ -19,6 +19,7 @@ import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { assessServices } from "../../manager/health/service-health.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
+import { restrictionText } from "../../manager/raft-disk/messages.ts";
 import {
   labelChangeWarnings,
   missingSecretWarnings,
@@ -57,14 +58,18 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
     list: async () => [...(await getView()).table("services").all()],
     get: async (reference) => lookUp(await getView(), "services", reference),
     counts: (serviceIds) => read((view) => countTasksInSteps(view, serviceIds)),
-    health: (reference) =>
-      read((view) =>
+    async health(reference) {
+      const verdicts = await read((view) =>
         assessServices(
           reference === null ? view.table("services").all() : [lookUp(view, "services", reference)],
           view,
           clock.now(),
         ),
-      ),
+      );
+      const warning = restrictionText(swarm.manager().raft.diskStatus());
+      if (warning === null) return verdicts;
+      return new Map([...verdicts].map(([id, verdict]) => [id, { ...verdict, warning }]));
+    },
     async create(spec) {
       const { id, warnings } = await change(spec.name, (view) => {
         refuseLocalNetworks(options.localNetworks, view, spec);

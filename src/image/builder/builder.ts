@@ -50,8 +50,7 @@ export async function openBuilder(
       const { exitCode, message, reason } = error;
       return { exitCode, message, reason };
     } finally {
-      await cache.save();
-      await workspace.release();
+      await cache.save().finally(() => workspace.release());
     }
   };
   const { log, platform } = options;

@@ -1,5 +1,6 @@
 /** Lists the build cache for `docker system df`, and prunes it for `docker builder prune`. */
 import type { BuildBackend, CachedStep } from "../../backend/builds.ts";
+import { isDiskFull } from "../../io/files/disk-full.ts";
 import { isBuildCache } from "../../model/image.ts";
 import type { ImageStore } from "../format/image-store.ts";
 import type { BuildCache } from "./cache.ts";
@@ -50,6 +51,9 @@ export async function pruneBuilds(
     danglingOnly: true,
     fits: (image) => isBuildCache(image) && !cachedLayers.has(image.diffIds.at(-1) ?? ""),
   });
-  await cache.save();
+  await cache.save().catch((error: unknown) => {
+    // The space has been freed, and a saved entry whose layer is gone is only a cache miss.
+    if (!isDiskFull(error)) throw error;
+  });
   return { removed, reclaimedBytes };
 }

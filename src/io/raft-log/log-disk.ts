@@ -2,10 +2,11 @@
  * The file operations that the Raft log needs on one flat directory, and their implementation with
  * Node.js.
  */
-import { close, fsync, open, writeSync } from "node:fs";
-import { mkdir, open as openHandle, readdir, readFile, rename, rm, statfs } from "node:fs/promises";
+import { close, constants, fsync, open, writeSync } from "node:fs";
+import { mkdir, open as openHandle, readdir, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
+import { usableBytes } from "../files/disk-full.ts";
 import { type SyncThread, startSyncThread } from "./sync/sync-thread.ts";
 
 /** An open file that is written at explicit offsets. */
@@ -43,13 +44,14 @@ export interface LogDisk {
   open(name: string): Promise<LogFile>;
   /**
    * Creates or replaces a file of `bytes` bytes that starts with `contents`. The whole file is
-   * allocated, written and synced.
+   * allocated, written and synced. An existing file keeps its blocks, so that no other process can
+   * take them.
    */
   create(name: string, contents: Uint8Array, bytes: number): Promise<void>;
   rename(from: string, to: string): Promise<void>;
   remove(name: string): Promise<void>;
   syncDirectory(): Promise<void>;
-  /** Returns the space that is available to an unprivileged writer. */
+  /** Returns the space that is available to an unprivileged writer for new files. */
   freeBytes(): Promise<number>;
 }
 
@@ -88,7 +90,7 @@ export async function openLogDisk(path: string): Promise<OpenLogDisk> {
     },
     open: async (name) => createLogFile(await openFd(filePath(name), "r+"), getSyncThread),
     create: async (name, contents, bytes) => {
-      const file = await openHandle(filePath(name), "w", 0o600);
+      const file = await openHandle(filePath(name), constants.O_WRONLY | constants.O_CREAT, 0o600);
       try {
         await writeAll(file, contents, 0);
         const zeros = new Uint8Array(ZERO_BYTES);
@@ -96,6 +98,7 @@ export async function openLogDisk(path: string): Promise<OpenLogDisk> {
           const chunk = zeros.subarray(0, Math.min(ZERO_BYTES, bytes - offset));
           await writeAll(file, chunk, offset);
         }
+        await file.truncate(Math.max(bytes, contents.length));
         await file.sync();
       } finally {
         await file.close();
@@ -104,10 +107,7 @@ export async function openLogDisk(path: string): Promise<OpenLogDisk> {
     rename: (from, to) => rename(filePath(from), filePath(to)),
     remove: (name) => rm(filePath(name), { force: true }),
     syncDirectory: () => syncDirectoryAt(path),
-    freeBytes: async () => {
-      const { bavail, bsize } = await statfs(path);
-      return bavail * bsize;
-    },
+    freeBytes: () => usableBytes(path),
   };
 }
 

@@ -1,11 +1,14 @@
 /** Opens the durable Raft log, either in a local directory or on any LogDisk. */
 import { setImmediate } from "node:timers/promises";
 import { assert, present } from "../../lib/assert.ts";
+import type { Clock } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
+import { diskThresholds } from "../../model/disk-level.ts";
 import { lockDirectory } from "../files/directory-lock.ts";
 import type { LogCipher } from "./cipher.ts";
 import { encodeSegmentHeader, SEGMENT_HEADER_BYTES } from "./format.ts";
 import { type LogDisk, type LogFile, openLogDisk } from "./log-disk.ts";
+import { openRecoveringLog, type RecoveringLog } from "./recovering-log.ts";
 import { type Recovered, recover, type Segment, SPARE_NAME, segmentName } from "./recovery.ts";
 import { type RaftLog, SegmentedLog } from "./segmented-log.ts";
 
@@ -14,11 +17,8 @@ import { type RaftLog, SegmentedLog } from "./segmented-log.ts";
  * twice as fast as syncing a growing file.
  */
 const SEGMENT_BYTES: number = 8 * 1024 * 1024;
-/**
- * The space that `hasSpaceFor` keeps free on the device, for the next segment and for replacing a
- * snapshot.
- */
-const FREE_MARGIN_BYTES: number = 32 * 1024 * 1024;
+/** The space that `hasSpaceFor` keeps free. It is the least at which a node's disk counts as full. */
+const FREE_MARGIN_BYTES: number = diskThresholds(0).fullBelow;
 export interface RaftLogOptions {
   readonly segmentBytes?: number;
   readonly freeMarginBytes?: number;
@@ -36,6 +36,13 @@ export interface RaftLogOptions {
   readonly oldSnapshotsMax?: () => number;
 }
 
+export interface LogDirectoryOptions {
+  readonly directory: string;
+  readonly log: Log;
+  readonly cipher?: LogCipher | null;
+  readonly oldSnapshotsMax?: () => number;
+}
+
 /**
  * Opens and locks the log in `directory`, creating it if necessary. A save that changes only the
  * commit index is deferred until the next write, because a restarted peer learns that index again
@@ -45,13 +52,23 @@ export interface RaftLogOptions {
  * offset and remedy if the log is corrupt, or with the key ID and key file if its key is not
  * available.
  */
-export async function openRaftLog(options: {
-  readonly directory: string;
-  readonly log: Log;
-  readonly cipher?: LogCipher | null;
-  readonly oldSnapshotsMax?: () => number;
-}): Promise<RaftLog> {
-  const { directory, log, cipher = null, oldSnapshotsMax = () => 0 } = options;
+export function openRaftLog(options: LogDirectoryOptions): Promise<RaftLog> {
+  return withLockedDisk(options, (disk, logOptions) => openLogOn(disk, options.log, logOptions));
+}
+
+/** Like `openRaftLog`, but the log waits for a disk that cannot be written (see recovering-log.ts). */
+export function openRecoveringRaftLog(
+  options: LogDirectoryOptions & { readonly clock: Clock },
+): Promise<RecoveringLog> {
+  return withLockedDisk(options, (disk, logOptions) =>
+    openRecoveringLogOn(disk, options.log, options.clock, logOptions),
+  );
+}
+
+async function withLockedDisk<T>(
+  { directory, cipher = null, oldSnapshotsMax = () => 0 }: LogDirectoryOptions,
+  open: (disk: LogDisk, options: RaftLogOptions) => Promise<T>,
+): Promise<T> {
   const disk = await openLogDisk(directory);
   try {
     const release = await lockDirectory(directory);
@@ -60,12 +77,7 @@ export async function openRaftLog(options: {
       await release();
     };
     try {
-      return await openLogOn(disk, log, {
-        unlock,
-        cipher,
-        oldSnapshotsMax,
-        nextTurn: setImmediate,
-      });
+      return await open(disk, { unlock, cipher, oldSnapshotsMax, nextTurn: setImmediate });
     } catch (error) {
       await release();
       throw error;
@@ -74,6 +86,24 @@ export async function openRaftLog(options: {
     await disk.close();
     throw error;
   }
+}
+
+/** Opens a recovering log on any LogDisk. */
+export function openRecoveringLogOn(
+  disk: LogDisk,
+  log: Log,
+  clock: Clock,
+  { unlock = async () => {}, ...options }: RaftLogOptions = {},
+): Promise<RecoveringLog> {
+  return openRecoveringLog({
+    disk,
+    open: () => openLogOn(disk, log, options),
+    read: async () => (await recover(disk, log, options.cipher))?.state ?? null,
+    unlock,
+    segmentBytes: options.segmentBytes ?? SEGMENT_BYTES,
+    clock,
+    log,
+  });
 }
 
 /** Opens a log on any LogDisk, for tests and the simulator. */
@@ -112,7 +142,13 @@ async function createFirstSegment(
   keyId: string | null,
 ): Promise<Recovered> {
   const header = { number: 1, firstRecord: 1, lastIndexBefore: 0, keyId };
-  await disk.create(SPARE_NAME, encodeSegmentHeader(header), segmentBytes);
+  try {
+    await disk.create(SPARE_NAME, encodeSegmentHeader(header), segmentBytes);
+  } catch (error) {
+    // A partial file would only keep the device full.
+    await disk.remove(SPARE_NAME);
+    throw error;
+  }
   await disk.rename(SPARE_NAME, segmentName(1));
   await disk.syncDirectory();
   return {

@@ -93,9 +93,9 @@ describe.each(modes)("saveNow(), %s", (_mode, cipher) => {
     const log = await openLogOn(disk, silentLog, { ...SMALL, cipher });
     disk.canSyncInline = true;
     disk.failNextSync = systemError("EIO", "i/o error");
-    expect(() => log.saveNow?.(change(entry(1)))).toThrow("This manager stops");
-    expect(() => log.saveNow?.(change(entry(1)))).toThrow("This manager stops");
-    await expect(log.save(change(entry(1)))).rejects.toThrow("This manager stops");
+    expect(() => log.saveNow?.(change(entry(1)))).toThrow("EIO: i/o error");
+    expect(() => log.saveNow?.(change(entry(1)))).toThrow("EIO: i/o error");
+    await expect(log.save(change(entry(1)))).rejects.toThrow("EIO: i/o error");
     await log.close();
   });
 });

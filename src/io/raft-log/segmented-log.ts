@@ -6,6 +6,7 @@
 import { assert, present } from "../../lib/assert.ts";
 import { type ErrorCode, errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import type { SaveChange } from "../../raft/save-change.ts";
 import type { HardState, SavedState, Snapshot, Storage } from "../../raft/types.ts";
 import { findKey, type LogCipher, type LogKey } from "./cipher.ts";
 import {
@@ -20,7 +21,7 @@ import type { LogDisk, LogFile } from "./log-disk.ts";
 import { pruneOldSnapshots, retireSnapshot } from "./old-snapshots.ts";
 import { type Recovered, type Segment, SPARE_NAME, segmentName, snapshotName } from "./recovery.ts";
 import { encodeSnapshotInSlices } from "./snapshot.ts";
-import { estimateSaveBytes, mergeSaves, type SaveChange } from "./sync/group.ts";
+import { estimateSaveBytes, mergeSaves } from "./sync/group.ts";
 
 export interface RaftLog extends Storage {
   /**
@@ -29,6 +30,8 @@ export interface RaftLog extends Storage {
    * preallocated segment.
    */
   hasSpaceFor(bytes: number): Promise<boolean>;
+  /** Returns how many bytes can still be written to the preallocated segments. */
+  reservedBytes(): number;
   /**
    * Returns the index of the last entry that is not encrypted with the current data key, or null if
    * there is none. The old key stays in the key file until a snapshot covers that index.
@@ -124,16 +127,15 @@ export class SegmentedLog implements RaftLog {
   #removal: Promise<void> = Promise.resolve();
   #pendingRemovals = 0;
   /**
-   * The preallocated segment, or null if there is none. Resolves to its size, or to 0 if it could
+   * The preallocated segment, or null while it is being activated. Resolves to its size, or to 0 if it could
    * not be created.
    */
   #spare: Promise<number> | null = null;
+  /** The size of the preallocated segment once it exists, and otherwise 0. */
+  #spareBytes = 0;
+  #hasSpareFailed = false;
   /** Whether the key file is being written. Two concurrent updates would overwrite each other. */
   #changingKeys = false;
-  /**
-   * Whether the preallocated segment is being activated, during which no new one may be created.
-   */
-  #rotating = false;
 
   constructor(
     disk: LogDisk,
@@ -223,14 +225,18 @@ export class SegmentedLog implements RaftLog {
 
   async hasSpaceFor(bytes: number): Promise<boolean> {
     if (this.#fatalError !== null || this.#closed) return false;
-    const free = await this.#disk.freeBytes();
-    if (free < bytes + this.#options.freeMarginBytes) return false;
-    if (this.#rotating) return true;
+    const { segmentBytes, freeMarginBytes } = this.#options;
     const spare = this.#spare;
-    if (spare !== null && (await spare) > 0) return true;
-    // The disk was full but has space again. Preallocate a segment before accepting more work.
-    if (this.#spare === spare && !this.#rotating) this.#spare = this.#createSpareSegment();
-    return this.#spare === null || (await this.#spare) > 0;
+    // The reserve is taken back as soon as it fits, before any other work is accepted.
+    if (spare !== null && (await spare) === 0 && (await this.#disk.freeBytes()) >= segmentBytes) {
+      if (this.#spare === spare && !this.#closed) this.#spare = this.#createSpareSegment();
+    }
+    if (this.#spare !== null && (await this.#spare) === 0) return false;
+    return (await this.#disk.freeBytes()) >= bytes + freeMarginBytes;
+  }
+
+  reservedBytes(): number {
+    return activeSegment(this.#segments).bytes - this.#writeOffset + this.#spareBytes;
   }
 
   lastIndexWithOldKey(): number | null {
@@ -400,10 +406,8 @@ export class SegmentedLog implements RaftLog {
     if (this.#fatalError !== null) return this.#fatalError;
     const isDiskFull = isDiskFullError(error);
     const code: ErrorCode = isDiskFull ? "unavailable" : "internal";
-    const advice = isDiskFull
-      ? "free space on that device and start the manager again"
-      : "the contents of the device are now unknown; check the device and start the manager again";
-    const message = `${description} in ${this.#disk.path}: ${errorMessage(error)}. This manager stops: ${advice}.`;
+    const advice = isDiskFull ? "free space on that device" : "check the device";
+    const message = `${description} in ${this.#disk.path}: ${errorMessage(error)}; ${advice}`;
     this.#log.error({ directory: this.#disk.path, error: errorMessage(error) }, "raft log failed");
     this.#fatalError = failure(code, message, error);
     return this.#fatalError;
@@ -501,7 +505,6 @@ export class SegmentedLog implements RaftLog {
   async #startNextSegment(bytes: number, lastIndexBefore: number): Promise<Uint8Array> {
     const spare = this.#spare ?? this.#createSpareSegment();
     this.#spare = null;
-    this.#rotating = true;
     let size = await spare;
     if (size < bytes) {
       size = Math.max(bytes, this.#options.segmentBytes);
@@ -518,7 +521,7 @@ export class SegmentedLog implements RaftLog {
     const header = { number, firstRecord: this.#nextRecord, lastIndexBefore, keyId };
     this.#segments.push({ ...header, name, bytes: size });
     this.#writeOffset = SEGMENT_HEADER_BYTES;
-    this.#rotating = false;
+    this.#spareBytes = 0;
     this.#spare = this.#createSpareSegment();
     return encodeSegmentHeader(header);
   }
@@ -531,12 +534,19 @@ export class SegmentedLog implements RaftLog {
     const size = this.#options.segmentBytes;
     try {
       await this.#disk.create(SPARE_NAME, new Uint8Array(0), size);
+      this.#spareBytes = size;
+      this.#hasSpareFailed = false;
       return size;
     } catch (error) {
-      this.#log.warn(
-        { directory: this.#disk.path, bytes: size, error: errorMessage(error) },
-        "raft log: could not allocate the next segment; new work is refused until there is room",
-      );
+      if (!this.#hasSpareFailed) {
+        this.#log.warn(
+          { directory: this.#disk.path, bytes: size, error: errorMessage(error) },
+          "raft log: could not allocate the next segment; retrying when there is space",
+        );
+      }
+      this.#hasSpareFailed = true;
+      // On a read-only disk, an existing file cannot be removed and remains the reserve.
+      if ((error as NodeJS.ErrnoException).code === "EROFS") return 0;
       // A partial file would only keep the device full.
       await this.#removeOrWarn(SPARE_NAME);
       return 0;

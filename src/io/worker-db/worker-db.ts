@@ -85,6 +85,7 @@ class LevelWorkerDb implements WorkerDb {
   /** The keys whose current values are only in memory. */
   readonly #unsavedKeys = new Set<string>();
   #isDeferring = false;
+  #isClosed = false;
   #retryTimer: NodeJS.Timeout | undefined;
   /**
    * The text of every record, so that the checksum can be updated without reading from the
@@ -231,7 +232,10 @@ class LevelWorkerDb implements WorkerDb {
   }
 
   async close(): Promise<void> {
-    await this.#write([], true);
+    if (this.#isClosed) return;
+    const flushed = this.#write([], true);
+    this.#isClosed = true;
+    await flushed;
     clearTimeout(this.#retryTimer);
     try {
       if (this.#database === null) return;
@@ -253,6 +257,8 @@ class LevelWorkerDb implements WorkerDb {
    * next one.
    */
   #write(changes: readonly Change[], sync: boolean): Promise<void> {
+    if (this.#isClosed)
+      return Promise.reject(failure("internal", `writing to ${this.#directory}: it is closed`));
     if (this.#nextBatch === null) {
       const batch: Batch = {
         values: new Map(),

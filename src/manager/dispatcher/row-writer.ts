@@ -58,6 +58,8 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
   /** After this time, a write is probably isolated and is not delayed for batching. */
   let idleFrom = clock.now();
   let stopped = false;
+  /** The last error that was logged since a write succeeded. */
+  let loggedError = "";
 
   function scheduleFlush(delayMs: number): void {
     if (stopped || cancelTimer !== null) return;
@@ -100,16 +102,20 @@ export function createRowWriter({ store, proposer, clock, log }: RowWriterOption
     for (const queued of batch) inFlightWrites.set(queued.key, queued);
     proposer.propose(actions.map((action) => [action])).then(
       ({ results }) => {
+        loggedError = "";
         settle(batch, (index) => results[index]?.ok === true);
         flush();
       },
       (error: unknown) => {
         if (!(error instanceof ShoalError)) throw toAssertionError(error);
         if (error.code === "invalid") rowsMax = Math.ceil(batch.length / 2);
-        log.warn(
-          { error: errorMessage(error), rows: batch.length },
-          "failed to store statuses; retrying",
-        );
+        if (errorMessage(error) !== loggedError) {
+          loggedError = errorMessage(error);
+          log.warn(
+            { error: loggedError, rows: batch.length },
+            "failed to store statuses; retrying",
+          );
+        }
         settle(batch, () => false);
         scheduleFlush(writeRetryMs);
       },

@@ -150,6 +150,7 @@ export class DriverHarness {
       storageAcked: (saved) => events.push(`saved ${saved.snapshotIndex ?? saved.lastIndex}`),
       applied: (index) => events.push(`applied ${index}`),
       forgetLeader: unused,
+      setCampaignPolicy: unused,
       deferredThrough: () => this.deferred,
       sendDeferred: () => {
         events.push("send deferred");

@@ -161,7 +161,12 @@ function createBackend(
   overrides: Partial<ClusterBackendOptions>,
 ): Backend {
   const linearize = async () => void (await proposer.propose([]));
-  const raft = { propose: proposer.propose, linearize, status: () => raftStatus };
+  const raft = {
+    propose: proposer.propose,
+    linearize,
+    status: () => raftStatus,
+    diskStatus: () => ({ mode: "open" }),
+  };
   const raftStatus = { progress: [], membership: { voters: [] } };
   const manager = { store, raft, dispatcher: () => null } as unknown as Manager;
   const swarm = {

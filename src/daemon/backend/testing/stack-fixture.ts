@@ -70,7 +70,14 @@ export class StackFixture {
     proposer.commit([
       insertRow("networks", { ...ingress, spec: { ...ingress.spec, ingress: true } }),
     ]);
-    const manager = { store, raft: { propose: proposer.propose, linearize: async () => {} } };
+    const manager = {
+      store,
+      raft: {
+        propose: proposer.propose,
+        linearize: async () => {},
+        diskStatus: () => ({ mode: "open" }),
+      },
+    };
     this.cluster = cluster;
     this.backend = createClusterBackend({
       swarm: { manager: () => manager, managerOrNull: () => manager } as unknown as SwarmNode,

@@ -3,8 +3,9 @@
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import type { SaveChange } from "../../../raft/save-change.ts";
 import type { Entry, HardState } from "../../../raft/types.ts";
-import { mergeSaves, type SaveChange } from "./group.ts";
+import { mergeSaves } from "./group.ts";
 
 /**
  * Each save specifies how far back it starts, how many entries it has, and how much it raises the

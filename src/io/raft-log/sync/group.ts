@@ -1,8 +1,7 @@
 /** Group commit: merges the saves that were queued for one sync. The functions are pure. */
 import { assert } from "../../../lib/assert.ts";
-import type { Entry, HardState, Ready } from "../../../raft/types.ts";
-
-export type SaveChange = Pick<Ready, "hardState" | "entries" | "snapshot">;
+import type { SaveChange } from "../../../raft/save-change.ts";
+import type { Entry, HardState } from "../../../raft/types.ts";
 
 /**
  * The combined effect of several saves. None of them has been acknowledged yet, so only the result
