@@ -121,7 +121,7 @@ test("a manager starts on a full disk with all acknowledged writes", async () =>
   expect(await manager.processes("sleep 7d")).toEqual(pids);
 });
 
-test("a worker whose disk is full rejects new tasks with the reason, and keeps the running ones", async () => {
+test("a worker whose disk is full keeps its running tasks, and new ones wait with the reason", async () => {
   // Wait for the earlier tests' services to be removed. The worker learns of the last one from a
   // manager that has just restarted.
   await until("the worker to hold one container", async () => {
@@ -143,16 +143,16 @@ test("a worker whose disk is full rejects new tasks with the reason, and keeps t
     "sleep",
     "1d",
   );
-  const error = await until("the task to be rejected", async () => {
-    const [task] = await manager.tasks("more");
-    return task?.Status.State === "rejected" ? (task.Status.Err ?? "") : null;
+  await until("the task to wait for the node", async () => {
+    const tasks = await manager.tasks("more");
+    const waits = tasks.some(({ Status }) => /cannot start tasks/.test(Status.Err ?? ""));
+    if (waits) return true;
+    throw new Error(JSON.stringify(tasks.map(({ Status }) => Status)));
   });
-  expect(error).toMatch(/no space left on device: \d+ bytes are free under the data root/);
   expect(await worker.processes("sleep 7d")).toEqual(pids);
   await manager.converged("base", 2);
   expect(await worker.get("/containers/json?all=1")).toHaveLength(1);
   await free(worker);
-  await manager.docker("service", "update", "-d", "--force", "more");
   await manager.converged("more", 1);
   await manager.docker("service", "rm", "more");
 });
