@@ -58,6 +58,15 @@ async function importNewImage(): Promise<string> {
   return await services.docker("import", tar, app);
 }
 
+/** Builds an image of two steps with the classic builder. */
+async function buildNewImage(): Promise<string> {
+  const id = await must("docker", ["build", "-q", "--no-cache", "-t", app, "-"], {
+    env: { ...swarm.dockerEnvironment(manager), DOCKER_BUILDKIT: "0" },
+    input: `FROM busybox\nRUN head -c ${6 * megabyte} /dev/urandom > /payload\nLABEL app=web\n`,
+  });
+  return id.trim();
+}
+
 async function waitForImage(id: string): Promise<void> {
   await services.until("web", `image ${id} on both nodes`, (rows) => {
     const tasks = rows.filter((row) => isRunning(row) && row.DesiredState === "running");
@@ -90,7 +99,8 @@ test(
     ];
     let leastFreeBytes = Number.POSITIVE_INFINITY;
     for (let count = 0; count < deployments; count++) {
-      const id = await importNewImage();
+      const isBuilt = count % 2 === 0 && count < deployments - 10;
+      const id = await (isBuilt ? buildNewImage() : importNewImage());
       const [verb = "", ...args] = count === 0 ? create : ["update", "--image", app, "web"];
       await services.docker("service", verb, "-d", ...args);
       if (count % 3 === 2) await services.update("noisy", "--force", "--update-parallelism", "0");
@@ -173,6 +183,40 @@ test("each kept revision rolls back without a registry", async () => {
     await waitForImage(image);
   }
 }, 90_000);
+
+test.runIf(isLong)(
+  "a node removes garbage for an image that does not fit, although its disk is not low",
+  async () => {
+    const tar = join(swarm.storage, "large.tar");
+    await copyFile(join(swarm.storage, "busybox.tar"), tar);
+    await writeFile(join(swarm.storage, "payload"), Buffer.alloc(70 * megabyte, 1));
+    await must("tar", ["-C", swarm.storage, "-rf", tar, "payload"]);
+    await services.docker("import", tar, "localhost:1/large");
+    // The archive and the unpacked layer together need more than the 125 MB that remain.
+    const [node] = await shoalJson<NodeDisk[]>("node", "df", worker);
+    await inDataRoot(
+      worker,
+      `fallocate -l ${(node?.Disk.Available ?? 0) - 125 * megabyte} ballast`,
+    );
+    const flags = ["--constraint", `node.hostname==${worker}`, "--stop-signal", "KILL"];
+    await services.docker(
+      "service",
+      "create",
+      "-d",
+      "--name",
+      "large",
+      ...flags,
+      "localhost:1/large",
+      "sleep",
+      "1d",
+    );
+    await services.settled("large", 1);
+    expect(await services.rows("large")).toHaveLength(1);
+    expect(await swarm.logs(200)).toContain('"cause":"an image did not fit"');
+    await inDataRoot(worker, "rm ballast");
+  },
+  60_000,
+);
 
 test("node df names foreign files, large volumes and a node that does not respond", async () => {
   await inDataRoot(
