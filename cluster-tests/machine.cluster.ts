@@ -175,9 +175,7 @@ require("node:net").connect({ port: 7000, host: "${to.address}", timeout: 900 })
     expect(await machines.state("c")).toBe("Paused");
     await machines.kill("c");
     await expect(fault("c", null, "loss 5%")).rejects.toThrow("is not running");
-    await expect(fault("a", null, "clock +5m")).rejects.toThrow(
-      "the netns driver does not support",
-    );
+    await expect(fault("a", null, "clock +5m")).rejects.toThrow("create it with --fake-clock");
     expect(await machines.faults.list()).toHaveLength(1);
     await machines.remove("b", false);
     expect(await machines.faults.list()).toEqual([]);

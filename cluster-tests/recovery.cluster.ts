@@ -324,3 +324,30 @@ describe.runIf(isLong)("a registry that is gone", () => {
     }),
   );
 });
+
+test.runIf(isLong)("a node that was off during the rotation of a secret gets the new value", () =>
+  onSwarm(1, 1, async () => {
+    for (const name of ["old", "new"])
+      await swarm.dockerRun(m1, ["secret", "create", name, "-"], name);
+    await createService("app", "--mode", "global", "--secret", "src=old,target=password");
+    await swarm.converged(m1, "app", 2);
+    await swarm.machine("kill", w1);
+    const rotation = ["--secret-rm", "old", "--secret-add", "src=new,target=password"];
+    await swarm.docker(m1, "service", "update", "-d", ...rotation, "app");
+    await swarm.docker(m1, "secret", "rm", "old");
+    await swarm.machine("start", w1);
+    for (const machine of swarm.machines) {
+      await until(`the new value on ${machine}`, async () => {
+        const container = await swarm.docker(machine, "ps", "-q", "-f", "name=app");
+        const value = await swarm.docker(
+          machine,
+          "exec",
+          container,
+          "cat",
+          "/run/secrets/password",
+        );
+        return value === "new" || null;
+      });
+    }
+  }),
+);
