@@ -3,9 +3,11 @@
  * form has one manager and one worker, and gives the worker the conditions that are quick to cause.
  * In the long form, three managers and two workers each keep each condition for two minutes.
  */
+import { copyFile, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { isLong, until } from "./lib/command.ts";
+import { isLong, must, until } from "./lib/command.ts";
 import { SickSwarm } from "./lib/sick-swarm.ts";
 import { webCommand } from "./lib/swarm.ts";
 import { Visitors } from "./lib/visitors.ts";
@@ -126,6 +128,41 @@ test(
 );
 
 test(
+  "an image that does not fit on a low disk runs elsewhere, and fails if nothing else suits",
+  () =>
+    swarm.explained(async () => {
+      const [manager = "", low = ""] = [swarm.managers[0], swarm.workers[0]];
+      await swarm.allWell(manager);
+      const tar = join(swarm.storage, "large.tar");
+      await copyFile(join(swarm.storage, "busybox.tar"), tar);
+      await writeFile(join(swarm.storage, "payload"), Buffer.alloc(90_000_000, "x"));
+      await must("tar", ["-C", swarm.storage, "-rf", tar, "payload"]);
+      await swarm.docker(manager, "import", tar, "localhost:1/large");
+      const filler = join(swarm.storage, "machines", low, "data", "filler");
+      const size = `$(($(stat -f -c '%a*%S' ${dirname(filler)}) - 70000000))`;
+      await swarm.machine("ssh", low, `fallocate -l ${size} ${filler}`);
+      const count = swarm.machines.length;
+      const image = ["localhost:1/large", "sleep", "1d"];
+      const once = ["--restart-condition", "none"];
+      await swarm.createService("--name", "big", "--replicas", String(count), ...once, ...image);
+      await swarm.converged(manager, "big", count, { notOn: [low], timeoutMs: 60_000 });
+      expect(await swarm.docker(manager, "service", "ps", "--no-trunc", "big")).toContain(
+        "withdrawn",
+      );
+      const constraint = ["--constraint", `node.hostname==${low}`];
+      await swarm.createService("--name", "tied", ...constraint, ...once, ...image);
+      const error = await until("the task to be rejected", async () => {
+        const tasks = await swarm.tasks(manager, "tied");
+        return tasks.find(({ Status }) => Status.State === "rejected")?.Status.Err ?? null;
+      });
+      expect(error).toMatch(/no space left on device/i);
+      await swarm.docker(manager, "service", "rm", "big", "tied");
+      await swarm.machine("ssh", low, `rm ${filler}`);
+    }),
+  120_000,
+);
+
+test(
   "the error of a task tells its own memory limit from the node's, and the daemon survives",
   () =>
     swarm.explained(async () => {
@@ -141,7 +178,8 @@ test(
           return text.includes("given up") ? text : null;
         });
       };
-      const before = await swarm.docker(worker, "ps", "-q");
+      const others = () => swarm.docker(worker, "ps", "-qf", "name=agent");
+      const before = await others();
       const own = await ends("small", "32m");
       expect(own).toContain("killed because it ran out of memory at its own limit of 32 MiB");
       expect(own).toContain('"docker service update --limit-memory SIZE small"');
@@ -149,7 +187,7 @@ test(
       expect(node).toContain("killed because the node ran out of memory");
       expect(node).toContain('"docker service update --reserve-memory SIZE large"');
       expect(await swarm.docker(manager, "service", "logs", "--raw", "large")).toBe("200");
-      expect(await swarm.docker(worker, "ps", "-q")).toBe(before);
+      expect([await others(), before.length]).toEqual([before, 12]);
       await swarm.docker(manager, "service", "update", "-d", "--limit-memory", "64m", "small");
       await swarm.docker(manager, "service", "update", "-d", "--reserve-memory", "900m", "large");
       // Of the machine's 1 GiB, 256 MiB are reserved for the host.

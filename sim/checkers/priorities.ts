@@ -165,8 +165,9 @@ function getPriority({ spec }: Service): number {
   return Number(spec.labels["shoal.priority"] ?? 0);
 }
 
-function isSchedulable({ state, spec }: Node): boolean {
-  return state === "ready" && spec.availability === "active";
+function isSchedulable({ state, spec, description }: Node): boolean {
+  const isBlocked = description?.conditions?.some(({ effect }) => effect === "block") === true;
+  return state === "ready" && spec.availability === "active" && !isBlocked;
 }
 
 /**

@@ -327,6 +327,8 @@ export interface Task extends Stored {
     | "original-returned"
     | "volume-switch"
     | null;
+  /** The nodes from which the preceding tasks of the slot were withdrawn before they started. */
+  readonly withdrawnFrom?: readonly string[];
   /** When the task was placed, if it had waited for a blocked node. That wait fails no update. */
   readonly unblockedAt?: InstantMs;
   readonly status: TaskStatus;

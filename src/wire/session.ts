@@ -250,6 +250,7 @@ export interface AssignedTask {
   readonly genericResources: readonly GenericResource[];
   readonly attached?: AttachedContainer;
   readonly volumes?: Task["volumes"];
+  readonly withdrawnFrom?: Task["withdrawnFrom"];
   /** The current labels of the service, whereas `serviceLabels` are fixed when the task is created. */
   readonly policy?: PolicyLabels;
 }

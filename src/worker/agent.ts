@@ -29,7 +29,7 @@ import {
   noAssignments,
   restoredState,
 } from "./assignments.ts";
-import { blockedReason, type ConditionSource } from "./condition-source.ts";
+import { blockedReason, type ConditionSource, findNodeFault } from "./condition-source.ts";
 import type { Executor } from "./executor.ts";
 import { HostShutdown } from "./host-shutdown.ts";
 import { TaskLeases } from "./leases.ts";
@@ -521,10 +521,7 @@ class WorkerAgent implements Agent {
         getWaitReason: (assignedTask, step) =>
           (this.#adoptedTasks.has(task.id) ? null : blockedReason(conditions)) ??
           findHandoverReason(assignedTask, step, this.#runners.values()),
-        async findNodeFault(error) {
-          await conditions?.examine(error);
-          return blockedReason(conditions);
-        },
+        findNodeFault: (error) => findNodeFault(conditions, task, error),
         report,
         onRemoved: (taskId) => this.#onRemoved(taskId),
       },

@@ -12,7 +12,6 @@ import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
 import { isExclusive } from "../model/exclusive.ts";
-import { blockedText } from "../model/node-conditions.ts";
 import { readReadinessProbe } from "../model/probes.ts";
 import { type TaskStatus, taskName } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
@@ -319,8 +318,7 @@ export class TaskRunner {
     if (this.#stopped || (this.#changeCount !== seenChangeCount && isAbort(error))) return;
     // A task that a blocked node cannot start has not failed. It waits until the leader withdraws it.
     const isStart = step === "prepare" || step === "start";
-    const isExplained = errorMessage(error).includes(blockedText);
-    const nodeFault = isStart && !isExplained ? await this.#options.findNodeFault?.(error) : null;
+    const nodeFault = isStart ? await this.#options.findNodeFault?.(error) : null;
     if (this.#stopped) return;
     const errorText = nodeFault ? `${nodeFault}: ${errorMessage(error)}` : errorMessage(error);
     const isTransient =
@@ -334,7 +332,8 @@ export class TaskRunner {
       if (!isTerminal(this.#status.state)) {
         this.#report(this.#status.state, this.#status.message, { error: errorText });
       }
-      await this.#pause(seenChangeCount, this.#retryMs);
+      // The leader needs time to withdraw the task, and a retry would pull its image again.
+      await this.#pause(seenChangeCount, nodeFault ? retryMsMax : this.#retryMs);
       this.#retryMs = Math.min(this.#retryMs * 2, retryMsMax);
       return;
     }

@@ -25,7 +25,7 @@ test.for<[Partial<Readings>, string]>([
   [{}, ""],
   [{ disk: { ...disk, level: "low", availableBytes: 80e6 } }, "disk-low warn"],
   [{ disk: full }, "disk-full avoid"],
-  [{ disk: full, hasRefusedForSpace: true }, "disk-full block"],
+  [{ disk: { ...full, level: "low" }, hasRefusedForSpace: true }, "disk-full avoid"],
   [{ disk: { ...full, availableBytes: 0 } }, "disk-full block"],
   [{ probe: { ...probe, errorCode: "EDQUOT" } }, "disk-full block"],
   [{ disk: { ...disk, inodes: { total: 0, free: 0 } } }, ""],

@@ -1,5 +1,6 @@
 /** Decides which conditions a node has, from one set of readings. It has no side effects. */
 import { type DiskLevel, type DiskSpace, taskStartBytesMin } from "../../model/disk-level.ts";
+import { formatDiskSize } from "../../model/disk-usage.ts";
 import type { ConditionEffect, NodeCondition } from "../../model/node.ts";
 import type { ConditionKind } from "../../model/node-conditions.ts";
 
@@ -17,7 +18,7 @@ export interface ProbeResult {
 }
 export interface Readings {
   readonly disk: (DiskSpace & { readonly level: DiskLevel; readonly inodes: Supply }) | null;
-  /** True if a task did not fit on the disk, and the disk has been full since. */
+  /** True if a task did not fit on the disk, and the disk has been low since. */
   readonly hasRefusedForSpace: boolean;
   readonly probe: ProbeResult;
   readonly memory: Supply | null;
@@ -47,14 +48,14 @@ export function assess(readings: Readings): readonly Finding[] {
 
 function diskSpace({ disk, probe, hasRefusedForSpace }: Readings): Finding | null {
   if (disk === null) return null;
-  const message = `the disk of the data root has ${formatBytes(disk.availableBytes)} of ${formatBytes(disk.sizeBytes)} free`;
+  const message = `the disk of the data root has ${formatDiskSize(disk.availableBytes)} of ${formatDiskSize(disk.sizeBytes)} free`;
   // A quota or a copy-on-write file system can refuse a write although it reports free space.
   const isRefusing =
     (probe.errorCode === "ENOSPC" || probe.errorCode === "EDQUOT") && !lacksInodes(disk.inodes);
-  if (disk.availableBytes < taskStartBytesMin || hasRefusedForSpace || isRefusing) {
+  if (disk.availableBytes < taskStartBytesMin || isRefusing) {
     return finding("disk-full", "block", message);
   }
-  if (disk.level === "full") return finding("disk-full", "avoid", message);
+  if (disk.level === "full" || hasRefusedForSpace) return finding("disk-full", "avoid", message);
   return disk.level === "low" ? finding("disk-low", "warn", message) : null;
 }
 
@@ -87,7 +88,7 @@ function diskSpeed({ probe: { durationMs, pendingMs } }: Readings): Finding | nu
 
 function memory({ memory: supply, memoryStallPercent }: Readings): Finding | null {
   if (supply !== null && supply.free < Math.min(supply.total / 20, 512 * 1024 ** 2)) {
-    const message = `${formatBytes(supply.free)} of ${formatBytes(supply.total)} of memory is available`;
+    const message = `${formatDiskSize(supply.free)} of ${formatDiskSize(supply.total)} of memory is available`;
     return finding("memory-pressure", "avoid", message, 4_000);
   }
   if (memoryStallPercent <= memoryStallPercentMax) return null;
@@ -116,13 +117,6 @@ function finding(
   onsetMs = 0,
 ): Finding {
   return { kind, effect, message, onsetMs };
-}
-
-/** Rounds to two or three digits, because each change of a message is written to Raft. */
-export function formatBytes(bytes: number): string {
-  const power = Math.min(4, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
-  const value = Math.max(0, bytes) / 1_000 ** power;
-  return `${value < 10 ? Number(value.toFixed(1)) : Math.round(value)} ${["B", "kB", "MB", "GB", "TB"][power]}`;
 }
 
 function formatDuration(ms: number): string {

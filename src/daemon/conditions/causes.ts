@@ -1,8 +1,8 @@
 /** Finds the largest consumer of whatever a node is short of. */
 import type { ContainerUsage } from "../../backend/containers.ts";
 import type { Engine } from "../../engine/engine.ts";
+import { formatDiskSize } from "../../model/disk-usage.ts";
 import type { ConditionKind } from "../../model/node-conditions.ts";
-import { formatBytes } from "./assess.ts";
 import type { HostSupplies } from "./host-supplies.ts";
 
 /** Each function returns a phrase such as "container web.1.abc (412 MB)", or null. */
@@ -35,7 +35,11 @@ export function createCauseFinders(
     "disk-low": largestDiskUse,
     "disk-full": largestDiskUse,
     "memory-pressure": () =>
-      largest("memory", ({ memory }) => memory.usageBytes - memory.inactiveFileBytes, formatBytes),
+      largest(
+        "memory",
+        ({ memory }) => memory.usageBytes - memory.inactiveFileBytes,
+        formatDiskSize,
+      ),
     "process-ids": () =>
       largest(
         "processIds",

@@ -1,6 +1,5 @@
 /** Measures the node periodically, and keeps its conditions. */
 import { statfs } from "node:fs/promises";
-import { isDiskFull } from "../../io/files/disk-full.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -52,7 +51,7 @@ export class ConditionMonitor implements ConditionSource {
 
   /** Resolves after the first measurement, so that a sick node does not register as healthy. */
   async start(): Promise<void> {
-    await this.examine(null);
+    await this.examine(false);
     this.#scheduleTick();
   }
 
@@ -74,14 +73,14 @@ export class ConditionMonitor implements ConditionSource {
     return this.current().map((condition) => conditionWarning("This node", condition));
   }
 
-  async examine(error: unknown): Promise<void> {
+  async examine(didNotFit: boolean): Promise<void> {
     await new Promise<unknown>((resolve) => {
       const cancel = this.#clock.wakeAt(after(this.#clock.now(), examineMsMax), () =>
         resolve(null),
       );
       void Promise.all([this.#readDisk(), this.#probe.run()]).then(resolve).then(cancel);
     });
-    this.#hasRefusedForSpace ||= isDiskFull(error);
+    this.#hasRefusedForSpace ||= didNotFit;
     this.#evaluate();
   }
 
@@ -126,7 +125,7 @@ export class ConditionMonitor implements ConditionSource {
 
   #evaluate(): void {
     const { supplies, log } = this.#options;
-    this.#hasRefusedForSpace &&= this.#disk?.level === "full";
+    this.#hasRefusedForSpace &&= this.#disk !== null && this.#disk.level !== "enough";
     const findings = assess({
       disk: this.#disk,
       hasRefusedForSpace: this.#hasRefusedForSpace,

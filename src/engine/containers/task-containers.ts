@@ -147,7 +147,7 @@ export class TaskContainers {
 
   /** Starts the container. Does nothing if it is running or has already run. */
   async start(entry: Entry): Promise<Container> {
-    const { native, records, table, clock } = this.#options;
+    const { native, records, table, clock, log } = this.#options;
     const { id } = entry.container;
     if (entry.container.state !== "created") return entry.container;
     entry.operationsInFlight++;
@@ -163,7 +163,10 @@ export class TaskContainers {
           startedAt,
           health: hasHealthcheck ? { status: "starting", failingStreak: 0, results: [] } : null,
         });
-        await records.save(entry.container, false);
+        // The process runs even if the disk is full, and the core knows that after a restart.
+        await records.save(entry.container, false).catch((error: unknown) => {
+          log.error({ id, error: errorMessage(error) }, "recording a start failed");
+        });
       }
       table.publish(id, "start", {});
       return entry.container;

@@ -319,6 +319,7 @@ function toAssignedTask(task: Task): AssignedTask {
     genericResources: task.genericResources,
     ...(task.attached === undefined ? {} : { attached: task.attached }),
     ...(task.volumes === undefined ? {} : { volumes: task.volumes }),
+    ...(task.withdrawnFrom === undefined ? {} : { withdrawnFrom: task.withdrawnFrom }),
   };
   assigned.set(task, result);
   return result;

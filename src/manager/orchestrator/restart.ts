@@ -77,7 +77,7 @@ export function stepSlot(context: ReconcileContext, slot: Slot, mayReplace: bool
 export function createSuccessor(
   context: ReconcileContext,
   slot: Slot | undefined,
-  target: Pick<NewTask, "slot" | "nodeId" | "replaces">,
+  target: Pick<NewTask, "slot" | "nodeId" | "replaces" | "withdrawnFrom">,
   alsoStopping: readonly Task[],
   startNotBefore: InstantMs | null,
 ): Action {
@@ -152,7 +152,13 @@ function replaceBroken(context: ReconcileContext, slot: Slot, mayReplace: boolea
     const isAlwaysReplaced = reason === "volume" || reason === "blocked";
     if (!isAlwaysReplaced && !shouldRestart(task, slot, isLost)) continue;
     const startNotBefore = hasEnded && !isLost ? restartTime(task, context) : now;
-    const target = { slot: task.slot, nodeId: task.slot > 0 ? null : task.nodeId };
+    const target = {
+      slot: task.slot,
+      nodeId: task.slot > 0 ? null : task.nodeId,
+      ...(reason === "blocked" && {
+        withdrawnFrom: [...(task.withdrawnFrom ?? []), task.nodeId ?? ""].slice(-pastFailuresMax),
+      }),
+    };
     replacement = createSuccessor(context, slot, target, broken, startNotBefore);
   }
   if (replacement !== null) actions.push(checkRow("services", context.service), replacement);

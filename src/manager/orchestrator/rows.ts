@@ -38,6 +38,7 @@ export interface NewTask {
   readonly waitsFor: string | null;
   readonly pastFailures?: readonly PastFailure[];
   readonly replaces?: string;
+  readonly withdrawnFrom?: readonly string[];
   readonly data?: DataLocation | null;
   readonly isCanary?: true | undefined;
 }
@@ -61,6 +62,7 @@ export function createTask(
     waitsFor,
     pastFailures = [],
     replaces,
+    withdrawnFrom,
     data,
     isCanary,
   }: NewTask,
@@ -81,6 +83,7 @@ export function createTask(
     startNotBefore,
     waitsFor,
     ...(replaces === undefined ? {} : { replaces }),
+    ...(withdrawnFrom === undefined ? {} : { withdrawnFrom }),
     ...(pastFailures.length === 0 ? {} : { pastFailures }),
     ...(data == null ? {} : { data }),
     ...(isCanary && { isCanary }),

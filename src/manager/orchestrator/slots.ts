@@ -6,8 +6,8 @@
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { eachInSteps, runToCompletion, type Steps } from "../../lib/steps.ts";
 import { defaultStopGraceNs } from "../../model/defaults.ts";
-import { isShuttingDown } from "../../model/node.ts";
-import { isBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
+import { isShuttingDown, type Node } from "../../model/node.ts";
+import { isAvoided, isBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
   isSticky,
   usesStartFirstOnDrain,
@@ -135,7 +135,7 @@ export function nodeLossReason(
   if (node.state === "down") return "down";
   if (task.isEvicted === true) return "evicted";
   if (mustReleaseVolume(task, view)) return "volume";
-  if (isBlocked(node) && isAwaitingStart(task)) return "blocked";
+  if (cannotStartOn(node, task)) return "blocked";
   // A task leaves a drained node together with its managed volumes, or not at all.
   if (node.spec.availability === "drain" && !isHeldByVolume(task, view)) {
     return servesUntilReplaced(task, view, usesStartFirstOnDrain) ? null : "drain";
@@ -144,10 +144,14 @@ export function nodeLossReason(
   return servesUntilReplaced(task, view, usesStartFirstOnShutdown) ? null : "shutdown";
 }
 
-/** Returns true if the task is assigned to a node that has not started its process. */
-function isAwaitingStart(task: Task): boolean {
+/** Returns true if the task is assigned, and a condition keeps the node from starting its process. */
+function cannotStartOn(node: Node, task: Task): boolean {
   const { state } = task.status;
-  return !isBefore(state, "assigned") && (isBefore(state, "starting") || waitsForBlockedNode(task));
+  if (!isAvoided(node) || isBefore(state, "assigned")) return false;
+  if (waitsForBlockedNode(task)) return true;
+  // The task's own pull may be what fills the disk. A second attempt is left to end with its error.
+  const isSecondAttempt = state === "preparing" && task.withdrawnFrom?.includes(node.id) === true;
+  return isBlocked(node) && isBefore(state, "starting") && !isSecondAttempt;
 }
 
 /** Returns whether the task belongs to a sticky slot, and so must wait for its home node. */

@@ -3,6 +3,7 @@
  * and then fetches the layers in parallel. Progress uses Docker's wording.
  */
 
+import { usableBytes } from "../../../io/files/disk-full.ts";
 import type { Clock } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { configBytesMax } from "../../dockerfile/image-size.ts";
@@ -89,6 +90,7 @@ export async function* pullImage(
   }
   for (const diffId of config.diffIds) context.hold.add(diffId);
   if (!context.catalog.has(manifest.config.digest)) {
+    await requireSpace(context.catalog, config.diffIds, manifest);
     yield* pullLayers(context, config.diffIds, manifest.layers, source, signal);
   }
   const { manifests } = resolvedManifest;
@@ -149,6 +151,25 @@ async function fetchManifest(source: BlobSource, reference: string, signal: Abor
     throw failure("invalid", `manifest ${reference} has more than ${manifestBytesMax} bytes`);
   }
   return { bytes, mediaType: descriptor.mediaType };
+}
+
+/**
+ * Refuses an image that cannot fit, because its download would fill the disk for the running
+ * containers. A layer takes at least the size of its blob again when it is unpacked.
+ */
+async function requireSpace(
+  { content, layers }: ImageCatalog,
+  diffIds: readonly Digest[],
+  manifest: { readonly config: Descriptor; readonly layers: readonly Descriptor[] },
+): Promise<void> {
+  let bytes = 0;
+  for (const [diffId, blob] of new Map(diffIds.map((id, index) => [id, manifest.layers[index]]))) {
+    if (blob === undefined) continue;
+    if (!content.has(blob.digest)) bytes += blob.size;
+    if (layers.bytes(diffId) === null) bytes += blob.size;
+  }
+  if (bytes <= (await usableBytes(content.path(manifest.config.digest)))) return;
+  throw Object.assign(new Error(`the image needs at least ${bytes} bytes`), { code: "ENOSPC" });
 }
 
 /** Downloads the missing layers, and unpacks each as soon as its download completes. */
