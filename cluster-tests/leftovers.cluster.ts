@@ -129,6 +129,57 @@ test.each([
   },
 );
 
+/** Counts the tracked connections in a process's network namespace that contain `text`. */
+async function countFlows(pid: string, text: string): Promise<number> {
+  const flows = (await node.inside("cat", `/proc/${pid}/net/nf_conntrack`)).split("\n");
+  return flows.filter((flow) => flow.includes(text)).length;
+}
+
+test("a new container deletes the flows to and from its address, and no others", async () => {
+  await node.docker("network", "create", "--subnet", "172.31.0.0/24", "n2");
+  const run = (...flags: string[]) =>
+    node.docker("run", "-d", "--network", "n2", ...flags, "busybox", "sleep", "999");
+  const first = await run("--ip", "172.31.0.10", "-p", "5300:53/udp");
+  const other = await run("--ip", "172.31.0.11");
+  for (const id of [first, other]) await node.docker("exec", id, "ping", "-c1", node.address);
+  await node.inside(
+    "bash",
+    "-c",
+    `echo >/dev/udp/${node.address}/5300; echo >/dev/udp/172.31.0.10/9`,
+  );
+  const count = () =>
+    Promise.all(["10", "11"].map((host) => countFlows("self", `=172.31.0.${host} `)));
+  expect(await count()).toEqual([3, 1]);
+  await node.docker("rm", "-f", first);
+  const second = await run("--ip", "172.31.0.10");
+  expect(await count()).toEqual([0, 1]);
+  await node.docker("rm", "-f", second, other);
+});
+
+test("a protected task forgets its flows to a client that is gone", async () => {
+  await node.docker("network", "create", "-d", "overlay", "back");
+  const create = (name: string, ...flags: string[]) =>
+    node.docker(
+      ...["service", "create", "-d", "--no-resolve-image", "--stop-signal", "KILL"],
+      ...["--network", "back", "--name", name, ...flags, "busybox", "sleep", "999"],
+    );
+  await create("client");
+  await create("server", "--label", "shoal.allow-from=client");
+  await Promise.all([node.converged("client", 1), node.converged("server", 1)]);
+  const server = await node.docker("ps", "-qf", "name=server");
+  const pid = await node.docker("inspect", "-f", "{{.State.Pid}}", server);
+  await node.docker("exec", server, "ping", "-c1", "tasks.client");
+  expect(await countFlows(pid, "icmp")).toBe(1);
+  await node.docker("service", "rm", "client");
+  // The kernel would keep the flow for 30 seconds.
+  await until(
+    "the flow to be deleted",
+    async () => (await countFlows(pid, "icmp")) === 0 || null,
+    15_000,
+  );
+  await node.docker("service", "rm", "server");
+});
+
 test("without free process IDs, the error names the limit and --rm removes the container", async () => {
   const root = existsSync("/sys/fs/cgroup/pids") ? "/sys/fs/cgroup/pids" : "/sys/fs/cgroup";
   // The node removes this cgroup when it is destroyed.
