@@ -35,7 +35,7 @@ const loadedLate = "const loadedLate = (id) => new Proxy({}, { get: (_, name) =>
 /** Has the modules that match loaded at their first use, not at the start. Commander asks for child_process in a wrapper of its own. */
 function loadLate(code, modules) {
   const imports =
-    /^(?:let (\w+) = require\("([^"]+)"\);\n(?:\1 = __toESM\(\1, 1\);\n)?|\tconst (childProcess) = require\("(node:child_process)"\);\n)/gm;
+    /^(?:let (\w+) = require\("([^"]+)"\);\n(?:\1 = (?:\w+\.)?__toESM\(\1, 1\);\n)?|\tconst (childProcess) = require\("(node:child_process)"\);\n)/gm;
   const edited = code.replace(imports, (line, name, from, innerName, innerFrom) => {
     const [variable, id] = [name ?? innerName, from ?? innerFrom];
     return modules(id) ? `const ${variable} = loadedLate("${id in seldom ? `./${seldom[id]}` : id}");\n` : line;

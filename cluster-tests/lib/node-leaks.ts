@@ -16,7 +16,7 @@ export async function holdingsOf(node: LoneNode): Promise<readonly string[]> {
     "cut -d' ' -f5 /proc/self/mountinfo",
     "ip -o link | cut -d: -f2",
     "nft list ruleset | grep -v packets",
-    `find ${execRoot} ${dataRoot}/containers ${dataRoot}/volumes | grep -v /roots$`,
+    `find ${execRoot} ${dataRoot}/containers ${dataRoot}/volumes | grep -v '/roots$\\|/memory-limit$'`,
     `for name in $(ls ${execRoot}/netns); do echo $name; nsenter --net=${execRoot}/netns/$name ip -o link | cut -d: -f2; done`,
   ];
   const found: string[] = [];
