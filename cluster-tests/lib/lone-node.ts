@@ -189,11 +189,14 @@ export class LoneNode {
     if (signal === "CONT") this.#daemon?.kill("SIGCONT");
   }
 
-  /** The daemon is the only child of nsenter. */
+  /** The daemon is the only child of nsenter, or of a program that imitates socket activation. */
   #signalDaemon(signal: string): void {
-    const pid = this.#daemon?.pid;
-    const child = Number.parseInt(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"), 10);
-    process.kill(child, `SIG${signal}`);
+    const read = (pid: number, file: string) =>
+      readFileSync(`/proc/${pid}/task/${pid}/${file}`, "utf8");
+    const firstChild = (pid: number) => Number.parseInt(read(pid, "children"), 10);
+    let pid = firstChild(this.#daemon?.pid ?? 0);
+    if (read(pid, "cmdline").includes("activator")) pid = firstChild(pid);
+    process.kill(pid, `SIG${signal}`);
   }
 
   /** Sends an Engine API request with a JSON or binary body. */

@@ -1,6 +1,7 @@
 /** Lists the host's device nodes with their numbers and owners. */
 import { constants } from "node:fs";
 import type { HostDevice } from "../../engine/containers/records.ts";
+import { failure } from "../../lib/errors.ts";
 import { nullUnlessBlocked, type PathStats, PathView } from "../user-paths/user-paths.ts";
 
 /**
@@ -18,36 +19,41 @@ const skippedNames = new Set([
   ".udev",
 ]);
 
+/** The maximum number of entries that are searched for devices below one directory. */
+const deviceSearchEntriesMax = 50_000;
+
 /**
  * Returns the device at `path`, or all devices below it. The returned paths are based on `path`,
  * even if it is a symlink.
  */
-export async function devicesAt(path: string): Promise<readonly HostDevice[]> {
+export async function devicesAt(
+  path: string,
+  entriesMax: number = deviceSearchEntriesMax,
+): Promise<readonly HostDevice[]> {
   const view = await PathView.open(path);
   const real = await view.resolve(path);
   const stats = await view.lstat(real);
-  return stats.isDirectory() ? await devicesBelow(view, real, path) : toHostDevice(path, stats);
-}
-
-async function devicesBelow(
-  view: PathView,
-  directory: string,
-  reportedDirectory: string,
-): Promise<readonly HostDevice[]> {
-  const entries = (await view.call("readdir", directory)) as string[];
-  const names = entries.filter((name) => !skippedNames.has(name)).toSorted();
-  const found = await Promise.all(
-    names.map(async (name) => {
-      const [path, reportedPath] = [`${directory}/${name}`, `${reportedDirectory}/${name}`];
+  if (!stats.isDirectory()) return toHostDevice(path, stats);
+  const devices: HostDevice[] = [];
+  let entries = 0;
+  const search = async (suffix: string): Promise<void> => {
+    const names = (await view.call("readdir", real + suffix)) as string[];
+    entries += names.length;
+    if (entries > entriesMax) {
+      throw failure(
+        "invalid",
+        `searching ${path} for devices: it has more than ${entriesMax} entries; name a device or a smaller directory`,
+      );
+    }
+    for (const name of names.filter((one) => !skippedNames.has(one)).toSorted()) {
       // Skip a device that was unplugged in the meantime.
-      const stats = await view.lstat(path).catch(nullUnlessBlocked);
-      if (stats === null) return [];
-      return stats.isDirectory()
-        ? await devicesBelow(view, path, reportedPath)
-        : toHostDevice(reportedPath, stats);
-    }),
-  );
-  return found.flat();
+      const entry = await view.lstat(`${real}${suffix}/${name}`).catch(nullUnlessBlocked);
+      if (entry?.isDirectory()) await search(`${suffix}/${name}`);
+      else if (entry !== null) devices.push(...toHostDevice(`${path}${suffix}/${name}`, entry));
+    }
+  };
+  await search("");
+  return devices;
 }
 
 function toHostDevice(path: string, stats: PathStats): readonly HostDevice[] {

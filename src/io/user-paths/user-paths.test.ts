@@ -28,6 +28,10 @@ test.each([
   expect(await lstat(path).then(inode, code)).toBe(await fs.lstat(path).then(inode, code));
 });
 
+test("an empty path does not exist", async () => {
+  await expect(stat("")).rejects.toMatchObject({ code: "ENOENT" });
+});
+
 test.each(["dangling", "dangling/below"])("%s is not created through its symlink", async (name) => {
   await expect(makeDirectory(join(root, name))).rejects.toThrow();
   await expect(fs.stat(join(root, "none"))).rejects.toThrow("ENOENT");

@@ -148,6 +148,11 @@ export class PathView {
   }
 
   static async open(path: string): Promise<PathView> {
+    // As in the kernel, an empty path does not name the working directory.
+    if (path === "") {
+      const message = "ENOENT: no such file or directory, stat ''";
+      throw Object.assign(new Error(message), { code: "ENOENT", path });
+    }
     const process = /^(\/proc\/\d+)\/root(?:\/|$)/.exec(path)?.[1];
     const table = await readTable(process ?? "/proc/self");
     const root = process === undefined ? "/" : `${process}/root`;
