@@ -17,7 +17,7 @@ const port = 8040;
 const replicas = isLong ? 5 : 2;
 const cases = [
   { kind: "disk-full", fault: ["full-disk"], cause: /largest use is files that do not belong/ },
-  { kind: "inodes", fault: ["no-inodes"], cause: /0 of \d+ inodes free/ },
+  { kind: "inodes", fault: ["no-inodes"], cause: /0 of \d+ inodes free.*files that do not belong/ },
   { kind: "read-only-disk", fault: ["read-only-disk"], cause: /read-only file system/ },
   { kind: "slow-disk", fault: ["slow-disk"], cause: /takes \d+ s or longer/ },
   { kind: "memory-pressure", fault: ["memory-pressure"], cause: /processes outside containers/ },

@@ -187,8 +187,7 @@ async function openNode(
   });
   const { execRoot } = config;
   const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
-  const { largestDiskUse } = nodeEngine;
-  const conditions = await openConditions({ config, engine, largestDiskUse, clock, log });
+  const conditions = await openConditions({ config, engine, disk: nodeEngine, clock, log });
   const worker = createWorkerOpener({
     conditions,
     sockets: taskSockets,

@@ -36,7 +36,7 @@ import type { NodeNetworkContext } from "../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { defaultAppArmorProfile } from "../model/apparmor.ts";
 import { nsPerSecond } from "../model/defaults.ts";
-import type { DiskUsage } from "../model/disk-usage.ts";
+import { type DiskUsage, describeLargestInodeUse } from "../model/disk-usage.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { NodeDescription } from "../model/node.ts";
 import { ManagedFirewall } from "../overlay-net/firewall/host-firewall.ts";
@@ -85,6 +85,7 @@ export interface NodeEngine {
   measureDisk(): Promise<DiskUsage>;
   /** Returns a phrase such as `volume pgdata (3.1 GB)`. It never rejects, and can take 15 seconds. */
   largestDiskUse(): Promise<string | null>;
+  largestInodeUse(): Promise<string | null>;
   /** Returns the warnings for `docker info`. */
   warnings(): Promise<readonly string[]>;
 }
@@ -201,6 +202,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   return {
     measureDisk,
     largestDiskUse: createLargestDiskUse(measureDisk, clock, log),
+    largestInodeUse: createLargestDiskUse(measureDisk, clock, log, describeLargestInodeUse),
     supervisor,
     native,
     retryingNative,

@@ -21,10 +21,18 @@ export interface NamedDiskUse {
   readonly bytes: number;
 }
 
+export interface InodeUse {
+  readonly kind: DiskUseKind;
+  readonly name?: string | undefined;
+  readonly inodes: number;
+}
+
 export interface DiskUsage extends DiskSpace {
   readonly bytesByKind: Readonly<Record<DiskUseKind, number>>;
   /** The largest uses of each kind, largest first. */
   readonly largest: readonly NamedDiskUse[];
+  /** The use that has the most files. */
+  readonly mostInodes?: InodeUse;
   /** False if the measurement ran out of time. The sizes are then too small, and `foreign` is 0. */
   readonly isComplete: boolean;
 }
@@ -48,6 +56,16 @@ export function describeLargestUse({ bytesByKind, largest }: DiskUsage): string 
     ...unnamedUses.map(([kind, text]) => ({ text, bytes: bytesByKind[kind] })),
   ].sort((a, b) => b.bytes - a.bytes);
   return use === undefined || use.bytes === 0 ? null : `${use.text} (${formatDiskSize(use.bytes)})`;
+}
+
+/** Returns a phrase such as `volume mail (81000 inodes)`, or null if nothing was measured. */
+export function describeLargestInodeUse({ mostInodes: use }: DiskUsage): string | null {
+  if (use === undefined || use.inodes === 0) return null;
+  const text =
+    use.name === undefined
+      ? (unnamedUses.find(([kind]) => kind === use.kind)?.[1] ?? "other files of Shoal")
+      : `${namedUses[use.kind as NamedDiskUse["kind"]]} ${use.name}`;
+  return `${text} (${use.inodes} inodes)`;
 }
 
 /** Formats a size in powers of 1000, with three significant digits. */

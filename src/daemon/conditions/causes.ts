@@ -8,10 +8,15 @@ import type { HostSupplies } from "./host-supplies.ts";
 /** Each function returns a phrase such as "container web.1.abc (412 MB)", or null. */
 export type CauseFinders = Partial<Record<ConditionKind, () => Promise<string | null>>>;
 
+export interface DiskCauses {
+  readonly largestDiskUse: () => Promise<string | null>;
+  readonly largestInodeUse: () => Promise<string | null>;
+}
+
 export function createCauseFinders(
   engine: Pick<Engine, "list" | "control">,
   supplies: Pick<HostSupplies, "memory" | "processIds">,
-  largestDiskUse: () => Promise<string | null>,
+  { largestDiskUse, largestInodeUse }: DiskCauses,
 ): CauseFinders {
   const largest = async (
     resource: "memory" | "processIds",
@@ -34,6 +39,7 @@ export function createCauseFinders(
   return {
     "disk-low": largestDiskUse,
     "disk-full": largestDiskUse,
+    inodes: largestInodeUse,
     "memory-pressure": () =>
       largest(
         "memory",

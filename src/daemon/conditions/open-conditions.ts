@@ -3,7 +3,7 @@ import type { Engine } from "../../engine/engine.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Config } from "../config/config.ts";
-import { createCauseFinders } from "./causes.ts";
+import { createCauseFinders, type DiskCauses } from "./causes.ts";
 import { HostSupplies } from "./host-supplies.ts";
 import { MemoryReserve } from "./memory-reserve.ts";
 import { ConditionMonitor } from "./monitor.ts";
@@ -11,17 +11,17 @@ import { ConditionMonitor } from "./monitor.ts";
 export async function openConditions(options: {
   readonly config: Config;
   readonly engine: Engine;
-  readonly largestDiskUse: () => Promise<string | null>;
+  readonly disk: DiskCauses;
   readonly clock: Clock;
   readonly log: Log;
 }): Promise<ConditionMonitor> {
-  const { config, engine, largestDiskUse, clock, log } = options;
+  const { config, engine, disk, clock, log } = options;
   const supplies = new HostSupplies(config.cgroupParent);
   const monitor = new ConditionMonitor({
     dataRoot: config.dataRoot,
     supplies,
     reserve: new MemoryReserve(supplies, config, log),
-    causes: createCauseFinders(engine, supplies, largestDiskUse),
+    causes: createCauseFinders(engine, supplies, disk),
     clock,
     log,
   });

@@ -5,7 +5,11 @@ import { expect, onTestFinished, test } from "vitest";
 import { walkDirectory } from "../../io/disk-usage/walk.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
-import { describeLargestUse, formatDiskSize } from "../../model/disk-usage.ts";
+import {
+  describeLargestInodeUse,
+  describeLargestUse,
+  formatDiskSize,
+} from "../../model/disk-usage.ts";
 import { createDiskMeter } from "./disk-usage.ts";
 import { createLargestDiskUse } from "./largest-disk-use.ts";
 
@@ -64,6 +68,20 @@ test("each file counts once, for its log, layer or volume, and mounts and links 
 test("a measurement that runs out of time does not blame foreign files", async () => {
   const usage = await (await createMeter(-1))();
   expect([usage.isComplete, describeLargestUse(usage)]).toEqual([false, null]);
+  expect(describeLargestInodeUse(usage)).toBeNull();
+});
+
+test("the use with the most files is named for a lack of inodes", async () => {
+  const measure = createDiskMeter({
+    dataRoot: tmpdir(),
+    engine: { list: async () => [], volumes: { list: () => [{ name: "mail", options: {} }] } },
+    measure: async ({ paths }) => ({
+      bytes: paths.map(() => 0),
+      inodes: paths.map((path) => (path === "volumes/mail" ? 1e12 : 1)),
+      isComplete: true,
+    }),
+  });
+  expect(describeLargestInodeUse(await measure())).toBe(`volume mail (${1e12} inodes)`);
 });
 
 test("a failed measurement yields null, and a slow one is repeated less often", async () => {

@@ -8,6 +8,7 @@ import {
   type DiskUsage,
   type DiskUseKind,
   diskUseKinds,
+  type InodeUse,
   type NamedDiskUse,
 } from "../../model/disk-usage.ts";
 import type { Volume } from "../../model/volume.ts";
@@ -53,7 +54,7 @@ export function createDiskMeter(options: DiskUsageOptions): () => Promise<DiskUs
 async function measureDisk(options: DiskUsageOptions): Promise<DiskUsage> {
   const { dataRoot, engine, measure = measurePaths } = options;
   const targets = await listTargets(options);
-  const { bytes, isComplete } = await measure({
+  const { bytes, inodes, isComplete } = await measure({
     root: dataRoot,
     paths: targets.map(({ path }) => path),
     // A volume with options can be mounted at any moment.
@@ -62,7 +63,7 @@ async function measureDisk(options: DiskUsageOptions): Promise<DiskUsage> {
       .flatMap(({ name, options: { device } }) => (device ? [`volumes/${name}/_data`] : [])),
     durationMsMax: measurementMsMax,
   });
-  const { usedBytes, ...space } = await readDiskSpace(dataRoot);
+  const { usedBytes, usedInodes, ...space } = await readDiskSpace(dataRoot);
   const uses = targets
     .map(({ kind, name }, index) => ({ kind, name, bytes: bytes[index] ?? 0 }))
     .sort((a, b) => b.bytes - a.bytes);
@@ -79,8 +80,25 @@ async function measureDisk(options: DiskUsageOptions): Promise<DiskUsage> {
     ...space,
     bytesByKind: { ...(bytesByKind as Record<DiskUseKind, number>), foreign },
     largest: largest.sort((a, b) => b.bytes - a.bytes),
+    mostInodes: findMostInodes(targets, inodes, isComplete ? usedInodes : 0),
     isComplete,
   };
+}
+
+/** Targets without a name are added up by kind. The inodes that no target has are not Shoal's. */
+function findMostInodes(
+  targets: readonly Target[],
+  counts: readonly number[],
+  usedInodes: number,
+): InodeUse {
+  const uses = new Map<string, InodeUse>();
+  for (const [index, { kind, name }] of targets.entries()) {
+    const key = `${kind} ${name ?? ""}`;
+    uses.set(key, { kind, name, inodes: (uses.get(key)?.inodes ?? 0) + (counts[index] ?? 0) });
+  }
+  const inodes = usedInodes - counts.reduce((total, count) => total + count, 0);
+  const foreign: InodeUse = { kind: "foreign", inodes: Math.max(0, inodes) };
+  return [...uses.values()].reduce((most, use) => (use.inodes > most.inodes ? use : most), foreign);
 }
 
 async function listTargets({ dataRoot, engine }: DiskUsageOptions): Promise<readonly Target[]> {

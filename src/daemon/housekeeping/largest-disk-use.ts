@@ -16,13 +16,14 @@ export function createLargestDiskUse(
   measure: () => Promise<DiskUsage>,
   wallClock: Clock,
   log: Log,
+  describe: (usage: DiskUsage) => string | null = describeLargestUse,
 ): () => Promise<string | null> {
   const clock = monotonic(wallClock);
   let cached: { readonly phrase: string | null; readonly until: InstantMs } | null = null;
   return async () => {
     const startedAt = clock.now();
     if (cached !== null && startedAt < cached.until) return cached.phrase;
-    const phrase = await measure().then(describeLargestUse, (error: unknown) => {
+    const phrase = await measure().then(describe, (error: unknown) => {
       log.warn({ error: errorMessage(error) }, "measuring the disk failed");
       return null;
     });

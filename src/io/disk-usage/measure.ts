@@ -14,10 +14,10 @@ const heapMibMax = 256;
 
 export async function readDiskSpace(
   path: string,
-): Promise<DiskSpace & { readonly usedBytes: number }> {
-  const { blocks, bfree, bavail, bsize } = await statfs(path);
-  const usedBytes = (blocks - bfree) * bsize;
-  return { sizeBytes: blocks * bsize, availableBytes: bavail * bsize, usedBytes };
+): Promise<DiskSpace & { readonly usedBytes: number; readonly usedInodes: number }> {
+  const { blocks, bfree, bavail, bsize, files, ffree } = await statfs(path);
+  const used = { usedBytes: (blocks - bfree) * bsize, usedInodes: files - ffree };
+  return { sizeBytes: blocks * bsize, availableBytes: bavail * bsize, ...used };
 }
 
 /** Like `readDiskSpace`, but reports the share of free inodes as the free space if that is smaller. */

@@ -16,6 +16,7 @@ export interface WalkRequest {
 export interface WalkResult {
   /** The size of each requested path, in the same order. */
   readonly bytes: readonly number[];
+  readonly inodes: readonly number[];
   readonly isComplete: boolean;
 }
 
@@ -29,6 +30,7 @@ export function walkDirectory({ root, paths, skipped, durationMsMax }: WalkReque
   const indexes = new Map(paths.map((path, index) => [path, index]));
   const skippedPaths = new Set(skipped);
   const bytes = paths.map(() => 0);
+  const inodes = paths.map(() => 0);
   const linkedFiles = new Set<number>();
   const { dev: device } = lstatSync(root);
   let level: { readonly prefix: string; readonly index?: number }[] = [{ prefix: "" }];
@@ -37,7 +39,7 @@ export function walkDirectory({ root, paths, skipped, durationMsMax }: WalkReque
     level = [];
     for (const parent of parents) {
       for (const name of readNames(`${root}/${parent.prefix}`)) {
-        if (performance.now() > deadline) return { bytes, isComplete: false };
+        if (performance.now() > deadline) return { bytes, inodes, isComplete: false };
         const path = parent.prefix + name;
         const index =
           indexes.get(path) ?? indexes.get(path.replace(/\.log\.[^/]*$/, ".log")) ?? parent.index;
@@ -51,10 +53,11 @@ export function walkDirectory({ root, paths, skipped, durationMsMax }: WalkReque
           if (linkedFiles.size < linkedFilesMax) linkedFiles.add(stats.ino);
         }
         bytes[index] = (bytes[index] ?? 0) + stats.blocks * blockBytes;
+        inodes[index] = (inodes[index] ?? 0) + 1;
       }
     }
   }
-  return { bytes, isComplete: true };
+  return { bytes, inodes, isComplete: true };
 }
 
 function* readNames(path: string): Generator<string> {
