@@ -108,6 +108,8 @@ test("the only manager replaces tasks, scales down and removes while a service f
 
 test("a manager starts on a full disk with all acknowledged writes", async () => {
   await manager.docker(...create, "--name", "kept", "--replicas", "0", "busybox", "true");
+  const write = ["dd", "if=/dev/zero", "of=/large/file", "bs=1M", "count=30"];
+  await manager.docker("run", "--rm", "-v", "large:/large", "busybox", ...write);
   const list = () => manager.docker("service", "ls", "--format", "{{.ID}} {{.Name}}");
   const before = await list();
   const pids = await manager.processes("sleep 7d");
@@ -116,8 +118,11 @@ test("a manager starts on a full disk with all acknowledged writes", async () =>
   await manager.start();
   expect(await list()).toBe(before);
   await manager.converged("base", 2);
-  await free(manager);
+  await manager.docker("volume", "rm", "large");
   await untilRestricted(false);
+  await free(manager);
+  const { Warnings } = await manager.get<{ Warnings: string[] | null }>("/info");
+  expect(String(Warnings)).not.toContain("overlay");
   expect(await manager.processes("sleep 7d")).toEqual(pids);
 });
 

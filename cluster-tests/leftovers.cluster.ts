@@ -234,6 +234,9 @@ test("a job's labels are checked, and its timeout ends its container", async () 
     const states = (await node.tasks("limited")).map(({ Status }) => Status.State);
     return states.join() === "shutdown" || null;
   });
+  expect(await node.docker("service", "ps", "--no-trunc", "limited")).toContain(
+    "exceeded shoal.timeout",
+  );
   await node.docker("service", "rm", "daily", "limited");
 });
 

@@ -17,7 +17,7 @@ const port = 8040;
 const replicas = isLong ? 5 : 2;
 const cases = [
   { kind: "disk-full", fault: ["full-disk"], cause: /largest use is files that do not belong/ },
-  { kind: "inodes", fault: ["no-inodes"], cause: /0 of \d+ inodes free.*files that do not belong/ },
+  { kind: "inodes", fault: ["no-inodes"], cause: /inodes free.*files that do not belong/ },
   { kind: "read-only-disk", fault: ["read-only-disk"], cause: /read-only file system/ },
   { kind: "slow-disk", fault: ["slow-disk"], cause: /takes \d+ s or longer/ },
   { kind: "memory-pressure", fault: ["memory-pressure"], cause: /processes outside containers/ },
@@ -28,7 +28,15 @@ const cases = [
 const swarm = isLong ? new SickSwarm("sick", 3, 2) : new SickSwarm("sick", 1, 1);
 
 beforeAll(async () => {
-  await swarm.make("--disk", "600m", "--memory", "1g", ...(isLong ? ["--fake-clock"] : []));
+  await swarm.make(
+    "--disk",
+    "600m",
+    "--memory",
+    "1g",
+    "--engine-opt",
+    "metrics-addr=:9323",
+    ...(isLong ? ["--fake-clock"] : []),
+  );
   await swarm.loadBusybox();
   await swarm.createService(
     ...["--name", "web", "--replicas", String(replicas), "-p", `${port}:80`],
@@ -88,6 +96,82 @@ describe.for(cases)("$kind", ({ kind, fault, cause }) => {
 });
 
 test(
+  "a task stays healthy while its node has no process ID for its health check",
+  () =>
+    swarm.explained(async () => {
+      const [manager = "", sick = ""] = [swarm.managers[0], swarm.workers[0]];
+      await swarm.allWell(manager);
+      await swarm.createService(
+        ...["--name", "checked", "--constraint", `node.hostname==${sick}`, "--health-cmd", "true"],
+        ...["--health-interval", "100ms", "--health-retries", "2", "busybox", "sleep", "1d"],
+      );
+      await swarm.converged(manager, "checked", 1);
+      const id = await swarm.docker(sick, "ps", "-qf", "name=checked");
+      await swarm.machine("fault", sick, "no-pids");
+      try {
+        const health = await until("five checks to fail", async () => {
+          const text = await swarm.docker(sick, "inspect", "-f", "{{json .State.Health}}", id);
+          return text.match(/This failure is not counted/g)?.length === 5 ? text : null;
+        });
+        expect(JSON.parse(health)).toMatchObject({ Status: "healthy", FailingStreak: 0 });
+        const { out, err } = await swarm.dockerRun(sick, ["exec", id, "true"]);
+        expect(out + err).toContain("no new process can be created");
+        await expect(swarm.shoal(manager, "node", "df", sick)).rejects.toThrow(
+          "limit on process IDs",
+        );
+      } finally {
+        await swarm.machine("heal");
+      }
+      expect(await swarm.docker(sick, "ps", "-qf", "name=checked")).toBe(id);
+      await swarm.docker(manager, "service", "rm", "checked");
+    }),
+  120_000,
+);
+
+test(
+  "a read-only disk still serves its images, and a drain leaves its volume's task running",
+  () =>
+    swarm.explained(async () => {
+      const [manager = "", sick = ""] = [swarm.managers[0], swarm.workers[0]];
+      await swarm.allWell(manager);
+      const mount = "src=data,dst=/data,volume-label=shoal.volume=follow";
+      const constraint = `node.hostname==${sick}`;
+      await swarm.createService(
+        ...["--name", "db", "--constraint", constraint, "--mount", mount, "busybox", "sleep", "1d"],
+      );
+      await swarm.converged(manager, "db", 1);
+      const container = () => swarm.docker(sick, "ps", "-qf", "name=db");
+      const before = await container();
+      await swarm.machine("fault", sick, "read-only-disk");
+      try {
+        await swarm.warning(manager, `Node ${sick} has the condition read-only-disk`, /read-only/);
+        await swarm.docker(
+          sick,
+          "save",
+          "-o",
+          join(dirname(swarm.socket(manager)), "saved.tar"),
+          "busybox",
+        );
+        await expect(swarm.shoal(manager, "volume", "move", "data", manager)).rejects.toThrow(
+          "is read-only, and a move has to write to it",
+        );
+        await swarm.docker(manager, "node", "update", "--availability", "drain", sick);
+        await swarm.docker(manager, "service", "update", "-d", "--constraint-rm", constraint, "db");
+        expect(await swarm.shoal(manager, "volume", "inspect", "data")).toContain(
+          "volume data and its running tasks stay",
+        );
+        expect(await container()).toBe(before);
+      } finally {
+        await swarm.machine("heal");
+      }
+      await swarm.converged(manager, "db", 1, { notOn: [sick], timeoutMs: 60_000 });
+      await swarm.docker(manager, "service", "rm", "db");
+      await swarm.docker(manager, "node", "update", "--availability", "active", sick);
+    }),
+  120_000,
+);
+
+test(
   "an update keeps a global task whose node is full, and continues when space is freed",
   () =>
     swarm.explained(async () => {
@@ -120,6 +204,10 @@ test(
       );
       expect(await swarm.shoal(manager, "node", "ls")).toMatch(new RegExp(`${sick} .* disk-full`));
       expect(await container()).toBe(before);
+      const metrics = await fetch(`http://${(await swarm.addresses()).get(manager)}:9323/metrics`);
+      expect(await metrics.text()).toContain(
+        `node_name="${sick}",condition="disk-full",effect="block"`,
+      );
       await swarm.machine("heal");
       await swarm.updateCompleted(manager, "agent");
       expect(await container()).not.toBe(before);

@@ -37,7 +37,7 @@ export function integer(min: number, max: number): LabelParser<number> {
 
 /** Parses a Go duration of zero or more into milliseconds. */
 export const durationMs: LabelParser<number> = {
-  expected: "a duration such as 90s or 5m",
+  expected: "a duration such as 90s, 5m or 24h",
   parse(value) {
     const ns = goDurationNs(value);
     return ns === null || ns < 0 ? undefined : ns / nsPerMs;
@@ -45,7 +45,7 @@ export const durationMs: LabelParser<number> = {
 };
 
 export const positiveDurationMs: LabelParser<number> = {
-  expected: "a positive duration such as 90s or 5m",
+  expected: "a positive duration such as 90s, 5m or 24h",
   parse: (value) => durationMs.parse(value) || undefined,
 };
 

@@ -317,13 +317,14 @@ export interface Task extends Stored {
   /** Use `isSuspended` to read this field, because it can remain set on a task that has ended. */
   readonly suspension?: Suspension | null;
   /**
-   * Set if the task stopped because its node went silent, was shut down or could not start it, or to
-   * release a managed volume. Such a stop does not count as a restart attempt.
+   * Set if the task stopped because its node went silent, was shut down or could not start it, to
+   * release a managed volume, or at the timeout of its job. Such a stop is no restart attempt.
    */
   readonly stopReason?:
     | "node-silent"
     | "node-shutdown"
     | "node-blocked"
+    | "job-timeout"
     | "original-returned"
     | "volume-switch"
     | null;

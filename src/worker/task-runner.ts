@@ -325,10 +325,13 @@ export class TaskRunner {
       Boolean(nodeFault) || (error instanceof ShoalError && error.code === "unavailable");
     const isRetried = isTransient || step === "shutdown" || step === "remove";
     if (isRetried || (isExclusive(this.#task.serviceLabels) && !(await this.#kill()))) {
-      this.#options.log.warn(
-        { task: this.#task.id, taskName: taskName(this.#task), step, error: errorText },
-        "task step failed and will be retried",
-      );
+      // A task can wait for days, so the same error is logged only once.
+      if (errorText !== this.#status.error) {
+        this.#options.log.warn(
+          { task: this.#task.id, taskName: taskName(this.#task), step, error: errorText },
+          "task step failed and will be retried",
+        );
+      }
       if (!isTerminal(this.#status.state)) {
         this.#report(this.#status.state, this.#status.message, { error: errorText });
       }

@@ -39,7 +39,10 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     const filters = lowercaseFilter(lowercaseFilter(rawFilters, "role"), "membership");
     requireValues(filters, "role", ["worker", "manager"]);
     requireValues(filters, "membership", ["accepted", "pending"]);
-    const [nodes, managers] = await Promise.all([backend.nodes.list(), backend.nodes.managers()]);
+    const [nodes, managers] = await Promise.all([
+      getBackend(request).nodes.list(),
+      backend.nodes.managers(),
+    ]);
     const matching = nodes.filter((node) => nodeMatches(node, filters));
     return sendJsonList(reply, matching, createNodeWriter(managers));
   });
@@ -84,7 +87,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
   );
 
   routes.get("/nodes/:id", { action: "inspect", resource: "node" }, async (request, reply) => {
-    const node = await backend.nodes.get(pathParameter(request, "id"));
+    const node = await getBackend(request).nodes.get(pathParameter(request, "id"));
     return sendJson(reply, createNodeWriter(await backend.nodes.managers())(node));
   });
 

@@ -26,9 +26,11 @@ export function hostWarnings(
       `Move ${dataRoot} to ext4, or to XFS that is formatted with ftype=1.`,
     ],
     [
-      storage.overlayProblem !== null,
+      // A full disk is temporary, and the node's conditions report it while it lasts.
+      storage.overlayProblem !== null &&
+        !storage.overlayProblem.includes("No space left on device"),
       `A test overlay mount in ${dataRoot} failed when the daemon started: ${storage.overlayProblem}`,
-      "Containers need the overlay kernel module and a data root with free space on a local file system such as ext4 or XFS.",
+      "Containers need the overlay kernel module and a data root on a local file system such as ext4 or XFS.",
     ],
   ];
   return checks

@@ -34,6 +34,7 @@ export interface Finding extends NodeCondition {
 }
 
 export const slowWriteMs = 2_000;
+export const verySlowWriteMs = 10_000;
 const hungWriteMs = 30_000;
 /** A container needs a few dozen inodes, and a few processes and threads. */
 const inodesMin = 100;
@@ -80,7 +81,7 @@ function writability({ probe: { errorCode } }: Readings): Finding | null {
 
 function diskSpeed({ probe: { durationMs, pendingMs } }: Readings): Finding | null {
   const isHung = pendingMs >= hungWriteMs;
-  if (!isHung && durationMs < slowWriteMs && pendingMs < 5 * slowWriteMs) return null;
+  if (!isHung && durationMs < slowWriteMs && pendingMs < verySlowWriteMs) return null;
   const seconds = Math.round(Math.max(durationMs, pendingMs) / 1_000);
   const message = `a small write to the data root takes ${seconds} s or longer`;
   return finding("slow-disk", isHung ? "block" : "avoid", message);

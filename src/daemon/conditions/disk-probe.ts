@@ -2,30 +2,34 @@
 import { constants, open } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../lib/clock.ts";
-import { type ProbeResult, slowWriteMs } from "./assess.ts";
+import { type ProbeResult, slowWriteMs, verySlowWriteMs } from "./assess.ts";
 
 const intervalMs = 10_000;
 /** One slow write is normal while an image is unpacked. */
 const durationsKept = 3;
+/** A disk counts as slow for this long after a slow write, because its speed varies with its queue. */
+const slowHoldMs = 60_000;
 const block = new Uint8Array(512);
 
 export class DiskProbe {
-  readonly #path: string;
+  readonly #write: () => Promise<void>;
   readonly #clock: Clock;
   #durationsMs: number[] = Array.from({ length: durationsKept }, () => 0);
   #errorCode: string | null = null;
   #running: Promise<void> | null = null;
+  /** The duration of the latest slow write, while the disk counts as slow. */
+  #slow: { readonly durationMs: number; readonly until: number } | null = null;
   #pendingMs = 0;
   #nextAt = 0;
 
   /** `clock` must be monotonic. */
-  constructor(dataRoot: string, clock: Clock) {
-    this.#path = join(dataRoot, "disk-probe");
+  constructor(dataRoot: string, clock: Clock, write: (path: string) => Promise<void> = writeBlock) {
+    this.#write = () => write(join(dataRoot, "disk-probe"));
     this.#clock = clock;
   }
 
   get result(): ProbeResult {
-    const durationMs = Math.min(...this.#durationsMs);
+    const durationMs = this.#slow?.durationMs ?? 0;
     return { errorCode: this.#errorCode, durationMs, pendingMs: this.#pendingMs };
   }
 
@@ -49,21 +53,27 @@ export class DiskProbe {
     );
     const durationMs = this.#clock.now() - startedAt;
     this.#durationsMs = [...this.#durationsMs.slice(1), durationMs];
+    const now = this.#clock.now();
+    if (this.#slow !== null && now >= this.#slow.until) this.#slow = null;
+    const isRepeated = this.#slow !== null || Math.min(...this.#durationsMs) >= slowWriteMs;
+    if (this.#pendingMs >= verySlowWriteMs || (isRepeated && durationMs >= slowWriteMs)) {
+      this.#slow = { durationMs, until: now + slowHoldMs };
+    }
     const isSuspicious = this.#errorCode !== null || durationMs >= slowWriteMs;
-    this.#nextAt = isSuspicious ? 0 : this.#clock.now() + intervalMs;
+    this.#nextAt = isSuspicious ? 0 : now + intervalMs;
     this.#pendingMs = 0;
     this.#running = null;
   }
+}
 
-  /** The block is overwritten in place, which needs no free space. */
-  async #write(): Promise<void> {
-    const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
-    const file = await open(this.#path, flags, 0o600);
-    try {
-      await file.write(block, 0, block.length, 0);
-      await file.sync();
-    } finally {
-      await file.close();
-    }
+/** The block is overwritten in place, which needs no free space. */
+async function writeBlock(path: string): Promise<void> {
+  const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
+  const file = await open(path, flags, 0o600);
+  try {
+    await file.write(block, 0, block.length, 0);
+    await file.sync();
+  } finally {
+    await file.close();
   }
 }

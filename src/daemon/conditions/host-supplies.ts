@@ -127,7 +127,9 @@ function scarcest(supplies: readonly Supply[]): Supply | null {
   const [first] = supplies
     .filter(({ total }) => Number.isFinite(total))
     .sort((a, b) => a.free - b.free);
-  return first === undefined ? null : { total: first.total, free: Math.max(0, first.free) };
+  if (first === undefined) return null;
+  // A limit can be lowered below the current use.
+  return first.free < 0 ? { total: first.total - first.free, free: 0 } : first;
 }
 
 function toLimit(text: string): number {

@@ -66,6 +66,6 @@ test("the scarcest supply counts, and the page cache counts as free", () => {
     "shoal/memory.current": 990,
     "shoal/memory.stat": "anon 600\ninactive_file 100\nactive_file 200",
   });
-  expect(supplies.processIds()).toEqual({ total: 100, free: 0 });
+  expect(supplies.processIds()).toEqual({ total: 120, free: 0 });
   expect(supplies.memory()).toEqual({ total: 1_000, free: 310 });
 });

@@ -188,7 +188,7 @@ class DiskImageStore implements ImageStore {
     const { content, holds } = this.#catalog;
     const { id } = this.#catalog.get(reference);
     const hold = holds.begin();
-    const directory = await this.#temporaryDirectory();
+    const directory = this.#temporaryPath();
     try {
       const record = await ensureLayerBlobs(this.#catalog, this.#options.pack, id, hold, directory);
       return await loadImageContents(content, record, () => this.#release(hold));
@@ -381,7 +381,7 @@ class DiskImageStore implements ImageStore {
     }
     requirePlatforms(imagesByReference, parsePlatforms(platform, this.#platform));
     const hold = this.#catalog.holds.begin();
-    const directory = await this.#temporaryDirectory();
+    const directory = this.#temporaryPath();
     try {
       const images: SavedImage[] = [];
       for (const [id, tags] of tagsByImageId) {
@@ -547,8 +547,12 @@ class DiskImageStore implements ImageStore {
       .catch((error: unknown) => log.warn({ error: errorMessage(error) }, "removing blobs failed"));
   }
 
+  #temporaryPath(): string {
+    return join(this.#temporaryRoot, randomBytes(8).toString("hex"));
+  }
+
   async #temporaryDirectory(): Promise<string> {
-    const directory = join(this.#temporaryRoot, randomBytes(8).toString("hex"));
+    const directory = this.#temporaryPath();
     await mkdir(directory, { recursive: true, mode: 0o700 });
     return directory;
   }

@@ -6,6 +6,7 @@ import { Worker } from "node:worker_threads";
 import { failure } from "../../lib/errors.ts";
 import type { DiskSpace } from "../../model/disk-level.ts";
 import { mountsBelow } from "../files/mount.ts";
+import { describeSpawnError } from "../programs/execute.ts";
 import type { WalkRequest, WalkResult } from "./walk.ts";
 
 /** The time that the thread gets to start and to reply, in addition to its walk. */
@@ -32,10 +33,7 @@ export async function readScarcerSpace(path: string): Promise<DiskSpace> {
 export async function measurePaths(request: WalkRequest): Promise<WalkResult> {
   const root = await realpath(request.root);
   const mountPoints = (await mountsBelow(root)).map(({ point }) => point.slice(root.length + 1));
-  const worker = new Worker(threadScriptPath(), {
-    workerData: { ...request, root, skipped: [...request.skipped, ...mountPoints] },
-    resourceLimits: { maxOldGenerationSizeMb: heapMibMax },
-  });
+  const worker = startThread({ ...request, root, skipped: [...request.skipped, ...mountPoints] });
   let timer: NodeJS.Timeout | undefined;
   try {
     return await new Promise<WalkResult>((resolve, reject) => {
@@ -47,6 +45,18 @@ export async function measurePaths(request: WalkRequest): Promise<WalkResult> {
     clearTimeout(timer);
     // A thread that waits for the disk ends only when the disk responds.
     void worker.terminate();
+  }
+}
+
+function startThread(workerData: WalkRequest): Worker {
+  try {
+    const resourceLimits = { maxOldGenerationSizeMb: heapMibMax };
+    return new Worker(threadScriptPath(), { workerData, resourceLimits });
+  } catch (error) {
+    // Node.js puts the system's error code in the message.
+    const { message } = error as Error;
+    const reason = describeSpawnError({ name: "Error", code: message, message });
+    throw failure("unavailable", `measuring ${workerData.root}: ${reason}`, error);
   }
 }
 

@@ -13,6 +13,7 @@ import { isManagedLabel } from "../../model/volume-declarations.ts";
 import { findOwnerConflict, getVolumeOwner } from "../../model/volume-owner.ts";
 import type { HolderAssignment, OldAssignment, VolumeProbe } from "../../wire/volumes.ts";
 import { syncDirectory } from "../files/atomic-files.ts";
+import { isDiskUnwritable } from "../files/disk-full.ts";
 import type { CopyStore } from "./copy-store.ts";
 import {
   hasVanished,
@@ -66,7 +67,10 @@ export class LocalVolumes {
       const volume =
         found?.copyId === copyId ? found : await this.#obtain(assignment, found, users);
       await requireData(volume);
-      await setSealed(volume, isSealed);
+      // The data is not missing if its disk cannot be written. Readers check the seal themselves.
+      await setSealed(volume, isSealed).catch((error: unknown) => {
+        if (!isDiskUnwritable(error)) throw error;
+      });
       await copies.finishActivation(name);
       const record = withAssignment(volume, assignment);
       if (JSON.stringify(record) !== JSON.stringify(volume)) {

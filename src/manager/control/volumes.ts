@@ -34,7 +34,13 @@ import {
 import { describeForcedAdoption, findNamesakeNodeIds } from "../volumes/namesakes.ts";
 import { isDataAvailable, listKeptCopies, unavailableReason } from "../volumes/status.ts";
 import { withNewCopy } from "../volumes/switch.ts";
-import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volumes/targets.ts";
+import {
+  chooseTarget,
+  findGroup,
+  findVolumeUsers,
+  sourceProblem,
+  targetProblem,
+} from "../volumes/targets.ts";
 import { failTransfer, isTransferred, newTransfer } from "../volumes/transfers.ts";
 import { lookUp } from "./lookup.ts";
 
@@ -55,7 +61,7 @@ export function moveVolume(
   const group = findGroup(volume, findVolumeUsers(view), view);
   for (const member of group.volumes) {
     requireNoTransfer(member, "move", view);
-    const reason = unavailableReason(member, view);
+    const reason = unavailableReason(member, view) ?? sourceProblem(member, view);
     if (reason !== null) throw refuse(reason);
     if (member.state !== "ready") throw refuse(`volume ${member.name} is ${member.state}`);
   }

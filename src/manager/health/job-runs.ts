@@ -47,7 +47,7 @@ export function withOverrun(
     return {
       state: "failed",
       summary: `the run was stopped because it exceeded ${key}${timeout ? `=${timeout}` : ""}`,
-      advice: `Read the output of the tasks with "docker service logs ${spec.name}". "docker service update --force ${spec.name}" runs the job again.`,
+      advice: `Read the output of the tasks with "docker service logs ${spec.name}". "docker service update -d --force ${spec.name}" runs the job again.`,
     };
   }
   if (skippedRuns === 0) return verdict;

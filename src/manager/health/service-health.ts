@@ -1,5 +1,5 @@
 /** Decides the verdict on a service from its rows. */
-import { after, type InstantMs } from "../../lib/clock.ts";
+import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { heldMessagePrefix } from "../../model/canary.ts";
 import { describeBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
@@ -241,7 +241,9 @@ function failureAdvice(task: Task | null, name: string): string {
 }
 
 /** The search steps through the minutes of the matching days, so its result is kept until it has passed. */
-function findNextRun(service: Service, now: InstantMs): InstantMs | null {
+function findNextRun(service: Service, clockNow: InstantMs): InstantMs | null {
+  // After the clock was set back, the next run is the one that follows the last run.
+  const now = laterInstant(clockNow, service.job?.startedAt ?? clockNow);
   const schedule =
     service.job?.scheduledAt === undefined ? null : parseSchedule(service.spec.labels);
   if (schedule === null) return null;

@@ -216,6 +216,18 @@ test("a task does not leave its data on a blocked node until the node is drained
   expect(it.nodes()).toEqual(["n2"]);
 });
 
+test("a drain is not advised if no other node could take the task", async () => {
+  const it = swarm(
+    { mode: replicas(1) },
+    { ...withVolume, ...placed({ constraints: ["node.id==n1"] }) },
+  );
+  it.fixture.plan = { ...healthyPlan, end: () => ({ afterMs: 2_000, state: "failed" }) };
+  await it.create();
+  it.setCondition("n1", "block");
+  await it.fixture.clock.advance(progressDeadlineMs);
+  expect(it.verdict().error).toMatch(/the task starts when the node recovers$/);
+});
+
 test("memory that is reserved for the host is not given to tasks, and evicts none", async () => {
   const it = swarm({}, { reservations: { nanoCpus: 0, memoryBytes: 7_900_000_000 } });
   const reserve = (id: string) =>

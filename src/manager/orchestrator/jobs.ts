@@ -117,7 +117,10 @@ function* mayContinue(context: ReconcileContext, run: JobRun): Steps<boolean> {
   if (yield* dropEarlierRuns(context, run)) return false;
   if (service.job?.timedOutAt === undefined) return hasStarted(service);
   yield* eachInSteps(run.slots.values(), ({ live, suspended }) => {
-    builder.add([...live, ...suspended].map((task) => setDesiredState(task, "shutdown", now)));
+    const reason = { stopReason: "job-timeout" } as const;
+    builder.add(
+      [...live, ...suspended].map((task) => setDesiredState(task, "shutdown", now, reason)),
+    );
   });
   return false;
 }

@@ -75,9 +75,11 @@ function holdForData(
   }
   if (node.state !== "ready") return waitHold(`waiting for node ${name}, which has ${volumes}`);
   if (isBlocked(node) && node.spec.availability === "active") {
+    const advice = hasUsableNode(task, view)
+      ? `; to start elsewhere without the data, run "docker node update --availability drain ${name}"`
+      : "";
     return waitHold(
-      `${describeBlocked(node)}, and it has ${volumes}; ` +
-        `to start without the data, run "docker node update --availability drain ${name}"`,
+      `${describeBlocked(node)}, and it has ${volumes}; the task starts when the node recovers${advice}`,
     );
   }
   const predecessorOnNode = predecessors.find(({ nodeId }) => nodeId === node.id);
@@ -97,6 +99,13 @@ function isEligible(task: Task, node: Node, hasSuspendedPredecessor: boolean): b
   const isUnavailable = node.state === "down" || isShuttingDown(node);
   if (availability === "pause" && !isUnavailable && !hasSuspendedPredecessor) return false;
   return firstUnmet(taskRequirements(task).constraints, node) === null;
+}
+
+function hasUsableNode(task: Task, view: View): boolean {
+  for (const node of view.table("nodes").all()) {
+    if (node.state === "ready" && !isBlocked(node) && isEligible(task, node, false)) return true;
+  }
+  return false;
 }
 
 function waitHold(reason: string): Hold {

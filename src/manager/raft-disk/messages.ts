@@ -4,7 +4,7 @@ import type { DiskStatus } from "./monitor.ts";
 import type { DiskState } from "./policy.ts";
 
 const freeSpaceAdvice =
-  "Free space there, for example with `docker system prune`, or remove the service that fills it with `docker service rm`.";
+  "Free space there, for example with `docker system prune`, or remove the service that fills it with `docker service rm`. If a volume fills it, delete files in the volume, remove it with `docker volume rm`, or enlarge the disk.";
 const repairAdvice = "Free space or repair the disk; the manager then recovers by itself.";
 const stateTexts: Readonly<Record<Exclude<DiskState, "ok">, string>> = {
   slow: "is on a disk that takes seconds for a write",
@@ -27,7 +27,7 @@ export function restrictionText({ mode, state }: DiskStatus): string | null {
     case "open":
       return null;
     case "restricted":
-      return `${restricted}, but removals and scale-downs work, and failed tasks are replaced. ${freeSpaceAdvice}`;
+      return `${restricted}, but removals and scale-downs work, and failed tasks are replaced on nodes that have space. ${freeSpaceAdvice}`;
     case "removals-only":
       return `${restricted}, and failed tasks are no longer replaced, but removals and scale-downs work. ${freeSpaceAdvice}`;
     case "frozen":

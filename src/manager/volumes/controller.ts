@@ -29,7 +29,13 @@ import {
 import { taskVolumes } from "./lookup.ts";
 import { findPause } from "./outcomes.ts";
 import { stepStandby } from "./standby.ts";
-import { chooseTarget, findGroup, findVolumeUsers, type VolumeGroup } from "./targets.ts";
+import {
+  chooseTarget,
+  findGroup,
+  findVolumeUsers,
+  sourceProblem,
+  type VolumeGroup,
+} from "./targets.ts";
 import { isTransferred, newTransfer, stepTransfer, type TransferContext } from "./transfers.ts";
 
 /** The controller has a single key, because transfers span volumes and wait for each other. */
@@ -163,7 +169,7 @@ function startAutomaticMove(
     transfer === null &&
     followsTasks(labels) &&
     view.table("nodes").get(nodeId ?? "")?.state === "ready";
-  if (!group.volumes.every(canMove)) return [];
+  if (!group.volumes.every(canMove) || sourceProblem(first, view) !== null) return [];
   if (!group.volumes.every((volume) => hasRecovered(volume, context))) return [];
   const isAllowed = (nodeId: string) =>
     (requiredNodeId ?? nodeId) === nodeId &&

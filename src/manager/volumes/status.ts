@@ -17,6 +17,7 @@ import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
 import { awaitsVolumeMove, canGoBack, nodeName, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
 import { findSilentNodes } from "./node-lists.ts";
+import { sourceProblem } from "./targets.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
 export function displayState(volume: ManagedVolume, view: View): string {
@@ -124,6 +125,8 @@ function drainNotice(volume: ManagedVolume, view: View): string | null {
   const node = view.table("nodes").get(volume.nodeId ?? "");
   if (node?.spec.availability !== "drain" || node.state === "down") return null;
   const { name, nodeName: holder } = volume;
+  const problem = sourceProblem(volume, view);
+  if (problem !== null) return `volume ${name} and its running tasks stay, because ${problem}`;
   return followsTasks(volume.labels)
     ? `volume ${name} waits to leave ${holder} until another node can take it`
     : `volume ${name} is pinned to ${holder}, so its tasks stay there; move it with "shoal volume move ${name} NODE"`;

@@ -64,6 +64,16 @@ export function nodeProblem(node: Node | undefined): string | null {
   return hasLevel(node, featureLevels.storage) ? null : "the node runs an earlier release";
 }
 
+/** Returns the reason why a volume cannot leave its node, which has to seal its copy first, or null. */
+export function sourceProblem(
+  { nodeId, nodeName: holder }: ManagedVolume,
+  view: View,
+): string | null {
+  const conditions = conditionsOf(view.table("nodes").get(nodeId ?? ""));
+  if (!conditions.some(({ kind }) => kind === "read-only-disk")) return null;
+  return `the disk of ${holder} is read-only, and a move has to write to it; repair the disk first`;
+}
+
 /** Returns the reason why a transfer cannot count on a node, or null. */
 export function describeOutage(
   nodeId: string,

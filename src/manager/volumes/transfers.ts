@@ -25,7 +25,7 @@ import { copyAgeMsMax, turnMsMax, verifiedBytesPerSecondMin } from "./limits.ts"
 import { tasksOnVolume } from "./lookup.ts";
 import { withDowntime, withFailure } from "./outcomes.ts";
 import { mustWaitForSiblings } from "./siblings.ts";
-import { describeOutage, findGroup, targetProblem } from "./targets.ts";
+import { describeOutage, findGroup, sourceProblem, targetProblem } from "./targets.ts";
 
 export interface TransferContext extends DeadlineContext {
   /** The services that a transfer has stopped or is about to stop. `stepTransfer` adds to it. */
@@ -85,13 +85,15 @@ export function failTransfer(
   });
 }
 
-function findError({ transfer, nodeId, state }: TransferredVolume, view: View): string | null {
+function findError(volume: TransferredVolume, view: View): string | null {
+  const { transfer, nodeId, state } = volume;
   if (transfer.error !== null) return transfer.error;
   const areTasksStopped = transfer.phase !== "copying";
   const problem = describeOutage(transfer.nodeId, areTasksStopped, view);
   if (problem !== null || transfer.kind !== "move") return problem;
   if (state !== "ready") return `the volume is ${state}`;
-  return describeOutage(nodeId ?? "", areTasksStopped, view);
+  const outage = describeOutage(nodeId ?? "", areTasksStopped, view);
+  return outage ?? (areTasksStopped ? null : sourceProblem(volume, view));
 }
 
 /** Stops the tasks once the target has its copies, and it is their turn. */

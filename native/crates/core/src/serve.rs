@@ -88,7 +88,8 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         exec_threads: container_pool("exec"),
         network_threads: ThreadPool::new("network", 1, NETWORK_CALLS_MAX).with_first_thread(),
         unpack_threads: ThreadPool::new("unpack", unpack_threads(), UNPACK_CALLS_MAX),
-        connection_threads: ThreadPool::new("connection", CONNECTIONS_MAX, CONNECTIONS_MAX),
+        connection_threads: ThreadPool::new("connection", CONNECTIONS_MAX, CONNECTIONS_MAX)
+            .with_spare_thread(),
         connections: AtomicUsize::new(0),
     });
     loop {

@@ -141,7 +141,10 @@ impl Store {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 // The directory cannot be renamed (for example, it is a mount point), so remove it
                 // synchronously.
-                cleanup::remove(directory).context(&operation)?;
+                cleanup::remove(directory)
+                    // Undo the first step, so that the call can be repeated when the disk works.
+                    .inspect_err(|_| drop(fs::rename(&journal, self.container(id))))
+                    .context(&operation)?;
             }
             _ => {}
         }

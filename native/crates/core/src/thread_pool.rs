@@ -15,6 +15,7 @@ pub struct ThreadPool {
     name: &'static str,
     threads_max: usize,
     waiting_max: usize,
+    spare_threads: usize,
 }
 
 #[derive(Default)]
@@ -38,13 +39,20 @@ impl ThreadPool {
             name,
             threads_max,
             waiting_max,
+            spare_threads: 0,
         }
     }
 
     /// Starts the first thread now, so that the pool also works when no thread can be created.
     pub fn with_first_thread(self) -> Self {
-        self.push(Box::new(|| {}));
+        self.try_start_thread(&mut self.shared.lock());
         self
+    }
+
+    /// Keeps one more thread than the jobs need, for a pool in which some jobs never end.
+    pub fn with_spare_thread(mut self) -> Self {
+        self.spare_threads = 1;
+        self.with_first_thread()
     }
 
     /// Queues a job. Returns false, and drops the job, if the queue is full or the pool has no
@@ -54,26 +62,30 @@ impl ThreadPool {
         if state.jobs.len() >= self.waiting_max {
             return false;
         }
-        if state.idle_threads <= state.jobs.len() && state.threads < self.threads_max {
-            let shared = Arc::clone(&self.shared);
-            match std::thread::Builder::new()
-                .name(self.name.into())
-                .spawn(move || {
-                    // The spawning thread may be temporarily pinned to one CPU, which this thread
-                    // would inherit.
-                    affinity::restore();
-                    shared.run();
-                }) {
-                Ok(_) => state.threads += 1,
-                Err(_) if state.threads == 0 => return false,
-                // An existing thread will run the job.
-                Err(_) => {}
-            }
+        let needed = state.jobs.len() + self.spare_threads;
+        if state.idle_threads <= needed && state.threads < self.threads_max {
+            self.try_start_thread(&mut state);
+        }
+        if state.threads == 0 {
+            return false;
         }
         state.jobs.push_back(job);
         drop(state);
         self.shared.job_available.notify_one();
         true
+    }
+
+    fn try_start_thread(&self, state: &mut State) {
+        let shared = Arc::clone(&self.shared);
+        let spawned = std::thread::Builder::new()
+            .name(self.name.into())
+            .spawn(move || {
+                // The spawning thread may be temporarily pinned to one CPU, which this thread would
+                // inherit.
+                affinity::restore();
+                shared.run();
+            });
+        state.threads += usize::from(spawned.is_ok());
     }
 }
 

@@ -2,6 +2,7 @@
 //! The monitor runs the checks, so they continue while shoald or the core is down.
 
 use super::Monitor;
+use crate::process_limit::is_node_exhausted;
 use crate::records::Message;
 use crate::validate::health_command;
 use shoal_protocol::Failure;
@@ -20,6 +21,7 @@ const RETRIES: u32 = 3;
 pub const RESULTS_MAX: usize = 5;
 /// Exit code that is reported for a check that could not be finished.
 const UNFINISHED_EXIT_CODE: i32 = -1;
+const NOT_COUNTED: &str = "This failure is not counted, because the node has no free process IDs";
 
 /// The health check of one container.
 pub(super) struct Health {
@@ -152,10 +154,7 @@ impl Health {
     /// running when the check started.
     fn record(&mut self, result: HealthResult, container_age: Duration) {
         let healthy = result.exit_code == 0;
-        if self.results.len() >= RESULTS_MAX {
-            self.results.pop_front();
-        }
-        self.results.push_back(result);
+        self.log(result);
         if healthy {
             (self.failing_streak, self.status) = (0, HealthStatus::Healthy);
             return;
@@ -168,6 +167,13 @@ impl Health {
         if self.failing_streak >= self.retries {
             self.status = HealthStatus::Unhealthy;
         }
+    }
+
+    fn log(&mut self, result: HealthResult) {
+        if self.results.len() >= RESULTS_MAX {
+            self.results.pop_front();
+        }
+        self.results.push_back(result);
     }
 
     fn message(&self, result: Option<&HealthResult>) -> Message {
@@ -271,7 +277,14 @@ impl Monitor {
         let container_age = health.started_at.map_or(Duration::ZERO, |started_at| {
             (now - started_at).saturating_sub(check_duration)
         });
-        health.record(result, container_age);
+        // A check that lacks a process ID says nothing about the container, and no replacement could
+        // start on this node.
+        if exit_code != 0 && is_node_exhausted(&self.container.cgroup) {
+            let output = format!("{NOT_COUNTED}: {}", result.output);
+            health.log(HealthResult { output, ..result });
+        } else {
+            health.record(result, container_age);
+        }
         let message = health.message(health.results.back());
         self.broadcast(&message);
     }
