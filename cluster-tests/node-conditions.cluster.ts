@@ -76,6 +76,7 @@ describe.for(cases)("$kind", ({ kind, fault, cause }) => {
           const explanation = await swarm.shoal(manager, "service", "explain", "web");
           expect(explanation).toMatch(/^web: healthy: /);
           expect(explanation).toContain(`Node ${sick}: ${kind}: `);
+          expect(await swarm.logs()).not.toMatch(/configuring \S+ in sandbox .* temporarily/);
           const states = (await swarm.tasks(manager, "web")).map(({ Status }) => Status.State);
           expect(states).not.toContain("rejected");
           // The duration is a part of the scenario, and no wait for an event.

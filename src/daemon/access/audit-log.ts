@@ -89,7 +89,7 @@ export class AuditLog implements AuditBackend {
   warnings(): readonly string[] {
     if (this.#lastError === null) return [];
     return [
-      `WARNING: the audit log cannot be written, and ${this.#lostEntries} entries have been lost: ${this.#lastError}`,
+      `WARNING: the last write to the audit log failed (lost entries: ${this.#lostEntries}): ${this.#lastError}`,
     ];
   }
 

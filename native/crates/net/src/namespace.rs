@@ -1,5 +1,5 @@
 //! Runs code inside another network namespace. Namespaces are per thread, so each call uses a
-//! short-lived thread and no other thread ever switches.
+//! short-lived thread. The calling thread switches only if no thread can be created.
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use shoal_protocol::ignore_missing;
@@ -55,13 +55,37 @@ pub fn disable_ipv6(interface: &str) -> io::Result<()> {
 }
 
 fn on_thread<T: Send>(run: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-    thread::scope(|scope| {
+    let mut pending = Some(run);
+    let result = thread::scope(|scope| {
         let handle = thread::Builder::new()
             .name("netns-visit".into())
             .stack_size(STACK_BYTES)
-            .spawn_scoped(scope, run)?;
+            .spawn_scoped(scope, || pending.take().map(|run| run()))
+            .ok()?;
         handle
             .join()
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    })
+    });
+    match (result, pending) {
+        (Some(result), _) => result,
+        // Load balancing and DNS must keep working on a node without free process IDs.
+        (None, Some(run)) => on_this_thread(run),
+        (None, None) => unreachable!("a thread that took the action has returned its result"),
+    }
+}
+
+/// Runs an action that changes the thread's namespace, and then returns to the original one.
+fn on_this_thread<T>(run: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    struct Original(OwnedFd);
+    impl Drop for Original {
+        fn drop(&mut self) {
+            let kind = Some(LinkNameSpaceType::Network);
+            if move_into_link_name_space(self.0.as_fd(), kind).is_err() {
+                // The thread's later work would change the wrong namespace.
+                std::process::abort();
+            }
+        }
+    }
+    let _original = Original(open(Path::new("/proc/thread-self/ns/net"))?);
+    run()
 }
