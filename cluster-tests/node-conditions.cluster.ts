@@ -173,6 +173,35 @@ test(
 );
 
 test(
+  "the writable layer of a failed task is collected, and its log stays",
+  () =>
+    swarm.explained(async () => {
+      const [manager = "", sick = ""] = [swarm.managers[0], swarm.workers[0]];
+      await swarm.allWell(manager);
+      await swarm.createService(
+        ...["--name", "export", "--constraint", `node.hostname==${sick}`],
+        ...["--restart-condition", "none", "busybox", "sh", "-c"],
+        "head -c 30000000 /dev/zero >/export; echo gave up; exit 1",
+      );
+      await until("the task to fail", async () => {
+        const [task] = await swarm.tasks(manager, "export");
+        return task?.Status.State === "failed" || null;
+      });
+      const prune = (flag: string) => swarm.shoal(manager, "system", "prune", "--all-nodes", flag);
+      const dataRoot = join(dirname(swarm.socket(sick)), "data");
+      const freeBytes = async () =>
+        Number(await swarm.machine("ssh", sick, `echo $(($(stat -f -c '%a*%S' ${dataRoot})))`));
+      const before = await freeBytes();
+      expect(await prune("-f")).toMatch(/writable layer +export\.1\.\w+ +30/);
+      await until("the space to be free", async () => (await freeBytes()) > before + 25e6 || null);
+      expect(await prune("--dry-run")).not.toContain("writable layer");
+      expect(await swarm.docker(manager, "service", "logs", "--raw", "export")).toBe("gave up");
+      await swarm.docker(manager, "service", "rm", "export");
+    }),
+  120_000,
+);
+
+test(
   "an update keeps a global task whose node is full, and continues when space is freed",
   () =>
     swarm.explained(async () => {

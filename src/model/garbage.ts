@@ -1,7 +1,7 @@
 /** What garbage collection removes from a node. */
 
 export interface Garbage {
-  readonly kind: "image" | "download" | "build cache" | "log";
+  readonly kind: "image" | "download" | "build cache" | "log" | "writable layer";
   readonly name: string;
   readonly bytes: number;
   /** Why it is safe to remove. */

@@ -39,10 +39,8 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     const filters = lowercaseFilter(lowercaseFilter(rawFilters, "role"), "membership");
     requireValues(filters, "role", ["worker", "manager"]);
     requireValues(filters, "membership", ["accepted", "pending"]);
-    const [nodes, managers] = await Promise.all([
-      getBackend(request).nodes.list(),
-      backend.nodes.managers(),
-    ]);
+    const visible = getBackend(request).nodes;
+    const [nodes, managers] = await Promise.all([visible.list(), visible.managers()]);
     const matching = nodes.filter((node) => nodeMatches(node, filters));
     return sendJsonList(reply, matching, createNodeWriter(managers));
   });

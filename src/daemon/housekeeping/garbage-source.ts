@@ -9,7 +9,7 @@ export interface RemovableGarbage extends Garbage {
 /**
  * - `expired`: only what has been unneeded for so long that it goes whatever the free space.
  * - `images`: all images and build cache that can be removed.
- * - `all`: those, and then logs.
+ * - `all`: those, and then logs and the writable layers of finished tasks.
  */
 export type GarbageScope = "expired" | "images" | "all";
 

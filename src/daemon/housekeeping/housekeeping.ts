@@ -16,6 +16,7 @@ import type { NodeEngine } from "../open-engine.ts";
 import { askForNeeds } from "./ask-for-needs.ts";
 import { GarbageCollector } from "./collector.ts";
 import { cacheMountGarbage, downloadGarbage, imageGarbage } from "./image-garbage.ts";
+import { layerGarbage } from "./layer-garbage.ts";
 import { logGarbage, ownLogGarbage } from "./log-garbage.ts";
 
 /** How long a task waits for garbage collection before it fetches its image anyway. */
@@ -55,6 +56,7 @@ export class Housekeeping {
         cacheMountGarbage(this.cacheMounts),
         logs,
         ownLogGarbage(config.execRoot),
+        layerGarbage(config.dataRoot, () => nodeEngine.engine.list()),
       ],
       readSpace: () => readScarcerSpace(config.dataRoot),
       largestDiskUse: nodeEngine.largestDiskUse,

@@ -58,7 +58,7 @@ export function ownLogGarbage(execRoot: string): GarbageSource {
   };
 }
 
-function isTask({ id, labels }: LoggedContainer): boolean {
+export function isTask({ id, labels }: Pick<Container, "id" | "labels">): boolean {
   return id === taskContainerId(labels["com.docker.swarm.task.id"] ?? "");
 }
 
