@@ -146,6 +146,8 @@ test(
       await swarm.machine("fault", sick, "read-only-disk");
       try {
         await swarm.warning(manager, `Node ${sick} has the condition read-only-disk`, /read-only/);
+        const { err } = await swarm.dockerRun(sick, ["run", "--rm", "busybox", "true"]);
+        expect(err).toContain("read-only file system");
         await swarm.docker(
           sick,
           "save",
@@ -171,6 +173,19 @@ test(
     }),
   120_000,
 );
+
+test("a command on a node without inodes says that the disk is full", async () => {
+  const [sick = ""] = swarm.workers;
+  await swarm.machine("fault", sick, "no-inodes");
+  try {
+    for (const command of ["run --rm busybox true", "volume create scratch"]) {
+      const { err } = await swarm.dockerRun(sick, command.split(" "));
+      expect(err, command).toContain("no space left on device");
+    }
+  } finally {
+    await swarm.machine("heal");
+  }
+});
 
 test(
   "the writable layer of a failed task is collected, and its log stays",

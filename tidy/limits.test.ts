@@ -50,6 +50,11 @@ test("the daemon and the CLI run programs through execute(), which enforces a de
   expect(imports.filter((line) => !exempt.test(line))).toEqual([]);
 });
 
+test("the daemon creates directories with makeDirectories(), which reports a full disk", () => {
+  const calls = findLines(/\bmkdir\(.*recursive: true/).filter((line) => line.startsWith("src/"));
+  expect(calls.filter((line) => !/\.test\.ts:|\/testing\/|^src\/machine\//.test(line))).toEqual([]);
+});
+
 test("fields are written out instead of being spread from an object literal", () => {
   expect(findLines(/\.\.\.\{\s*\w/)).toEqual([]);
 });

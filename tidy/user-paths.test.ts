@@ -34,6 +34,7 @@ function directCalls(text: string): readonly string[] {
   const imports = text.matchAll(/^import (?!type )([^;]+) from "node:fs(?:\/promises)?";/gm);
   return [...imports]
     .flatMap(([, names = ""]) => names.replaceAll(/[{}]/g, "").split(","))
+    .concat(text.includes("makeDirectories(") ? ["mkdir"] : [])
     .map((name) => name.trim())
     .filter((name) => !/^(type |constants$|$)/.test(name));
 }

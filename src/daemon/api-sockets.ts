@@ -2,12 +2,13 @@
  * Opens the Engine API's sockets, sets their group, and links Docker's default socket path to this
  * daemon.
  */
-import { chown, lstat, mkdir, readFile, readlink, stat, symlink, unlink } from "node:fs/promises";
+import { chown, lstat, readFile, readlink, stat, symlink, unlink } from "node:fs/promises";
 import type { Server } from "node:http";
 import { connect } from "node:net";
 import { basename, dirname, resolve } from "node:path";
 import type { ApiServer } from "../api/server.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
+import { makeDirectories } from "../io/files/make-directories.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Config } from "./config/config.ts";
@@ -42,7 +43,7 @@ export async function openApiSockets(
       continue;
     }
     if (host.kind === "unix") {
-      await mkdir(dirname(host.path), { recursive: true });
+      await makeDirectories(dirname(host.path));
       await api.listen({ path: host.path, mode: 0o660 }, limitUnixConnections);
       const gid = groupId(await readFile("/etc/group", "utf8").catch(() => ""), config.socketGroup);
       if (gid !== null) await chown(host.path, process.getuid?.() ?? 0, gid);

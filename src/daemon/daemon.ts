@@ -4,7 +4,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { type ApiServer, createApiServer } from "../api/server.ts";
@@ -17,6 +17,7 @@ import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limi
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
 import { lockDirectory } from "../io/files/directory-lock.ts";
+import { makeDirectories } from "../io/files/make-directories.ts";
 import { keepSpareFiles } from "../io/files/spare-files.ts";
 import { type HostInfo, hostInfo } from "../io/host/info.ts";
 import { systemClock } from "../io/host/system-clock.ts";
@@ -86,7 +87,7 @@ export async function startDaemon(
   const { dataRoot, execRoot } = config;
   const clock = systemClock;
   const startedAtMs = clock.now();
-  for (const root of [dataRoot, execRoot]) await mkdir(root, { recursive: true, mode: 0o711 });
+  for (const root of [dataRoot, execRoot]) await makeDirectories(root, 0o711);
   const unlock = await lockDirectory(dataRoot);
   const [stopRefills, engineId, host] = await Promise.all([
     keepSpareFiles(dataRoot, clock),

@@ -1,8 +1,8 @@
 /** The durable record of an import. Each step is recorded before it is performed. */
 import { randomBytes } from "node:crypto";
-import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { readChecked, writeChecked } from "../io/files/checked-json.ts";
+import { makeDirectories } from "../io/files/make-directories.ts";
 import { pathExists } from "../io/files/own-files.ts";
 import { failure } from "../lib/errors.ts";
 import type { ServiceSpecJson } from "../specs/engine-types.ts";
@@ -106,6 +106,6 @@ export async function readJournal(directory: string): Promise<Journal> {
 }
 
 export async function writeJournal(directory: string, journal: Journal): Promise<void> {
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await makeDirectories(directory, 0o700);
   await writeChecked(journalPath(directory), journal);
 }

@@ -1,10 +1,11 @@
 /** Opens and wires the components of a manager: its log, Raft node, transport and store. */
-import { mkdir, readdir } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { createManagerAuthority } from "../io/cluster/external-authority.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import type { NodeKeyFile } from "../io/cluster/node-key-file.ts";
 import { probeHost } from "../io/cluster/probe-host.ts";
 import { isDiskUnwritable } from "../io/files/disk-full.ts";
+import { makeDirectories } from "../io/files/make-directories.ts";
 import { openDataKeyCipher } from "../io/raft-log/data-key-cipher.ts";
 import { openRecoveringRaftLog } from "../io/raft-log/raft-log.ts";
 import { lostLogRemedy } from "../io/raft-log/recovery.ts";
@@ -89,7 +90,7 @@ export async function openManager(options: OpenManagerOptions): Promise<OpenedMa
 
 async function assembleManager(options: OpenManagerOptions): Promise<OpenedManager> {
   const { directory, raftId, clock, random, log, timeouts } = options;
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await makeDirectories(directory, 0o700);
   if (options.hasExistingLog && !options.isNewCluster) await requireLogFiles(directory);
   const cipher = await openDataKeyCipher(options.keyFile);
   const store = createStore();

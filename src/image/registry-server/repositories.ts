@@ -4,10 +4,11 @@
  */
 
 import { createHash } from "node:crypto";
-import { mkdir, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { removeDurably } from "../../io/files/atomic-files.ts";
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
+import { makeDirectories } from "../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../io/files/own-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
@@ -41,7 +42,7 @@ export class Repositories {
 
   /** Loads all repositories. Throws an error with the file name if one is corrupt. */
   async open(): Promise<void> {
-    await mkdir(this.#root, { recursive: true, mode: 0o700 });
+    await makeDirectories(this.#root, 0o700);
     for (const file of await listManagedEntries(this.#root, "images/repositories")) {
       const path = join(this.#root, file);
       if (file.endsWith(".json")) this.#set(parseRecord(await readChecked(path), path));

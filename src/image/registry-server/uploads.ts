@@ -4,8 +4,9 @@
  */
 import { createHash, type Hash, randomBytes } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
+import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { makeDirectories } from "../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../io/files/own-files.ts";
 import type { Digest } from "../format/content-store.ts";
 import { RegistryError } from "./errors.ts";
@@ -46,7 +47,7 @@ export class Uploads {
         `the limit of ${uploadsMax} concurrent uploads has been reached`,
       );
     }
-    await mkdir(this.#root, { recursive: true, mode: 0o700 });
+    await makeDirectories(this.#root, 0o700);
     const id = randomBytes(16).toString("hex");
     await (await open(this.#path(id), "wx", 0o600)).close();
     this.#uploads.set(id, { size: 0, hash: createHash("sha256"), writer: null });

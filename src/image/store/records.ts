@@ -3,10 +3,11 @@
  * read.
  */
 
-import { mkdir, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory } from "../../io/files/atomic-files.ts";
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
+import { makeDirectories } from "../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../io/files/own-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { withDefaults } from "../../lib/with-defaults.ts";
@@ -41,7 +42,7 @@ export class ImageRecords {
 
   /** Loads all records. Throws an error with the file name if one is corrupt. */
   async open(): Promise<readonly ImageRecord[]> {
-    await mkdir(this.#root, { recursive: true, mode: 0o700 });
+    await makeDirectories(this.#root, 0o700);
     const records: ImageRecord[] = [];
     for (const file of await listManagedEntries(this.#root, "images/records")) {
       const path = join(this.#root, file);

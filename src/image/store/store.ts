@@ -1,9 +1,9 @@
 /** The image store. Implements atomic operations on this node's images on top of the catalog. */
 
 import { randomBytes } from "node:crypto";
-import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { isDiskFull, toDiskFullError } from "../../io/files/disk-full.ts";
+import { makeDirectories } from "../../io/files/make-directories.ts";
 import { unmountAllBelow } from "../../io/files/mount.ts";
 import { listManagedEntries } from "../../io/files/own-files.ts";
 import { removeRecursively, removeTree } from "../../io/files/remove-tree.ts";
@@ -92,7 +92,7 @@ export async function openImageStore(options: ImageStoreOptions): Promise<ImageS
     await unmountAllBelow(join(temporaryRoot, name));
     await removeTree(join(temporaryRoot, name));
   }
-  await mkdir(temporaryRoot, { recursive: true, mode: 0o700 });
+  await makeDirectories(temporaryRoot, 0o700);
   return new DiskImageStore(options, await openImageCatalog(options), temporaryRoot);
 }
 
@@ -553,7 +553,7 @@ class DiskImageStore implements ImageStore {
 
   async #temporaryDirectory(): Promise<string> {
     const directory = this.#temporaryPath();
-    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await makeDirectories(directory, 0o700);
     return directory;
   }
 

@@ -5,8 +5,9 @@
  * The next daemon therefore mounts a new socket over that file. The container's mount is a slave of
  * the tmpfs, so the kernel propagates the new mount into the running container.
  */
-import { type FileHandle, lstat, mkdir, open, rename, rm } from "node:fs/promises";
+import { type FileHandle, lstat, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { makeDirectories } from "../files/make-directories.ts";
 import {
   mountAt,
   mountFileSystem,
@@ -87,7 +88,7 @@ export class SocketDirectory {
 
   async #mount(): Promise<FileHandle> {
     const target = this.#directory;
-    await mkdir(target, { recursive: true, mode: 0o700 });
+    await makeDirectories(target, 0o700);
     if ((await mountAt(target)) === null) {
       const options = ["mode=0700", "nosuid", "nodev", "noexec"];
       await mountFileSystem({ type: "tmpfs", source: "tmpfs", target, options });

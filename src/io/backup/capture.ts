@@ -3,11 +3,12 @@
  * cannot write. It clones the volume if the file system supports reflinks. Otherwise, a first pass
  * uploads most data while the containers run, and a second pass adds what has changed.
  */
-import { mkdir, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { VolumeFreeze } from "../../engine/volumes/freeze.ts";
 import { failure } from "../../lib/errors.ts";
 import type { BackupRequest } from "../../worker/backup/backup-store.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { removeTree } from "../files/remove-tree.ts";
 import { stat } from "../user-paths/user-paths.ts";
 import type { BackupFiles } from "./backup-files.ts";
@@ -87,7 +88,7 @@ async function supportsClones({ files, request, cloneDirectory }: Capture, signa
   await removeTree(cloneDirectory);
   try {
     const probe = join(cloneDirectory, "probe");
-    await mkdir(probe, { recursive: true, mode: 0o700 });
+    await makeDirectories(probe, 0o700);
     if ((await stat(request.directory)).dev !== (await stat(probe)).dev) return false;
     await writeFile(join(probe, "file"), "probe");
     return await files.clone(probe, `${probe}-clone`, signal);

@@ -1,5 +1,5 @@
 /** Stores the backups of volumes in restic repositories, with the volume's name as the host name. */
-import { mkdir } from "node:fs/promises";
+
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -7,6 +7,7 @@ import { Semaphore } from "../../lib/semaphore.ts";
 import type { BackupRepository } from "../../model/backup-repository.ts";
 import type { Proxies } from "../../model/proxies.ts";
 import type { BackupStore, OnActivity, RestoreRequest } from "../../worker/backup/backup-store.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { removeTree } from "../files/remove-tree.ts";
 import { backUp } from "./back-up.ts";
 import { BackupFiles } from "./backup-files.ts";
@@ -92,7 +93,7 @@ export function createResticStore(options: ResticStoreOptions): BackupStore {
       const neededBytes = Math.max(diskBytes ?? 0, (fillsHoles && sizeBytes) || 0);
       const directory = join(scratch, volumeName);
       await removeTree(directory);
-      await mkdir(directory, { recursive: true, mode: 0o700 });
+      await makeDirectories(directory, 0o700);
       const space = { directory, neededBytes, reserveBytes: verifyReserveBytes };
       try {
         await withFreeSpace(space, signal, (limited) =>

@@ -1,5 +1,5 @@
 /** Runs the host's restic, version 0.14 or later, on one repository. */
-import { mkdir } from "node:fs/promises";
+
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
@@ -8,6 +8,7 @@ import type { BackupProgress } from "../../model/backup-snapshot.ts";
 import type { Proxies } from "../../model/proxies.ts";
 import type { CheckedPart } from "../../model/volume-backup.ts";
 import type { OnActivity } from "../../worker/backup/backup-store.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { nullUnlessBlocked, readdir, requireResponsive } from "../user-paths/user-paths.ts";
 import { type ConfinedCommand, confinedRoot, dataName, runConfined } from "./confined-process.ts";
 import type { BackupTimeouts } from "./limits.ts";
@@ -259,7 +260,7 @@ export class Restic {
     const { repository, workDirectory, program, proxies, timeouts, onActivity } = this.#options;
     if (repository.location.kind === "directory") await requireResponsive(repository.location.path);
     const cache = join(workDirectory, "cache");
-    await mkdir(cache, { recursive: true, mode: 0o700 });
+    await makeDirectories(cache, 0o700);
     const { exitCode, errorOutput } = await runConfined({
       ...options,
       argv: [program, ...args, "--cleanup-cache", ...repositoryOptions(repository)],

@@ -2,8 +2,9 @@
  * The lowest layer of every container's root file system. It holds the files that programs expect
  * in any Docker container, regardless of the image (moby daemon/initlayer).
  */
-import { mkdir, symlink, writeFile } from "node:fs/promises";
+import { symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { makeDirectories } from "../files/make-directories.ts";
 
 const directories = ["dev/pts", "dev/shm", "proc", "sys"];
 /** Programs check for .dockerenv to detect a container. The other files are mount points. */
@@ -21,7 +22,7 @@ export async function createBaseLayer(root: string): Promise<void> {
 }
 
 async function createDirectories(path: string): Promise<void> {
-  await mkdir(path, { recursive: true, mode: 0o755 });
+  await makeDirectories(path, 0o755);
 }
 
 function ignoreIfExists(error: NodeJS.ErrnoException): void {

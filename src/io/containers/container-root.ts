@@ -6,6 +6,7 @@ import { mkdir, mkdtemp, readdir, rm, symlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { Container, MountPoint } from "../../model/container.ts";
 import { followWithin, resolveWithin } from "../files/link-free-path.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { detachAllBelow, mountFileSystem } from "../files/mount.ts";
 import { removeIfEmpty } from "../files/remove-tree.ts";
 import {
@@ -111,14 +112,14 @@ export class ContainerRoots {
    */
   async #createWorkDirectory(container: Container): Promise<string> {
     const rootfs = this.#options.getRootfs(container);
-    await mkdir(`${rootfs}/upper`, { recursive: true, mode: 0o755 });
+    await makeDirectories(`${rootfs}/upper`, 0o755);
     return await mkdtemp(join(dirname(rootfs), "work-"));
   }
 
   /** Removes the mounts that a killed daemon left. */
   async #removeStaleMounts(): Promise<void> {
     const { directory } = this.#options;
-    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await makeDirectories(directory, 0o700);
     for (const name of await readdir(directory)) {
       if (/^root-[A-Za-z0-9]{6}$/.test(name)) await removeMountPoint(join(directory, name));
     }
@@ -135,7 +136,7 @@ async function removeMountPoint(path: string): Promise<void> {
 async function createWorkingDirectory(root: string, path: string): Promise<void> {
   const { resolved, exists } = await followWithin(root, path);
   if (exists) return;
-  await mkdir(resolved, { recursive: true, mode: 0o755 }).catch((error: NodeJS.ErrnoException) => {
+  await makeDirectories(resolved, 0o755).catch((error: NodeJS.ErrnoException) => {
     // If a file blocks the path, the error is reported when the container starts.
     if (!["ENOTDIR", "EEXIST", "ELOOP"].includes(error.code ?? "")) throw error;
   });

@@ -5,6 +5,7 @@
 import { chmod, chown, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerFile } from "../../engine/containers/records.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { mountAt, mountFileSystem } from "../files/mount.ts";
 import { listManagedEntries } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";
@@ -78,7 +79,7 @@ export function createMemoryFiles(directory: string): MemoryFiles {
 }
 
 async function ensureTmpfs(directory: string): Promise<void> {
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await makeDirectories(directory, 0o700);
   if ((await mountAt(directory)) !== null) return;
   await mountFileSystem({
     type: "tmpfs",

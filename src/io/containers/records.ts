@@ -3,7 +3,7 @@
  * files.
  */
 
-import { lstat, mkdir, open, rename, statfs, writeFile } from "node:fs/promises";
+import { lstat, open, rename, statfs, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ContainerRecords } from "../../engine/containers/records.ts";
 import { linkMountIds, mountIdFile, writeMountId } from "../../image/store/layers/mount-ids.ts";
@@ -18,6 +18,7 @@ import {
   writeCheckedUnsynced,
 } from "../files/checked-json.ts";
 import { isDiskFull } from "../files/disk-full.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { listDirectory, listManagedEntries } from "../files/own-files.ts";
 import { refuseIfMounted, removeRecursively, removeTree } from "../files/remove-tree.ts";
 import { createBaseLayer } from "./base-layer.ts";
@@ -57,7 +58,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     dataRoot,
     baseLayer,
     async load() {
-      await mkdir(root, { recursive: true, mode: 0o700 });
+      await makeDirectories(root, 0o700);
       await createBaseLayer(baseLayer);
       await linkMountIds(dataRoot);
       const containers: Container[] = [];

@@ -2,8 +2,9 @@
  * Manages the /dev/shm that containers share (`--ipc shareable`). Each one is a tmpfs on the host
  * that is mounted while its owner runs.
  */
-import { mkdir, readdir, rmdir } from "node:fs/promises";
+import { readdir, rmdir } from "node:fs/promises";
 import { join } from "node:path";
+import { makeDirectories } from "../files/make-directories.ts";
 import { mountFileSystem, unmountAllBelow } from "../files/mount.ts";
 
 export class SharedMemory {
@@ -21,7 +22,7 @@ export class SharedMemory {
   async open(containerId: string, bytes: number): Promise<void> {
     await this.close(containerId);
     const target = this.getPath(containerId);
-    await mkdir(target, { recursive: true, mode: 0o700 });
+    await makeDirectories(target, 0o700);
     const options = ["mode=1777", `size=${bytes}`, "nosuid", "noexec", "nodev"];
     await mountFileSystem({ type: "tmpfs", source: "shm", target, options });
   }

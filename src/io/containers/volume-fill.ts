@@ -4,6 +4,7 @@ import { join } from "node:path";
 import type { PopulateRequest } from "../../engine/volumes/volume-store.ts";
 import { failure } from "../../lib/errors.ts";
 import { resolveWithin } from "../files/link-free-path.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { mountFileSystem, unmountAllBelow } from "../files/mount.ts";
 import { pathExists } from "../files/own-files.ts";
 import { removeIfEmpty, removeTree } from "../files/remove-tree.ts";
@@ -44,7 +45,7 @@ export async function fillVolume(
   try {
     const source = await resolveWithin(await mountImage(layers, workDirectory), path);
     if (source !== null && (await stat(source)).isDirectory()) {
-      await mkdir(marker, { recursive: true });
+      await makeDirectories(marker);
       await copyTree(source, directory, keepsHoles);
     }
     await removeIfEmpty(marker);

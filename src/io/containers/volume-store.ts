@@ -2,7 +2,7 @@
  * Stores volumes in DATA_ROOT/volumes/NAME, with the record in `volume.json` and the content in
  * `_data`.
  */
-import { chmod, lstat, mkdir, rename, rm, stat } from "node:fs/promises";
+import { chmod, lstat, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { VolumeStore } from "../../engine/volumes/volume-store.ts";
 import type { InstantMs } from "../../lib/clock.ts";
@@ -12,6 +12,7 @@ import { isVolumeName, type Volume } from "../../model/volume.ts";
 import { readJson } from "../files/atomic-files.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { isDiskFull } from "../files/disk-full.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { mountAt, unmountAllBelow } from "../files/mount.ts";
 import { listDirectory, pathExists } from "../files/own-files.ts";
 import { refuseIfMounted, removeIfEmpty, removeTree } from "../files/remove-tree.ts";
@@ -83,7 +84,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
     getMountpoint,
     read,
     async load() {
-      await mkdir(root, { recursive: true, mode: 0o701 });
+      await makeDirectories(root, 0o701);
       // A leftover that cannot be removed must not stop the daemon. The next loop reports it as a
       // path that is not a volume.
       for (const name of await listDirectory(root)) await cleanUp(name).catch(() => {});
@@ -100,9 +101,7 @@ export function createVolumeStore(dataRoot: string): VolumeStore {
       const directory = join(root, volume.name);
       // Do not touch existing content, because its file system may not respond.
       const hasContent = (await listDirectory(directory)).includes("_data");
-      const firstCreated = hasContent
-        ? undefined
-        : await mkdir(volume.mountpoint, { recursive: true });
+      const firstCreated = hasContent ? undefined : await makeDirectories(volume.mountpoint);
       // Set the modes explicitly, so that they do not depend on the umask.
       if (firstCreated !== undefined) await chmod(volume.mountpoint, 0o755);
       if (firstCreated !== undefined && firstCreated !== volume.mountpoint)

@@ -2,9 +2,10 @@
  * Writes files atomically, so that readers see either the old or the new content: write a temporary
  * file, fsync it, rename it, and fsync the directory.
  */
-import { mkdir, open, readFile, rename, rm } from "node:fs/promises";
+import { open, readFile, rename, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { failure } from "../../lib/errors.ts";
+import { makeDirectories } from "./make-directories.ts";
 import { removeTree } from "./remove-tree.ts";
 
 /** Writes `content` to `path` atomically and durably, creating parent directories if needed. */
@@ -45,7 +46,7 @@ export async function withDirectory<T>(
     return await work();
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-    await mkdir(directory, { recursive: true, mode });
+    await makeDirectories(directory, mode);
     return await work();
   }
 }

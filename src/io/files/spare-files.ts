@@ -4,11 +4,12 @@
  * a record. The replaced file becomes a spare file in turn, so no space is released that another
  * process could take.
  */
-import { link, lstat, mkdir, open, rename, rm, writeFile } from "node:fs/promises";
+import { link, lstat, open, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { after, type Clock } from "../../lib/clock.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { syncDirectory } from "./atomic-files.ts";
+import { makeDirectories } from "./make-directories.ts";
 import { pathExists } from "./own-files.ts";
 
 const directoryName = ".spare-files";
@@ -33,7 +34,7 @@ export async function keepSpareFiles(dataRoot: string, clock: Clock): Promise<()
 
 async function allocateSpareFiles(dataRoot: string): Promise<void> {
   const directory = join(dataRoot, directoryName);
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await makeDirectories(directory, 0o700);
   for (const [index, size] of spareSizes.entries()) {
     const path = join(directory, String(index));
     if ((await usableSize(path)) >= size) continue;

@@ -3,11 +3,12 @@
  * and a content directory with the blobs and layers of the installed version.
  */
 import { randomBytes } from "node:crypto";
-import { mkdir, open, realpath, rename, rm } from "node:fs/promises";
+import { open, realpath, rename, rm } from "node:fs/promises";
 import { join, relative, resolve } from "node:path";
 import type { PluginPaths, PluginStore } from "../../engine/plugins/plugin-host.ts";
 import type { Plugin } from "../../model/plugin.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { mountsBelow, runProgram, syncFileSystem } from "../files/mount.ts";
 import { listDirectory, pathExists } from "../files/own-files.ts";
 import { refuseIfMounted, removeIfEmpty, removeTree } from "../files/remove-tree.ts";
@@ -63,7 +64,7 @@ export function createPluginStore(
     async stage(fill, commit) {
       const directoryName = `content-${randomBytes(8).toString("hex")}`;
       const directory = join(root, directoryName);
-      await mkdir(directory, { recursive: true, mode: 0o700 });
+      await makeDirectories(directory, 0o700);
       try {
         await commit({ ...(await fill(directory)), directoryName });
       } finally {
@@ -72,7 +73,7 @@ export function createPluginStore(
     },
     async install(plugin) {
       const directory = join(root, plugin.id);
-      await mkdir(directory, { recursive: true, mode: 0o700 });
+      await makeDirectories(directory, 0o700);
       await rename(join(root, plugin.content.directoryName), paths(plugin).content);
       await syncFileSystem(directory);
       await save(plugin);
@@ -87,7 +88,7 @@ export function createPluginStore(
     async prepareRun(plugin) {
       const { socketDirectory, propagatedMount } = paths(plugin);
       await removeTree(socketDirectory);
-      await mkdir(socketDirectory, { recursive: true, mode: 0o700 });
+      await makeDirectories(socketDirectory, 0o700);
       if (plugin.content.config.PropagatedMount === "") return [];
       return await prepareSharedMount(propagatedMount);
     },
@@ -116,7 +117,7 @@ async function prepareMountSource(stateRoot: string, source: string): Promise<st
   if (!`${path}/`.startsWith(`${dockerPluginRoot}/`)) return source;
   if (!(await pathExists(stateRoot)) && (await pathExists(dockerPluginRoot))) return source;
   const mapped = join(stateRoot, relative(dockerPluginRoot, path));
-  if (!(await pathExists(mapped))) await mkdir(mapped, { recursive: true, mode: 0o700 });
+  if (!(await pathExists(mapped))) await makeDirectories(mapped, 0o700);
   return mapped;
 }
 
@@ -133,7 +134,7 @@ async function removeUnusedContent(directory: string, plugin: Plugin | null): Pr
  * Returns the mount points that it already contains.
  */
 async function prepareSharedMount(directory: string): Promise<readonly string[]> {
-  await mkdir(directory, { recursive: true, mode: 0o755 });
+  await makeDirectories(directory, 0o755);
   const path = await realpath(directory);
   const points = (await mountsBelow(path)).map(({ point }) => point);
   if (!points.includes(path)) {

@@ -1,6 +1,6 @@
 /** Stores the records of plugin volumes in DATA_ROOT/plugins/volumes, and validates their mount points. */
 import { createHash } from "node:crypto";
-import { mkdir, realpath, rm } from "node:fs/promises";
+import { realpath, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { PluginVolumeRecord, PluginVolumeStore } from "../../engine/plugins/plugin-host.ts";
 import { failure } from "../../lib/errors.ts";
@@ -8,6 +8,7 @@ import { fillVolume, imageMountName } from "../containers/volume-fill.ts";
 import { volumeSubpath } from "../containers/volume-store.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
 import { followWithin } from "../files/link-free-path.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { unmountAllBelow } from "../files/mount.ts";
 import { listDirectory } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";
@@ -44,7 +45,7 @@ export function createPluginVolumeStore(
       return records;
     },
     async save(record) {
-      await mkdir(root, { recursive: true, mode: 0o700 });
+      await makeDirectories(root, 0o700);
       await writeChecked(recordPath(record.volume.name), record);
     },
     async remove(name) {

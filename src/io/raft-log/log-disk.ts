@@ -3,10 +3,11 @@
  * Node.js.
  */
 import { close, constants, fsync, open, writeSync } from "node:fs";
-import { mkdir, open as openHandle, readdir, readFile, rename, rm } from "node:fs/promises";
+import { open as openHandle, readdir, readFile, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { usableBytes } from "../files/disk-full.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { type SyncThread, startSyncThread } from "./sync/sync-thread.ts";
 
 /** An open file that is written at explicit offsets. */
@@ -70,7 +71,7 @@ const fsyncFd = promisify(fsync);
 
 /** Opens the directory `path`, creating it if necessary. */
 export async function openLogDisk(path: string): Promise<OpenLogDisk> {
-  const firstCreated = await mkdir(path, { recursive: true, mode: 0o700 });
+  const firstCreated = await makeDirectories(path, 0o700);
   // Sync the parent to make the new directory durable.
   if (firstCreated !== undefined) await syncDirectoryAt(dirname(firstCreated));
   const filePath = (name: string): string => join(path, name);

@@ -11,6 +11,7 @@ import * as fs from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { ShoalError } from "../../lib/errors.ts";
 import { directorySize } from "../files/bytes-below.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { type Operation, runInHelper } from "./file-helpers.ts";
 import { type FileSystem, MountTable } from "./mount-table.ts";
 
@@ -94,8 +95,11 @@ export async function createEmptyFile(path: string): Promise<void> {
 /** Creates a directory and its parents. */
 export async function makeDirectory(path: string): Promise<void> {
   const view = await PathView.open(path);
+  const resolved = await view.resolve(path);
   // Pass the unresolved path, so that the target of a dangling symlink is not created.
-  await view.callAt(await view.resolve(path), "mkdir", [path, { recursive: true, mode: 0o755 }]);
+  await makeDirectories(path, 0o755, async (...args) => {
+    return (await view.callAt(resolved, "mkdir", args)) as string | undefined;
+  });
 }
 
 /** Returns the total size of the files below a directory. */

@@ -3,7 +3,7 @@
  * ones. Each is a directory DATA_ROOT/volumes/.copies/COPY_ID with the layout of a volume, so that
  * one rename makes it the volume.
  */
-import { chmod, mkdir, opendir, rename, rm, stat, utimes } from "node:fs/promises";
+import { chmod, opendir, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -13,6 +13,7 @@ import type { VolumeProbe } from "../../wire/volumes.ts";
 import { copiesDirectoryName, sealName } from "../containers/volume-store.ts";
 import { setMarker, syncDirectory } from "../files/atomic-files.ts";
 import { readChecked, writeChecked } from "../files/checked-json.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 import { listDirectory, pathExists } from "../files/own-files.ts";
 import { removeTree } from "../files/remove-tree.ts";
 
@@ -61,8 +62,8 @@ export class CopyStore {
   /** Creates the copy if necessary and marks it as incomplete. Returns its directory. */
   async open(copyId: string): Promise<string> {
     const directory = this.directory(copyId);
-    await mkdir(this.#root, { recursive: true, mode: 0o700 });
-    await mkdir(join(directory, "_data"), { recursive: true });
+    await makeDirectories(this.#root, 0o700);
+    await makeDirectories(join(directory, "_data"));
     await setMarker(join(directory, copyFiles.complete), false);
     return directory;
   }
@@ -119,7 +120,7 @@ export class CopyStore {
   /** Removes the files that an activated copy no longer needs. */
   async finishActivation(name: string): Promise<void> {
     // The volume may later have to leave a full disk, on which no directory can be created.
-    await mkdir(this.#root, { recursive: true, mode: 0o700 }).catch(() => {});
+    await makeDirectories(this.#root, 0o700).catch(() => {});
     for (const file of Object.values(copyFiles)) {
       await rm(join(this.#volumesDirectory, name, file), { force: true });
     }
@@ -128,7 +129,7 @@ export class CopyStore {
   /** Turns the volume `name` into a complete copy, which expires unless it is assigned again. */
   async retire(name: string, copyId: string): Promise<void> {
     const source = join(this.#volumesDirectory, name);
-    await mkdir(this.#root, { recursive: true, mode: 0o700 });
+    await makeDirectories(this.#root, 0o700);
     await markComplete(source);
     await rename(source, this.directory(copyId));
     await syncDirectory(this.#volumesDirectory);

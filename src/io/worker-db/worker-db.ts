@@ -20,6 +20,7 @@ import { completePeer } from "../../wire/complete-assignments.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import type { WorkerDb, WorkerState } from "../../worker/worker-db.ts";
 import { isDiskUnwritable, usableBytes } from "../files/disk-full.ts";
+import { makeDirectories } from "../files/make-directories.ts";
 
 /**
  * The free space that a write requires, which is enough for LevelDB's next table. LevelDB must
@@ -107,7 +108,7 @@ class LevelWorkerDb implements WorkerDb {
   }
 
   async open(): Promise<void> {
-    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    await makeDirectories(this.#directory, 0o700);
     const sequenceRecord = await this.#readSequenceFile();
     const path = join(this.#directory, "db");
     const exists = await access(join(path, "CURRENT")).then(

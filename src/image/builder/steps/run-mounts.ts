@@ -1,10 +1,11 @@
 /** The bind, cache and tmpfs mounts of `RUN --mount`. */
 
 import { createHash } from "node:crypto";
-import { chmod, chown, mkdir, rename } from "node:fs/promises";
+import { chmod, chown, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { directorySize } from "../../../io/files/bytes-below.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
+import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listDirectory } from "../../../io/files/own-files.ts";
 import { removeTree } from "../../../io/files/remove-tree.ts";
 import { failure } from "../../../lib/errors.ts";
@@ -47,7 +48,7 @@ export class CacheMounts {
     this.#uses.add(use);
     try {
       await this.#renaming;
-      if ((await mkdir(path, { recursive: true })) !== undefined) {
+      if ((await makeDirectories(path)) !== undefined) {
         await chmod(path, mount.mode ?? 0o755);
         await chown(path, mount.uid, mount.gid);
       }

@@ -4,8 +4,9 @@
  */
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { type FileHandle, mkdir, open, rm, stat } from "node:fs/promises";
+import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../../io/files/own-files.ts";
 import { after, type Clock, monotonic } from "../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
@@ -72,7 +73,7 @@ export class BlobFetcher {
   }
 
   async open(): Promise<void> {
-    await mkdir(this.#options.directory, { recursive: true, mode: 0o700 });
+    await makeDirectories(this.#options.directory, 0o700);
   }
 
   /** Removes partial downloads that have not been written to since `beforeMs`. */

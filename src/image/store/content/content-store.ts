@@ -1,8 +1,9 @@
 /** Stores blobs on disk as ROOT/sha256/HEX. Writes are atomic, and `get` verifies the digest. */
 import { createHash } from "node:crypto";
-import { mkdir, open, readFile, rename, rm, stat } from "node:fs/promises";
+import { open, readFile, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { removeDurably, syncDirectory, writeFileAtomic } from "../../../io/files/atomic-files.ts";
+import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../../io/files/own-files.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { ContentStore, Digest } from "../../format/content-store.ts";
@@ -14,7 +15,7 @@ const readChunkBytes = 512 * 1024;
 /** Opens the content store in the directory `root`, and removes partial files left by a crash. */
 export async function openContentStore(root: string): Promise<ContentStore> {
   const directory = join(root, "sha256");
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await makeDirectories(directory, 0o700);
   const stored = new Set<Digest>();
   const writesInFlight = new Map<Digest, Promise<void>>();
   for (const name of await listManagedEntries(directory, "images/blobs/sha256")) {

@@ -2,8 +2,9 @@
  * Recreates the archives of layers that exist only unpacked, either because they were created on
  * this node or because an early release stored them.
  */
-import { mkdir, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { failure } from "../../../lib/errors.ts";
 import { type Digest, digestHex } from "../../format/content-store.ts";
 import { parseStoredJson, requireObject } from "../../format/json.ts";
@@ -44,7 +45,7 @@ export async function ensureLayerBlobs(
     if ((blob !== null && content.has(blob.digest)) || written.has(diffId)) continue;
     const spool = async (omitsRoot: boolean) => {
       // The directory is created only here, so that a full or read-only disk can serve stored blobs.
-      await mkdir(directory, { recursive: true, mode: 0o700 });
+      await makeDirectories(directory, 0o700);
       const archive = await pack(catalog.layers.directory(diffId), omitsRoot);
       return await spoolFile(join(directory, `${digestHex(diffId)}-${omitsRoot}`), archive);
     };

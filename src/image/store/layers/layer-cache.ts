@@ -3,10 +3,11 @@
  * and can be recreated from its blob.
  */
 
-import { access, mkdir, readdir, rename } from "node:fs/promises";
+import { access, readdir, rename } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { syncDirectory } from "../../../io/files/atomic-files.ts";
+import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../../io/files/own-files.ts";
 import { removeRecursively, removeTree } from "../../../io/files/remove-tree.ts";
 import { errorMessage } from "../../../lib/errors.ts";
@@ -46,7 +47,7 @@ export class LayerCache {
    * interrupted operations and are removed.
    */
   async open(recorded: ReadonlyMap<Digest, LayerSize>): Promise<void> {
-    await mkdir(this.#root, { recursive: true, mode: 0o700 });
+    await makeDirectories(this.#root, 0o700);
     const onDisk = new Set(await readdir(this.#root));
     for (const [diffId, size] of recorded) {
       if (onDisk.has(digestHex(diffId))) this.#sizes.set(diffId, size);

@@ -1,6 +1,7 @@
 /** cAdvisor ignores a container unless it finds DATA_ROOT/image/overlay2/layerdb/mounts/ID/mount-id, which dockerd writes. */
-import { mkdir, symlink, writeFile } from "node:fs/promises";
+import { symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { makeDirectories } from "../../../io/files/make-directories.ts";
 
 export const mountIdFile = "mount-id";
 
@@ -10,7 +11,7 @@ export const mountIdFile = "mount-id";
  */
 export async function linkMountIds(dataRoot: string): Promise<void> {
   const layerDb = join(dataRoot, "image", "overlay2", "layerdb");
-  await mkdir(layerDb, { recursive: true, mode: 0o700 })
+  await makeDirectories(layerDb, 0o700)
     .then(() => symlink("../../../containers", join(layerDb, "mounts")))
     // Ignore errors. Either the path already exists or the disk is full, and the daemon itself does
     // not need the link.
