@@ -113,7 +113,12 @@ test("a dead mount holds only its users, which say so and continue when it retur
   }
   const { Volumes } = await node.get<{ Volumes: { UsageData: object }[] }>("/system/df");
   expect(Volumes[0]?.UsageData).toMatchObject({ Size: -1 });
-  expect(await node.docker("info", "-f", "{{.Warnings}}")).toContain("is not responding");
+  const warnings = () => node.docker("info", "-f", "{{.Warnings}}");
+  // The managers' record of the node has the condition too.
+  const status = () => node.docker("node", "inspect", "-f", "{{.Status.Message}}", "self");
+  const condition = /dead-mount: .* not responding; it is the fuse file system at \/run\/nas/;
+  await until("the condition to begin", async () => condition.test(await status()) || null);
+  expect(await warnings()).toMatch(condition);
   expect(new Set(await blockedThreads())).toEqual(new Set(["shoal-files"]));
   expect((await blockedThreads()).length).toBeLessThanOrEqual(4);
   await until("the verdict to name the mount", async () => {
@@ -125,7 +130,8 @@ test("a dead mount holds only its users, which say so and continue when it retur
   await removeService("media");
   await nas.resume();
   await Promise.all([node.converged("linked", 1), node.converged("volume", 2)]);
-  expect(await node.docker("info", "-f", "{{.Warnings}}")).not.toContain("is not responding");
+  await until("the condition to end", async () => (await status()) === "" || null);
+  expect(await warnings()).not.toContain("is not responding");
 
   // Containers can be removed, and their volumes unmounted, without the file system.
   await nas.pause();
@@ -185,6 +191,32 @@ test("tasks wait for a mount that never answers, and while it is disconnected", 
   await node.converged("gone", 4);
   await removeService("gone");
 });
+
+test.runIf(isLong)(
+  "the condition of a dead mount lasts while its blocked helper is replaced",
+  async () => {
+    const nas = await mountPausable(node, "/run/slow");
+    await nas.pause();
+    await createService("patient", 1, "--mount", "type=bind,src=/run/slow/a,dst=/m");
+    const isReported = async () => {
+      return (await node.docker("info", "-f", "{{.Warnings}}")).includes("system at /run/slow");
+    };
+    await until("the condition to begin", async () => (await isReported()) || null);
+    // A blocked helper is replaced after a minute.
+    const endsAt = Date.now() + 100_000;
+    let gaps = 0;
+    const observe = async () => {
+      if (!(await isReported())) gaps++;
+      return Date.now() > endsAt || null;
+    };
+    await until("the observation to end", observe, 120_000);
+    expect(gaps).toBe(0);
+    await nas.resume();
+    await node.converged("patient", 1);
+    await removeService("patient");
+  },
+  200_000,
+);
 
 test.runIf(isLong)("a log receiver that accepts no connections holds only its tasks", async () => {
   const listen = `require("net").createServer().listen({ path: "/run/log.sock", backlog: 1 }, () => {

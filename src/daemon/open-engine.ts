@@ -26,7 +26,6 @@ import { readNameServers } from "../io/host-inspection/network.ts";
 import { packArchive } from "../io/native/archives.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
 import { type CoreSupervisor, spawnCore } from "../io/native/core-supervisor.ts";
-import { fileSystemWarnings } from "../io/user-paths/file-helpers.ts";
 import { dependOn } from "../io/user-paths/user-paths.ts";
 import type { Clock } from "../lib/clock.ts";
 import { ShoalError } from "../lib/errors.ts";
@@ -222,7 +221,6 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
       ...firewall.warnings(),
       ...engine.warnings(),
       ...plugins.warnings(),
-      ...fileSystemWarnings(),
       ...appArmor.warnings(),
       ...bridge.warnings,
       ...networks.warnings(),

@@ -18,6 +18,7 @@ export const conditionKinds = [
   "memory-pressure",
   "process-ids",
   "clock-offset",
+  "dead-mount",
 ] as const;
 export type ConditionKind = (typeof conditionKinds)[number];
 
@@ -30,6 +31,7 @@ const remedies: Readonly<Record<ConditionKind, string>> = {
   "memory-pressure": "Set memory limits and reservations, or add memory.",
   "process-ids": "Stop what creates the processes, and limit services with --limit-pids.",
   "clock-offset": "Synchronize the node's clock with NTP.",
+  "dead-mount": "The tasks that use it wait. Restore its server or device, or unmount it.",
 };
 const effectTexts: Readonly<Record<ConditionEffect, string>> = {
   warn: "",
@@ -77,7 +79,8 @@ export function describeBlocked(node: Node): string {
 
 /** Returns a text such as "disk-full: the disk has 0 B of 600 MB free; the largest use is …". */
 export function describeCondition({ kind, message, cause }: NodeCondition): string {
-  return `${kind}: ${message}${cause === undefined ? "" : `; the largest use is ${cause}`}`;
+  if (cause === undefined) return `${kind}: ${message}`;
+  return `${kind}: ${message}; ${kind === "dead-mount" ? "it" : "the largest use"} is ${cause}`;
 }
 
 /** Returns the `docker info` warning for a condition. `subject` is "This node" or "Node NAME". */

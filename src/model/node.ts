@@ -29,7 +29,10 @@ export interface NodeCondition {
   readonly effect: ConditionEffect;
   /** The measurement, such as "the disk has 12 MB of 600 MB free". */
   readonly message: string;
-  /** The largest consumer of what is short. It can name any stack's objects, so users do not see it. */
+  /**
+   * The largest consumer of what is short, or the mount that is dead. It can name any stack's
+   * objects, so users do not see it.
+   */
   readonly cause?: string;
 }
 /** The description that a node sends in its session. */

@@ -17,6 +17,7 @@ const healthy: Readings = {
   memoryStallPercent: 0,
   processIds: { total: 32_768, free: 30_000 },
   clockOffsetMs: 900,
+  hungMounts: [],
 };
 const full = { ...disk, level: "full", availableBytes: 25e6 } as const;
 const noInodes = { ...disk, inodes: { total: 40_000, free: 0 } };
@@ -43,6 +44,7 @@ test.for<[Partial<Readings>, string]>([
   [{ processIds: { total: 32_768, free: 1_000 } }, "process-ids avoid"],
   [{ processIds: { total: 100, free: 0 } }, "process-ids block"],
   [{ clockOffsetMs: -3_600_000 }, "clock-offset avoid"],
+  [{ hungMounts: [{ type: "nfs4", point: "/mnt/nas" }] }, "dead-mount warn"],
 ])("the readings %j give %j", ([readings, expected]) => {
   const findings = assess({ ...healthy, ...readings });
   expect(findings.map(({ kind, effect }) => `${kind} ${effect}`).join()).toBe(expected);

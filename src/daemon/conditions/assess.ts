@@ -26,6 +26,8 @@ export interface Readings {
   readonly memoryStallPercent: number;
   readonly processIds: Supply | null;
   readonly clockOffsetMs: number;
+  /** The file systems that a task or a command needs, and that do not respond. */
+  readonly hungMounts: readonly { readonly type: string; readonly point: string }[];
 }
 export interface Finding extends NodeCondition {
   readonly kind: ConditionKind;
@@ -43,7 +45,8 @@ const memoryStallPercentMax = 10;
 const clockOffsetMsMax = 10_000;
 
 export function assess(readings: Readings): readonly Finding[] {
-  const checks = [diskSpace, inodes, writability, diskSpeed, memory, processIds, clockOffset];
+  const diskChecks = [diskSpace, inodes, writability, diskSpeed];
+  const checks = [...diskChecks, memory, processIds, clockOffset, deadMount];
   return checks.flatMap((check) => check(readings) ?? []);
 }
 
@@ -109,6 +112,14 @@ function clockOffset({ clockOffsetMs }: Readings): Finding | null {
   const message = `the clock is ${formatDuration(Math.abs(clockOffsetMs))} ${direction} the other nodes`;
   // The onset outlasts the wrong measurements that a paused leader makes when it continues.
   return finding("clock-offset", "avoid", message, 8_000);
+}
+
+/** It only warns, because the tasks that do not use the mount run well on this node. */
+function deadMount({ hungMounts: [first, ...others] }: Readings): Finding | null {
+  if (first === undefined) return null;
+  const more = others.length === 0 ? "" : `, and ${others.length} more`;
+  const cause = `the ${first.type} file system at ${first.point.slice(0, 200)}${more}`;
+  return { ...finding("dead-mount", "warn", "a mounted file system is not responding"), cause };
 }
 
 function finding(

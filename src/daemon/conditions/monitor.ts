@@ -1,5 +1,6 @@
 /** Measures the node periodically, and keeps its conditions. */
 import { statfs } from "node:fs/promises";
+import { hungFileSystems } from "../../io/user-paths/file-helpers.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -134,6 +135,7 @@ export class ConditionMonitor implements ConditionSource {
       memoryStallPercent: supplies.memoryStallPercent(),
       processIds: supplies.processIds(),
       clockOffsetMs: this.#clockOffsetMs,
+      hungMounts: hungFileSystems(),
     });
     for (const kind of this.#causes.keys()) {
       if (!findings.some((finding) => finding.kind === kind)) this.#causes.delete(kind);

@@ -14,6 +14,8 @@ export const fileSystemWaitMs = 10_000;
 const idleMs = 5_000;
 /** A blocked helper is killed after this long, in case its call is lost although others would work. */
 const blockedMs = 60_000;
+/** After a blocked helper was killed, the next one has this long to confirm the hang. */
+const confirmationMs = 30_000;
 /** The maximum number of helpers, including those that are blocked in the kernel. */
 export const helpersMax = 64;
 
@@ -73,6 +75,8 @@ process.on("message", async ({ id, operation, args }) => {
 
 /** The helpers whose process has not exited, keyed by the device number of their file system. */
 const helpers = new Map<string, FileHelper>();
+/** The blocked helpers that were killed recently, and whose file system has not responded since. */
+const killedHelpers = new Map<string, FileHelper>();
 
 /**
  * Rejects with Node's error if the operation fails, and with "unavailable" if the file system does
@@ -96,11 +100,10 @@ export async function runInHelper(
   return await helper.run(fileSystem, subject, operation, args);
 }
 
-/** Returns the warnings for `docker info`. */
-export function fileSystemWarnings(): readonly string[] {
-  return [...helpers.values()]
-    .filter(({ isBlocked }) => isBlocked)
-    .map(({ fileSystem }) => `WARNING: ${describeHang(fileSystem)}.`);
+/** Returns the file systems on which a call has missed its deadline. */
+export function hungFileSystems(): readonly FileSystem[] {
+  const blocked = [...killedHelpers, ...helpers].filter(([, { isBlocked }]) => isBlocked);
+  return [...new Map(blocked).values()].map(({ fileSystem }) => fileSystem);
 }
 
 interface Call {
@@ -111,7 +114,8 @@ interface Call {
 }
 
 class FileHelper {
-  readonly fileSystem: FileSystem;
+  /** That of the last call, because a new mount can get the device number of an earlier one. */
+  fileSystem: FileSystem;
   /** Set once the process has been killed. It resolves when the process exits or fails to. */
   ending: Promise<void> | null = null;
   readonly #child: ChildProcess;
@@ -148,6 +152,7 @@ class FileHelper {
   ): Promise<unknown> {
     const hangError = () => waitError(subject, describeHang(fileSystem));
     if (this.isBlocked || this.ending !== null) return Promise.reject(hangError());
+    this.fileSystem = fileSystem;
     const id = this.#nextId++;
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
@@ -164,6 +169,7 @@ class FileHelper {
 
   #handleReply({ id, result, error }: Reply): void {
     this.#overdueIds.delete(id);
+    killedHelpers.delete(this.fileSystem.device);
     this.#scheduleEnd();
     const call = this.#calls.get(id);
     if (call === undefined) return;
@@ -183,6 +189,11 @@ class FileHelper {
   #endIfIdle(): void {
     if (this.#calls.size > 0 || this.ending !== null) return;
     this.#child.kill("SIGKILL");
+    if (this.isBlocked) {
+      const { device } = this.fileSystem;
+      killedHelpers.set(device, this);
+      setTimeout(() => killedHelpers.delete(device), confirmationMs).unref();
+    }
     this.ending = new Promise((resolve) => {
       const timer = setTimeout(resolve, 1_000);
       this.#child.once("exit", () => {
