@@ -27,11 +27,13 @@ export const featureLevels = {
   dataSafety: 8,
   /** Node conditions, garbage collection and limits on the run time of jobs. */
   housekeeping: 9,
+  /** Rollouts of whole stacks, and the rights of deployers on their own data. */
+  teams: 10,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.housekeeping;
+export const currentLevel: FeatureLevel = featureLevels.teams;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {
