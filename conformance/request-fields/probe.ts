@@ -5,7 +5,7 @@ import { Readable } from "node:stream";
 import { aUserContainer, echo } from "../../src/api/testing/fake-containers.ts";
 import { aFakeState, ids } from "../../src/api/testing/fake-state.ts";
 import { parseResponse, serve, type TestServer } from "../../src/api/testing/serve.ts";
-import type { Backend } from "../../src/backend/backend.ts";
+import type { ServerBackend } from "../../src/backend/backend.ts";
 import type { ContainerUsage } from "../../src/backend/containers.ts";
 import { type Fields, requestOf } from "./fields.ts";
 
@@ -110,7 +110,7 @@ export class Probe {
 }
 
 /** Wraps the test backend so that followed streams end and every field's effect is observable. */
-function adapted(backend: Backend, calls: readonly Call[]): Backend {
+function adapted(backend: ServerBackend, calls: readonly Call[]): ServerBackend {
   const { containers, services, system, builds } = backend;
   return {
     ...backend,

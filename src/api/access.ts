@@ -5,22 +5,17 @@ import type { Action, Caller, Principal, Resource } from "../backend/requests.ts
 import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
 import { discoveryUser } from "../model/task-api.ts";
-import { AccessDenied, type Role, requireRole } from "../model/user.ts";
-import type { DiscoverySource } from "./discovery-routes.ts";
-import type { RouteDeclaration } from "./route-table.ts";
+import { AccessDenied, requireRole } from "../model/user.ts";
+import type { DiscoverySource, RouteDeclaration } from "./route-table.ts";
 
 export interface AccessRequest {
   readonly caller: Caller;
   /** The authenticated user, if the caller acts as one. */
   readonly principal: Principal | null;
-  /** The role that a user needs for the operation. */
-  readonly requiredRole: Role;
   /** The method and path, for error messages. */
   readonly description: string;
   /** Null if no route matches the request. */
   readonly operation: RouteDeclaration | null;
-  /** The daemon that serves the operation to `shoal.api=discover`, or null if that may not use it. */
-  readonly discoverySource: DiscoverySource | null;
   /** The name or ID in the path, or an empty string if the operation has no single target. */
   readonly reference: string;
 }
@@ -47,11 +42,12 @@ export async function authorize(
   request: AccessRequest,
   backend: Pick<Backend, "containers">,
 ): Promise<void> {
-  const { caller, principal, requiredRole, description } = request;
+  const { caller, principal, operation, description } = request;
   if (caller.kind === "local-discovery") return authorizeDiscovery(request, "node");
   if (principal?.user === discoveryUser) return authorizeDiscovery(request, "manager");
   // The user's backend checks the objects and specs of a request, once they are parsed.
-  if (principal !== null) requireRole(principal.user.spec, requiredRole, `send ${description}`);
+  if (principal !== null)
+    requireRole(principal.user.spec, operation?.role ?? "admin", `send ${description}`);
   switch (caller.kind) {
     case "unix-socket":
     case "tcp":
@@ -84,10 +80,10 @@ async function authorizeDashboard(
 }
 
 function authorizeDiscovery(
-  { discoverySource, description }: AccessRequest,
+  { operation, description }: AccessRequest,
   source: DiscoverySource,
 ): void {
-  if (discoverySource === source || discoverySource === "both") return;
+  if (operation?.discovery === source || operation?.discovery === "both") return;
   throw new AccessDenied(
     "forbidden",
     "label shoal.api",

@@ -2,7 +2,7 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { RowChange } from "../backend/access.ts";
-import type { Backend } from "../backend/backend.ts";
+import type { ServerBackend } from "../backend/backend.ts";
 import { type Caller, getCredential, type Principal } from "../backend/requests.ts";
 import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode } from "../lib/errors.ts";
@@ -42,7 +42,7 @@ export class AuditRecord {
   /** The full ID of the task container that the request has been resolved to. */
   containerId: string | null = null;
   readonly #audited: AuditedRequest;
-  readonly #backend: Pick<Backend, "audit" | "access">;
+  readonly #backend: Pick<ServerBackend, "audit" | "access">;
   readonly #clock: Pick<Clock, "now">;
   #target: Target | null = null;
   #change: RowChange | null = null;
@@ -51,7 +51,7 @@ export class AuditRecord {
 
   constructor(
     audited: AuditedRequest,
-    backend: Pick<Backend, "audit" | "access">,
+    backend: Pick<ServerBackend, "audit" | "access">,
     clock: Pick<Clock, "now">,
   ) {
     this.#audited = audited;

@@ -6,7 +6,7 @@
 import type { Backend } from "../backend/backend.ts";
 import { failure } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
-import type { ApiContext } from "./context.ts";
+import type { CallerContext } from "./context.ts";
 import { connectedNetworks, networkMode } from "./convert/container-networks.ts";
 import { getHealthStatus, getStatus, isActive } from "./convert/container-state.ts";
 import { portRange } from "./convert/port-bindings.ts";
@@ -109,7 +109,7 @@ export async function matchingContainers(
  * are never included.
  */
 export async function prunableContainers(
-  { backend, clock }: ApiContext,
+  { backend, clock }: CallerContext,
   text: string,
 ): Promise<readonly Container[]> {
   const filters = parseFilters(text, pruneFilters);

@@ -1,4 +1,4 @@
-/** The dependencies of every route. */
+/** The dependencies of every route. The backend is not one of them: each request brings its caller's. */
 
 import type { Backend } from "../backend/backend.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -7,12 +7,17 @@ import type { Log } from "../lib/log.ts";
 import type { AcceptWebSocket } from "./upgrades.ts";
 
 export interface ApiContext {
-  readonly backend: Backend;
   readonly log: Log;
   readonly clock: Pick<Clock, "now">;
   /** Aborted when the server closes, which ends streaming responses. */
   readonly closing: AbortSignal;
   readonly acceptWebSocket: AcceptWebSocket;
+}
+
+/** The context of one request or connection. */
+export interface CallerContext extends ApiContext {
+  /** The backend as the caller sees it. */
+  readonly backend: Backend;
 }
 
 /** Throws Docker's error if this node is not a swarm manager. */

@@ -8,7 +8,7 @@ import { type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import type { RowChange } from "../backend/access.ts";
-import type { Backend } from "../backend/backend.ts";
+import type { Backend, ServerBackend } from "../backend/backend.ts";
 import type { ExecRequest } from "../backend/containers.ts";
 import { type Caller, getCredential, type Operation, type Principal } from "../backend/requests.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -17,9 +17,7 @@ import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { authorize } from "./access.ts";
 import { type AuditedRequest, AuditRecord } from "./audit-record.ts";
-import { findDiscoverySource } from "./discovery-routes.ts";
 import { setScope } from "./request-scope.ts";
-import { getRequiredRole } from "./route-roles.ts";
 import { getReference, type RouteTable } from "./route-table.ts";
 import { TaskContainerProxy } from "./task-container-proxy.ts";
 import { returnBodyToSocket } from "./upgrades.ts";
@@ -28,7 +26,7 @@ import { withoutVersion } from "./version.ts";
 
 export interface EntryOptions {
   readonly routes: Pick<RouteTable, "match">;
-  readonly backend: Backend;
+  readonly backend: ServerBackend;
   readonly clock: Pick<Clock, "now">;
   /** Runs the route's handler on this node. */
   readonly dispatch: (request: IncomingMessage, response: ServerResponse) => void;
@@ -37,13 +35,17 @@ export interface EntryOptions {
 
 export class RequestEntry {
   readonly #options: EntryOptions;
+  /** The backend for callers with full access. It lacks the parts that only the entry may use. */
+  readonly #rootBackend: Backend;
   readonly #proxy: TaskContainerProxy;
   readonly #users: UserContainers;
   readonly #upgradedSockets = new Set<Duplex>();
 
   constructor(options: EntryOptions) {
     this.#options = options;
-    this.#proxy = new TaskContainerProxy(options.backend.taskContainers);
+    const { access: _access, taskContainers, ...rootBackend } = options.backend;
+    this.#rootBackend = rootBackend;
+    this.#proxy = new TaskContainerProxy(taskContainers);
     this.#users = new UserContainers(options.backend, this.#proxy);
   }
 
@@ -91,14 +93,12 @@ export class RequestEntry {
     const principal = await this.#authenticate(caller);
     const description = `${operation.action} ${operation.resource}`;
     const { action } = operation;
-    const requiredRole =
-      action === "watch" ? "viewer" : action === "stats" ? "operator" : "deployer";
+    const role = action === "watch" ? "viewer" : action === "stats" ? "operator" : "deployer";
     const { backend } = this.#options;
-    const access = { caller, principal, requiredRole, description, operation } as const;
-    await authorize({ ...access, discoverySource: null, reference: "" }, backend);
-    if (principal === null) return { backend, principal };
-    this.#closeOnRevocation(principal, response);
-    return { backend: { ...backend, ...backend.access.scope(principal, null) }, principal };
+    const access = { caller, principal, description, reference: "" };
+    await authorize({ ...access, operation: { ...operation, role } }, backend);
+    if (principal !== null) this.#closeOnRevocation(principal, response);
+    return { backend: this.#scopeBackend(principal, null), principal };
   }
 
   /** Destroys the upgraded connections, which the HTTP servers no longer track. */
@@ -157,15 +157,13 @@ export class RequestEntry {
     const access = {
       caller,
       principal,
-      requiredRole: match === null ? "admin" : getRequiredRole(match.route),
       description: `${request.method} ${path}`,
       operation: match?.route ?? null,
-      discoverySource: findDiscoverySource(match?.route),
       reference: match === null ? "" : getReference(match),
     };
     await authorize(access, backend);
     if (caller.kind === "local-discovery") {
-      const limited = { ...backend, ...backend.access.scopeLocalDiscovery() };
+      const limited = { ...this.#rootBackend, ...backend.access.scopeLocalDiscovery() };
       setScope(request, { caller, principal, audit, backend: limited });
       return { match, node: null };
     }
@@ -175,10 +173,7 @@ export class RequestEntry {
     }
     const onCommit = audit.isRequired ? (change: RowChange) => audit.noteChange(change) : null;
     const scope = { caller, principal, audit };
-    const isScoped = principal !== null || onCommit !== null;
-    const scoped = isScoped
-      ? { ...backend, ...backend.access.scope(principal, onCommit) }
-      : backend;
+    const scoped = this.#scopeBackend(principal, onCommit);
     setScope(request, { ...scope, backend: scoped });
     // A request is forwarded at most once, so a request from a manager stays on this node.
     if (match?.route.forwarded !== true || caller.kind === "manager") return { match, node: null };
@@ -199,6 +194,14 @@ export class RequestEntry {
     // Only managers know the names of tasks, so the request continues with the container's ID.
     if (target !== null) request.url = replaceReference(request.url ?? "/", target.id);
     return { match: routes.match(request.method, request.url), node: target?.node ?? null };
+  }
+
+  #scopeBackend(
+    principal: Principal | null,
+    onCommit: ((change: RowChange) => void) | null,
+  ): Backend {
+    if (principal === null && onCommit === null) return this.#rootBackend;
+    return { ...this.#rootBackend, ...this.#options.backend.access.scope(principal, onCommit) };
   }
 
   async #authenticate(caller: Caller): Promise<Principal | null> {

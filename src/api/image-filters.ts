@@ -6,7 +6,7 @@ import { failure } from "../lib/errors.ts";
 import { TimeSlices } from "../lib/time-slices.ts";
 import { type Image, isBuildCache } from "../model/image.ts";
 import { isValidPattern, matchingValues } from "../patterns/patterns.ts";
-import type { ApiContext } from "./context.ts";
+import type { ApiContext, CallerContext } from "./context.ts";
 import { parseTimestamp } from "./convert/time.ts";
 import { booleanFilter, type Filters, matchesLabels, parseFilters, pruneUntil } from "./filters.ts";
 
@@ -18,7 +18,7 @@ const pruneFilters = ["dangling", "label", "label!", "until"];
  * invalid filter value.
  */
 export async function matchingImages(
-  { backend, clock }: ApiContext,
+  { backend, clock }: CallerContext,
   text: string,
   all: boolean,
 ): Promise<readonly Image[]> {

@@ -29,7 +29,7 @@ export function getScope({ raw }: Pick<FastifyRequest, "raw">): RequestScope {
 }
 
 /** Returns the backend that filters reads and checks writes for the request's caller. */
-export function getBackend(request: FastifyRequest): Backend {
+export function getBackend(request: Pick<FastifyRequest, "raw">): Backend {
   return getScope(request).backend;
 }
 

@@ -1,15 +1,11 @@
 import { expect, test } from "vitest";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { silentLog } from "../lib/log.ts";
-import { getRequiredRole, userRoutes } from "./route-roles.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
 import { aFakeState } from "./testing/fake-state.ts";
 
-/**
- * The routes that are deliberately reserved for admins. Add a new route here, or give it a role in
- * route-roles.ts. Until then it is reserved for admins, and the first test fails.
- */
+/** The routes that must stay reserved for admins, whatever a change to their declaration says. */
 const adminRoutes: readonly RegExp[] = [
   /^\w+ \/(swarm|images|build|plugins)(\/|$)/,
   /^\w+ \/shoal\/v1\/(swarm|nodes|placement|users|backups?)(\/|$)/,
@@ -29,23 +25,33 @@ const adminRoutes: readonly RegExp[] = [
 
 const backend = fakeBackend(aFakeState());
 const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).routes.list();
-const names = routes.map(({ method, path }) => `${method} ${path}`);
 
-test("every route is either open to a role or deliberately reserved for admins", () => {
-  const isReserved = (name: string) => adminRoutes.some((pattern) => pattern.test(name));
-  expect(names.filter((name) => userRoutes.has(name) === isReserved(name))).toEqual([]);
-  expect([...userRoutes.keys()].filter((name) => !names.includes(name))).toEqual([]);
+test("no route that is reserved for admins declares a lower role or is open to discovery", () => {
+  const reserved = routes.filter(({ method, path }) =>
+    adminRoutes.some((pattern) => pattern.test(`${method} ${path}`)),
+  );
+  expect(reserved.length).toBeGreaterThan(adminRoutes.length);
+  expect(
+    reserved.filter(({ role, discovery }) => role !== "admin" || discovery !== undefined),
+  ).toEqual([]);
 });
 
-test("a route without a rule requires the role admin", () => {
-  expect(getRequiredRole({ method: "GET", path: "/services/:id/new" })).toBe("admin");
+test("discovery is limited to routes that a viewer or an operator may read", () => {
+  const open = routes.filter(({ discovery }) => discovery !== undefined);
+  expect(open.length).toBeGreaterThan(0);
+  expect(
+    open.filter(
+      ({ method, role }) =>
+        !["GET", "HEAD"].includes(method) || !["viewer", "operator"].includes(role),
+    ),
+  ).toEqual([]);
 });
 
 test("every route that gives a user one container is checked by the entry", () => {
   const unchecked = routes.filter(
     (route) =>
       /^\/(containers|exec)\/:id/.test(route.path) &&
-      getRequiredRole(route) !== "admin" &&
+      route.role !== "admin" &&
       route.forwarded !== true,
   );
   expect(unchecked).toEqual([]);

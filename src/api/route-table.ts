@@ -1,17 +1,25 @@
 /**
- * The API's route table. Each route declares its operation, so that a request can be authorized and
+ * The API's route table. Each route declares its operation and role, so that a request can be authorized and
  * forwarded before its handler runs.
  */
 import type { FastifyInstance, RouteHandlerMethod } from "fastify";
 import createRouter from "find-my-way";
 import type { Operation } from "../backend/requests.ts";
+import type { Role } from "../model/user.ts";
 import { pathParameterLengthMax } from "./limits.ts";
 import type { UpgradeHandler } from "./upgrades.ts";
 import { withoutVersion } from "./version.ts";
 
 export type Method = "GET" | "HEAD" | "POST" | "PUT" | "DELETE" | "OPTIONS";
 
+/** The daemon that has a route's data: a manager, the task's own node, or both. */
+export type DiscoverySource = "manager" | "node" | "both";
+
 export interface RouteDeclaration extends Operation {
+  /** The lowest role that may call the route. The caller's backend then checks each object. */
+  readonly role: Role;
+  /** Opens the route to tasks with `shoal.api=discover`, and names the daemon that serves them. */
+  readonly discovery?: DiscoverySource;
   /**
    * If the container belongs to a task, a manager forwards the request to the node that runs it.
    */

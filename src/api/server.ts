@@ -7,7 +7,7 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
-import type { Backend } from "../backend/backend.ts";
+import type { ServerBackend } from "../backend/backend.ts";
 import type { Caller } from "../backend/requests.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
@@ -131,7 +131,7 @@ export type OnResponse = (request: {
 
 /** Creates the API server for `backend`. It has no listeners until `listen` is called. */
 export function createApiServer(options: {
-  readonly backend: Backend;
+  readonly backend: ServerBackend;
   readonly log: Log;
   readonly acceptWebSocket: AcceptWebSocket;
   readonly clock?: Pick<Clock, "now">;
@@ -146,7 +146,7 @@ export function createApiServer(options: {
   const app = createApplication(log);
   const routes = new RouteTable(app);
   for (const register of routeGroups) {
-    register(routes, { backend, log, clock, closing: closing.signal, acceptWebSocket });
+    register(routes, { log, clock, closing: closing.signal, acceptWebSocket });
   }
   const { onResponse = null } = options;
   if (onResponse !== null) {

@@ -3,10 +3,12 @@
  */
 import type { IncomingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
+import type { Backend } from "../backend/backend.ts";
 import { failure } from "../lib/errors.ts";
 import type { ApiContext } from "./context.ts";
 import { openStream } from "./reply.ts";
 import { parseQuery, readJson } from "./request.ts";
+import { getBackend } from "./request-scope.ts";
 import type { RouteDeclaration, RouteTable } from "./route-table.ts";
 import { type StreamHandler, serveUpgrade, type UpgradeHandler } from "./upgrades.ts";
 import { parseApiVersion } from "./version.ts";
@@ -26,6 +28,7 @@ export function streamRoute(
   const upgrade = toUpgradeHandler(context, handler);
   routes.add({ method: "POST", path, upgrade, ...declaration }, async (request, reply) => {
     await handler({
+      backend: getBackend(request),
       pathParameter: (name) => (request.params as Readonly<Record<string, string>>)[name] ?? "",
       query: parseQuery(request.url),
       version: parseApiVersion(request.originalUrl),
@@ -68,12 +71,13 @@ export function http2Route(
   routes: RouteTable,
   path: string,
   declaration: RouteDeclaration,
-  serve: (connection: Duplex, headers: IncomingHttpHeaders) => void,
+  serve: (connection: Duplex, headers: IncomingHttpHeaders, backend: Backend) => void,
 ): void {
-  const upgrade: UpgradeHandler = ({ headers }, socket) => {
+  const upgrade: UpgradeHandler = (request, socket) => {
+    const { headers } = request;
     if (headers.upgrade?.toLowerCase() !== "h2c") return false;
     socket.write("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n");
-    serve(socket, headers);
+    serve(socket, headers, getBackend({ raw: request }));
     return true;
   };
   routes.add({ method: "POST", path, upgrade, ...declaration }, async ({ headers }) => {
@@ -86,7 +90,8 @@ export function http2Route(
 
 function toUpgradeHandler(context: ApiContext, handler: StreamHandler): UpgradeHandler {
   return (request, socket, params) => {
-    void serveUpgrade(context, handler, request, socket, params);
+    const backend = getBackend({ raw: request });
+    void serveUpgrade({ ...context, backend }, handler, request, socket, params);
     return true;
   };
 }

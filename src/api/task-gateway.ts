@@ -15,7 +15,6 @@ import type { Duplex, Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
-import { findDiscoverySource } from "./discovery-routes.ts";
 import { parseQuery } from "./request.ts";
 import { RequestPacer } from "./request-pacer.ts";
 import type { RouteTable } from "./route-table.ts";
@@ -82,7 +81,7 @@ export class TaskGateway {
     const { signal } = disconnect;
     await this.#pace();
     const { method = "GET", url: path = "/" } = request;
-    const source = findDiscoverySource(routes.match(method, path)?.route);
+    const source = routes.match(method, path)?.route.discovery ?? null;
     if (source === null) return relay(await this.#forward(request, signal), response);
     const read = { method, path, signal, headers: { accept: request.headers.accept ?? "*/*" } };
     if (!isDiscovery || source === "manager") return relay(await this.#read(read), response);

@@ -5,6 +5,7 @@
 
 import type { IncomingMessage } from "node:http";
 import type { Duplex, Readable, Writable } from "node:stream";
+import type { Backend } from "../backend/backend.ts";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -20,6 +21,8 @@ export interface ClientStream {
   readonly output: Writable;
 }
 export interface StreamRequest {
+  /** The backend as the caller sees it. */
+  readonly backend: Backend;
   pathParameter(name: string): string;
   readonly query: Query;
   /** The API version of the request. */
@@ -47,13 +50,14 @@ export type UpgradeHandler = (
 ) => boolean;
 
 export interface UpgradeOptions {
+  readonly backend: Backend;
   readonly log: Log;
   readonly acceptWebSocket: AcceptWebSocket;
 }
 
 /** Runs `handler` on the upgraded connection. A GET request becomes a WebSocket. Never rejects. */
 export async function serveUpgrade(
-  { log, acceptWebSocket }: UpgradeOptions,
+  { backend, log, acceptWebSocket }: UpgradeOptions,
   handler: StreamHandler,
   request: IncomingMessage,
   socket: Duplex,
@@ -69,6 +73,7 @@ export async function serveUpgrade(
     // Always consume the body, because any unread bytes would become the process's first input.
     const body = await readBody(request, socket);
     await handler({
+      backend,
       pathParameter: (name) => params[name] ?? "",
       query: parseQuery(url),
       version: parseApiVersion(url),

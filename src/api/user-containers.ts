@@ -3,11 +3,10 @@
  * a manager forwards, so the manager resolves the container and rebuilds the request first.
  */
 import type { IncomingMessage } from "node:http";
-import type { Backend } from "../backend/backend.ts";
+import type { ServerBackend } from "../backend/backend.ts";
 import type { ExecRequest } from "../backend/containers.ts";
 import { failure } from "../lib/errors.ts";
 import { deny, notFoundError, type User } from "../model/user.ts";
-import { getRequiredRole } from "./route-roles.ts";
 import { getReference, type RouteMatch } from "./route-table.ts";
 import type { TaskContainerProxy } from "./task-container-proxy.ts";
 import { withoutVersion } from "./version.ts";
@@ -24,11 +23,11 @@ const forwardedHeaders: readonly string[] = [
 ];
 
 export class UserContainers {
-  readonly #backend: Pick<Backend, "access" | "containers">;
+  readonly #backend: Pick<ServerBackend, "access" | "containers">;
   readonly #proxy: TaskContainerProxy;
   readonly #execs = new Map<string, { readonly userId: string; readonly containerId: string }>();
 
-  constructor(backend: Pick<Backend, "access" | "containers">, proxy: TaskContainerProxy) {
+  constructor(backend: Pick<ServerBackend, "access" | "containers">, proxy: TaskContainerProxy) {
     this.#backend = backend;
     this.#proxy = proxy;
   }
@@ -40,7 +39,7 @@ export class UserContainers {
   admit(request: IncomingMessage, match: RouteMatch, user: User, isUpgrade: boolean): string {
     const { route } = match;
     const reference = getReference(match);
-    const isInteractive = getRequiredRole(route) === "deployer";
+    const isInteractive = route.role === "deployer";
     const container = route.resource === "exec" ? this.#findExec(reference, user) : reference;
     const { access } = this.#backend;
     const { containerId } = access.findTaskContainer(user.spec, container, isInteractive);

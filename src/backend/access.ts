@@ -78,7 +78,7 @@ export interface TaskContainer {
   readonly stack: string;
 }
 
-/** `B` is the backend's type. It is a parameter because the backend contains this interface. */
+/** `B` is the backend's type. It is a parameter because the backend's module imports this one. */
 export interface AccessBackend<B> {
   /**
    * Returns the user that the credential identifies, or throws AccessDenied. It first waits for all

@@ -55,7 +55,6 @@ export interface Backend {
   readonly managedVolumes: ManagedVolumeBackend;
   readonly volumeBackups: VolumeBackupBackend;
   readonly plugins: PluginBackend;
-  readonly taskContainers: TaskContainerLocator;
   readonly dashboard: DashboardBackend;
   readonly users: UserBackend;
   readonly quotas: QuotaBackend;
@@ -63,5 +62,13 @@ export interface Backend {
   listRetainedImages(): Promise<ReadonlySet<string>>;
   readonly registryLogins: RegistryLoginBackend;
   readonly audit: AuditBackend;
+}
+
+/**
+ * The unrestricted backend, which only the API's entry holds. It derives each caller's `Backend`
+ * from it, and a route receives nothing else.
+ */
+export interface ServerBackend extends Backend {
+  readonly taskContainers: TaskContainerLocator;
   readonly access: AccessBackend<Backend>;
 }

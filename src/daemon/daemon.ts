@@ -8,7 +8,7 @@ import { readFile, rm, writeFile } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { type ApiServer, createApiServer } from "../api/server.ts";
-import type { Backend } from "../backend/backend.ts";
+import type { Backend, ServerBackend } from "../backend/backend.ts";
 import { openBuilder } from "../image/builder/builder.ts";
 import { normalizePlatform } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
@@ -266,7 +266,7 @@ async function openNode(
 async function createBackend(
   { config, log, clock, random, engineId, host, startedAtMs }: Environment,
   node: Awaited<ReturnType<typeof openNode>>,
-): Promise<Backend> {
+): Promise<ServerBackend> {
   const { nodeEngine, registries, metrics, sources, worker, swarm, autoJoin, shutdown, dashboard } =
     node;
   const { userListener, audit } = node;
@@ -322,11 +322,14 @@ async function createBackend(
       random,
     }),
     builds: metrics?.countedBuilds(builds) ?? builds,
-    taskContainers: createTaskContainerLocator(swarm, engine),
     ...local,
     containers: metrics?.timedContainers(local.containers) ?? local.containers,
     ...createClusterBackend(clusterOptions),
     audit,
+  };
+  return {
+    ...backend,
+    taskContainers: createTaskContainerLocator(swarm, engine),
     access: new AccessControl({
       swarm,
       clock,
@@ -336,7 +339,6 @@ async function createBackend(
       }),
     }),
   };
-  return backend;
 }
 
 /** Opens the socket for `shoald --host-shutdown`. Returns a function that closes it. */

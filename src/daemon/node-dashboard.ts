@@ -57,7 +57,10 @@ export class NodeDashboard implements DashboardBackend {
     this.#dashboard = await openDashboard({
       ...address,
       tls: tls === null ? null : { cert: await read(tls.cert), key: await read(tls.key) },
-      backend,
+      node: {
+        swarm: () => backend.system.swarm(),
+        recoveryPreview: () => backend.swarm.recoveryPreview(),
+      },
       signIns: this.#signIns,
       limitConnections: (server) =>
         new ConnectionLimit(listenerCaps.dashboard, this.#log).guardHttp(server),

@@ -14,6 +14,8 @@ import { hostname } from "node:os";
 import type { Duplex } from "node:stream";
 import type { Backend } from "../backend/backend.ts";
 import type { Action, Caller, Operation, Principal, Resource } from "../backend/requests.ts";
+import type { SwarmBackend } from "../backend/swarm.ts";
+import type { SystemBackend } from "../backend/system.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -53,7 +55,8 @@ export interface DashboardOptions {
   readonly port: number;
   /** The PEM certificate and key, or null for plain HTTP. */
   readonly tls: { readonly cert: string; readonly key: string } | null;
-  readonly backend: Backend;
+  /** What the server needs before a caller is known. All other data comes from `engineApi`. */
+  readonly node: Pick<SystemBackend, "swarm"> & Pick<SwarmBackend, "recoveryPreview">;
   readonly signIns: SignInStore;
   /** Applies the connection limit to the server before it listens. */
   readonly limitConnections: (server: Server) => void;
@@ -172,7 +175,7 @@ class DashboardHandler {
   readonly #openResponses: OpenResponses;
   readonly #outages: OutageProbe;
   readonly #activity: SwarmActivity;
-  readonly #feed: Feed;
+  #rootFeed: Feed | null = null;
   /** Each user sees other rows, so the browsers of one user share a feed of their own. */
   readonly #userFeeds = new WeakMap<Principal["user"], Feed>();
   readonly #viewers = new Set<ServerResponse>();
@@ -181,9 +184,8 @@ class DashboardHandler {
     this.#options = options;
     this.#signIns = new SignIns(options.signIns, options.clock);
     this.#openResponses = new OpenResponses(options.signIns, this.#signIns, options.clock);
-    this.#outages = new OutageProbe(options.backend.swarm, options.clock);
+    this.#outages = new OutageProbe(options.node, options.clock);
     this.#activity = new SwarmActivity(options.nodes, options.clock);
-    this.#feed = this.#createFeed(options.backend);
   }
 
   close(): void {
@@ -191,8 +193,8 @@ class DashboardHandler {
   }
 
   async link(fingerprint?: string): Promise<string> {
-    const { host, backend, signIns } = this.#options;
-    const { nodeId, nodeAddress } = backend.system.swarm();
+    const { host, node, signIns } = this.#options;
+    const { nodeId, nodeAddress } = node.swarm();
     const text = this.#signIns.link(await signIns.read(), nodeId, createSessionId(fingerprint));
     const linkHost = host === "0.0.0.0" || host === "::" ? nodeAddress || "127.0.0.1" : host;
     return `${this.#origin(linkHost)}/#${text}`;
@@ -334,12 +336,12 @@ class DashboardHandler {
   }
 
   async #signIn(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { backend, log } = this.#options;
+    const { node, log } = this.#options;
     const link = await readLimitedBody(request, signInBytesMax);
     // An open page renews its session with an empty link.
     const session = await (link === ""
       ? this.#signIns.renew(this.#readCredentials(request))
-      : this.#signIns.redeemLink(link, backend.system.swarm().nodeId));
+      : this.#signIns.redeemLink(link, node.swarm().nodeId));
     if (link !== "") log.info({ address: request.socket.remoteAddress }, "dashboard sign-in");
     this.#setCookie(response, session.cookie, sessionLifetimeMs / 1000);
     response.writeHead(204, { [tokenHeader]: session.token, "cache-control": "no-store" }).end();
@@ -353,7 +355,7 @@ class DashboardHandler {
   }
 
   #otherManagers(): readonly { readonly nodeId: string; readonly address: string }[] {
-    const { managers, nodeId } = this.#options.backend.system.swarm();
+    const { managers, nodeId } = this.#options.node.swarm();
     return managers
       .filter((manager) => manager.nodeId !== nodeId)
       .map((manager) => ({ ...manager, address: manager.address.replace(/:\d+$/, "") }));
@@ -365,7 +367,10 @@ class DashboardHandler {
   }
 
   #getFeed({ backend, principal }: Admission): Feed {
-    if (principal === null) return this.#feed;
+    if (principal === null) {
+      this.#rootFeed ??= this.#createFeed(backend);
+      return this.#rootFeed;
+    }
     const feed = this.#userFeeds.get(principal.user) ?? this.#createFeed(backend);
     this.#userFeeds.set(principal.user, feed);
     return feed;

@@ -4,6 +4,7 @@
  */
 import type { IncomingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
+import type { Backend } from "../../backend/backend.ts";
 import type { ApiContext } from "../context.ts";
 import { buildkitMethods } from "./control.ts";
 import { serveCalls } from "./grpc.ts";
@@ -13,7 +14,7 @@ import { Solves } from "./solves.ts";
 
 export interface BuildkitConnections {
   /** Handles `POST /grpc`. */
-  serve(connection: Duplex): void;
+  serve(connection: Duplex, backend: Backend): void;
   /** Handles `POST /session`. */
   addSession(connection: Duplex, headers: IncomingHttpHeaders): void;
   /** Handles `POST /build?version=2`. */
@@ -23,9 +24,9 @@ export interface BuildkitConnections {
 export function openBuildkit(context: ApiContext): BuildkitConnections {
   const sessions = new Sessions();
   const solves = new Solves(context, sessions);
-  const methods = buildkitMethods(context, sessions, solves);
   return {
-    serve: (connection) => void serveCalls(connection, methods),
+    serve: (connection, backend) =>
+      void serveCalls(connection, buildkitMethods({ ...context, backend }, sessions, solves)),
     addSession: (connection, headers) => void sessions.add(connection, headers),
     builds: new SessionBuilds(context, sessions),
   };

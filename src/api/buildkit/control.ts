@@ -7,7 +7,7 @@ import type { CachedStep } from "../../backend/builds.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import { prunableSteps, stepFilter } from "../build-cache-filters.ts";
-import type { ApiContext } from "../context.ts";
+import type { CallerContext } from "../context.ts";
 import { goArchitecture } from "../convert/system.ts";
 import { productVersion } from "../version.ts";
 import { type Call, type Methods, readFirstMessage, tunnelConnection, unary } from "./grpc.ts";
@@ -46,7 +46,11 @@ const capabilities = [
 ];
 const toEnabledCapability = (id: string) => ({ id, enabled: true });
 
-export function buildkitMethods(context: ApiContext, sessions: Sessions, solves: Solves): Methods {
+export function buildkitMethods(
+  context: CallerContext,
+  sessions: Sessions,
+  solves: Solves,
+): Methods {
   const { builds, system } = context.backend;
   const getBuildRef = ({ headers }: Call) => String(headers[buildHeader] ?? "");
   const version = {
@@ -75,7 +79,9 @@ export function buildkitMethods(context: ApiContext, sessions: Sessions, solves:
     ],
     [
       `${controlService}/Solve`,
-      unary("SolveRequest", "SolveResponse", (request, call) => solves.solve(request, call)),
+      unary("SolveRequest", "SolveResponse", (request, call) =>
+        solves.solve(context.backend, request, call),
+      ),
     ],
     [
       `${controlService}/Status`,

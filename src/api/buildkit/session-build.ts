@@ -3,6 +3,7 @@
  * BuildKit progress from the response. Used by Docker CLI 18.09 to 20.10 and by Testcontainers.
  */
 
+import type { Backend } from "../../backend/backend.ts";
 import type { BuildClient, BuildRequest } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { checkJsonLimits } from "../../lib/json-limits.ts";
@@ -64,6 +65,7 @@ export class SessionBuilds {
 
   /** Runs a build and writes its progress as JSON lines. Rejects if the build fails. */
   async build(
+    backend: Backend,
     query: Query,
     options: Omit<BuildRequest, "signal">,
     signal: AbortSignal,
@@ -75,7 +77,7 @@ export class SessionBuilds {
     signal.addEventListener("abort", abort, { once: true });
     if (signal.aborted) abort();
     this.#running.set(id, controller);
-    const { backend, clock } = this.#context;
+    const { clock } = this.#context;
     const progress = new BuildProgress(id, () => clock.now());
     await progress.listen(async (message) => {
       if (message === null) return;

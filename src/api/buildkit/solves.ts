@@ -4,6 +4,7 @@
  */
 
 import { createHash, randomUUID } from "node:crypto";
+import type { Backend } from "../../backend/backend.ts";
 import type {
   BuildClient,
   BuildErrorLocation,
@@ -51,6 +52,8 @@ interface RetainedImage {
 }
 
 class Solve {
+  /** The backend of the caller that opened the build. */
+  readonly backend: Backend;
   readonly outputs: readonly Output[];
   readonly session: string;
   /** The cache exports that the client requested, except for the inline cache. */
@@ -63,7 +66,8 @@ class Solve {
   readonly returned: Promise<ReturnRequest>;
   return: (value: ReturnRequest) => void = () => {};
 
-  constructor(request: Decoded<"SolveRequest">) {
+  constructor(backend: Backend, request: Decoded<"SolveRequest">) {
+    this.backend = backend;
     const { exporter, exporterAttributes, exporters, session } = request;
     const legacyOutputs =
       exporter === "" ? [] : [{ type: exporter, attributes: exporterAttributes }];
@@ -93,10 +97,14 @@ export class Solves {
   /**
    * Handles Control.Solve, which lasts from the start of a build until its outputs are exported.
    */
-  async solve(request: Decoded<"SolveRequest">, call: Call): Promise<Encodable<"SolveResponse">> {
+  async solve(
+    backend: Backend,
+    request: Decoded<"SolveRequest">,
+    call: Call,
+  ): Promise<Encodable<"SolveResponse">> {
     const { ref, frontend, options, inputs } = request;
     const progress = this.progress(ref);
-    const solve = new Solve(request);
+    const solve = new Solve(backend, request);
     const abortSolve = () => solve.abortController.abort();
     call.signal.addEventListener("abort", abortSolve);
     try {
@@ -115,7 +123,6 @@ export class Solves {
       // Clients that only probe the builder's capabilities return no result.
       if (built === undefined) return {};
       const session = await this.#sessions.get(solve.session);
-      const { backend } = this.#context;
       const { signal } = solve.abortController;
       const exportContext = { image: built.image, session, backend, progress, signal };
       const values = await exportOutputs(solve.outputs, exportContext);
@@ -202,7 +209,7 @@ export class Solves {
       throw notDockerfileError(`the frontend ${frontend}`);
     checkOutputs(solve.outputs);
     checkCacheExports(solve.cacheExports);
-    const { backend } = this.#context;
+    const { backend } = solve;
     const { cpus, cgroupVersion } = await backend.system.info();
     const images = new Map(
       Object.entries(inputs).flatMap(([name, input]) => {
@@ -257,7 +264,7 @@ export class Solves {
     progress: BuildProgress,
     { requestid, ...options }: FrontendOptions,
   ): Promise<Readonly<Record<string, Uint8Array>>> {
-    const { backend } = this.#context;
+    const { backend } = solve;
     const { cpus, cgroupVersion } = await backend.system.info();
     const buildOptions = readSolveOptions(options, new Map(), { cpus, cgroupVersion });
     const client = await this.#createBuildClient(solve, options);

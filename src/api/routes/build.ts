@@ -1,5 +1,6 @@
 /** Routes for `docker build` and the build cache. */
 
+import type { Backend } from "../../backend/backend.ts";
 import type { BuildLine, CachedStep } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
@@ -12,6 +13,7 @@ import { parseTimestamp } from "../convert/time.ts";
 import { type Filters, parseFilters, pruneUntil } from "../filters.ts";
 import { clientSignal, type OpenStream, openStream, sendJson } from "../reply.ts";
 import { bodyStream, getQuery, type Query } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { http2Route } from "../stream-routes.ts";
 
@@ -21,69 +23,75 @@ const quietOutputLengthMax = 256 * 1024;
 const cacheFields = ["description", "id", "inuse", "parent", "private", "shared", "type"];
 
 export function buildRoutes(routes: RouteTable, context: ApiContext): void {
-  const { backend, closing, clock } = context;
+  const { closing, clock } = context;
 
-  routes.post("/build", { action: "create", resource: "build" }, async (request, reply) => {
-    const signal = clientSignal(request, reply, closing);
-    const query = getQuery(request);
-    const usesBuildkit = query.get("version") === "2";
-    if (usesBuildkit && (await getBuildkit().builds.upload(query, bodyStream(request))))
-      return reply.send();
-    const isQuiet = query.flag("q");
-    const { cpus, cgroupVersion } = await backend.system.info();
-    const registryConfig = String(request.headers["x-registry-config"] ?? "");
-    const parsed = readBuildQuery(query, registryConfig, { cpus, cgroupVersion });
-    const buildOptions = {
-      ...parsed,
-      usesCache: parsed.usesCache && (usesBuildkit || (await hasCacheSource(query))),
-    };
-    let stream: OpenStream | null = null;
-    // Open the stream lazily, so that an error before the first line can still set the HTTP status.
-    const write = async (text: string) => {
-      stream ??= openStream(reply, "application/json", signal);
-      await stream.write(text);
-    };
-    // A quiet build buffers its output and sends it only if the build fails.
-    let quietOutput = "";
-    const report = async (line: BuildLine) => {
-      const serialized = writeLine(line);
-      if (serialized === null) return;
-      if (!isQuiet) await write(serialized);
-      else if ("text" in line)
-        quietOutput = `${quietOutput}${line.text}`.slice(-quietOutputLengthMax);
-    };
-    const writeError = async (message: string, code?: number) => {
-      if (quietOutput !== "") await write(streamLine(quietOutput));
-      await write(`${JSON.stringify({ errorDetail: { code, message }, error: message })}\n`);
-    };
-    try {
-      if (usesBuildkit) {
-        await getBuildkit().builds.build(
-          query,
-          { ...buildOptions, context: bodyStream(request) },
-          signal,
-          (line) => write(`${JSON.stringify(line)}\n`),
-        );
-        (stream as OpenStream | null)?.end();
-        return reply;
+  routes.post(
+    "/build",
+    { action: "create", resource: "build", role: "admin" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const signal = clientSignal(request, reply, closing);
+      const query = getQuery(request);
+      const usesBuildkit = query.get("version") === "2";
+      if (usesBuildkit && (await getBuildkit().builds.upload(query, bodyStream(request))))
+        return reply.send();
+      const isQuiet = query.flag("q");
+      const { cpus, cgroupVersion } = await backend.system.info();
+      const registryConfig = String(request.headers["x-registry-config"] ?? "");
+      const parsed = readBuildQuery(query, registryConfig, { cpus, cgroupVersion });
+      const buildOptions = {
+        ...parsed,
+        usesCache: parsed.usesCache && (usesBuildkit || (await hasCacheSource(backend, query))),
+      };
+      let stream: OpenStream | null = null;
+      // Open the stream lazily, so that an error before the first line can still set the HTTP status.
+      const write = async (text: string) => {
+        stream ??= openStream(reply, "application/json", signal);
+        await stream.write(text);
+      };
+      // A quiet build buffers its output and sends it only if the build fails.
+      let quietOutput = "";
+      const report = async (line: BuildLine) => {
+        const serialized = writeLine(line);
+        if (serialized === null) return;
+        if (!isQuiet) await write(serialized);
+        else if ("text" in line)
+          quietOutput = `${quietOutput}${line.text}`.slice(-quietOutputLengthMax);
+      };
+      const writeError = async (message: string, code?: number) => {
+        if (quietOutput !== "") await write(streamLine(quietOutput));
+        await write(`${JSON.stringify({ errorDetail: { code, message }, error: message })}\n`);
+      };
+      try {
+        if (usesBuildkit) {
+          await getBuildkit().builds.build(
+            backend,
+            query,
+            { ...buildOptions, context: bodyStream(request) },
+            signal,
+            (line) => write(`${JSON.stringify(line)}\n`),
+          );
+          (stream as OpenStream | null)?.end();
+          return reply;
+        }
+        const build = { ...buildOptions, context: bodyStream(request), signal };
+        const outcome = await backend.builds.build(build, report);
+        if ("message" in outcome) await writeError(outcome.message, outcome.exitCode);
+        else if (isQuiet) await write(streamLine(`${outcome.imageId}\n`));
+      } catch (error) {
+        if (stream === null && quietOutput === "") throw error;
+        if (!signal.aborted) await writeError(clientMessage(error));
       }
-      const build = { ...buildOptions, context: bodyStream(request), signal };
-      const outcome = await backend.builds.build(build, report);
-      if ("message" in outcome) await writeError(outcome.message, outcome.exitCode);
-      else if (isQuiet) await write(streamLine(`${outcome.imageId}\n`));
-    } catch (error) {
-      if (stream === null && quietOutput === "") throw error;
-      if (!signal.aborted) await writeError(clientMessage(error));
-    }
-    (stream as OpenStream | null)?.end();
-    return reply;
-  });
+      (stream as OpenStream | null)?.end();
+      return reply;
+    },
+  );
 
   /**
    * Returns false if none of the `--cache-from` images exists. When such images are specified, they
    * are the only cache source.
    */
-  async function hasCacheSource(query: Query): Promise<boolean> {
+  async function hasCacheSource(backend: Backend, query: Query): Promise<boolean> {
     const names = readCacheSources(query);
     const localImages = new Set(
       (await backend.images.list()).flatMap(({ id, tags }) => [id, ...tags]),
@@ -99,44 +107,56 @@ export function buildRoutes(routes: RouteTable, context: ApiContext): void {
     buildkit ??= openBuildkit(context);
     return buildkit;
   };
-  const operation = { action: "create", resource: "build" } as const;
-  http2Route(routes, "/grpc", operation, (connection) => getBuildkit().serve(connection));
+  const operation = { action: "create", resource: "build", role: "admin" } as const;
+  http2Route(routes, "/grpc", operation, (connection, _headers, backend) =>
+    getBuildkit().serve(connection, backend),
+  );
   http2Route(routes, "/session", operation, (connection, headers) =>
     getBuildkit().addSession(connection, headers),
   );
 
-  routes.post("/build/cancel", { action: "control", resource: "build" }, async (request, reply) => {
-    getBuildkit().builds.cancel(getQuery(request).get("id"));
-    return reply.send();
-  });
+  routes.post(
+    "/build/cancel",
+    { action: "control", resource: "build", role: "admin" },
+    async (request, reply) => {
+      getBuildkit().builds.cancel(getQuery(request).get("id"));
+      return reply.send();
+    },
+  );
 
-  routes.post("/build/prune", { action: "prune", resource: "build" }, async (request, reply) => {
-    const query = getQuery(request);
-    const filters = parseFilters(query.get("filters"), [
-      ...cacheFields,
-      "label",
-      "label!",
-      "until",
-      "unused-for",
-    ]);
-    const until = pruneUntil(filters) || pruneUntil(filters, "unused-for");
-    const untilNs = parseTimestamp("until", until, clock.now());
-    const isPrunable = prunableSteps(await backend.builds.cache(), {
-      filters: [fieldConditions(filters)],
-      unusedSinceMs: untilNs === null ? null : Number(untilNs / 1_000_000n),
-      reservedBytes: readByteCount(query, "reserved-space") || readByteCount(query, "keep-storage"),
-      maxUsedBytes: readByteCount(query, "max-used-space"),
-      minFreeBytes: readByteCount(query, "min-free-space"),
-    });
-    // `docker system prune` forwards its label filters. Cache records have no labels, so `label`
-    // matches nothing.
-    const fits = (step: CachedStep) => !filters.has("label") && isPrunable(step);
-    const { removed, reclaimedBytes } = await backend.builds.prune({
-      all: query.flag("all"),
-      fits,
-    });
-    return sendJson(reply, { CachesDeleted: removed, SpaceReclaimed: reclaimedBytes });
-  });
+  routes.post(
+    "/build/prune",
+    { action: "prune", resource: "build", role: "admin" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const query = getQuery(request);
+      const filters = parseFilters(query.get("filters"), [
+        ...cacheFields,
+        "label",
+        "label!",
+        "until",
+        "unused-for",
+      ]);
+      const until = pruneUntil(filters) || pruneUntil(filters, "unused-for");
+      const untilNs = parseTimestamp("until", until, clock.now());
+      const isPrunable = prunableSteps(await backend.builds.cache(), {
+        filters: [fieldConditions(filters)],
+        unusedSinceMs: untilNs === null ? null : Number(untilNs / 1_000_000n),
+        reservedBytes:
+          readByteCount(query, "reserved-space") || readByteCount(query, "keep-storage"),
+        maxUsedBytes: readByteCount(query, "max-used-space"),
+        minFreeBytes: readByteCount(query, "min-free-space"),
+      });
+      // `docker system prune` forwards its label filters. Cache records have no labels, so `label`
+      // matches nothing.
+      const fits = (step: CachedStep) => !filters.has("label") && isPrunable(step);
+      const { removed, reclaimedBytes } = await backend.builds.prune({
+        all: query.flag("all"),
+        fits,
+      });
+      return sendJson(reply, { CachesDeleted: removed, SpaceReclaimed: reclaimedBytes });
+    },
+  );
 }
 
 /** Converts the filters on cache record fields to BuildKit's filter syntax. */

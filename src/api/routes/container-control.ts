@@ -1,6 +1,6 @@
 /** Routes that create and control containers, such as stop, kill, pause and attach. */
 
-import type { StopRequest } from "../../backend/containers.ts";
+import type { ContainerBackend, StopRequest } from "../../backend/containers.ts";
 import { failure } from "../../lib/errors.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
@@ -21,29 +21,37 @@ import {
 } from "../process-stream.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { getQuery, pathParameter, type Query, readJson } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { streamRoute, webSocketRoute } from "../stream-routes.ts";
 import { readTerminalSize } from "../terminal-size.ts";
 import type { StreamRequest } from "../upgrades.ts";
 import { clientVersion } from "../version.ts";
 
+type Control = ContainerBackend["control"];
+
 export function containerControlRoutes(routes: RouteTable, context: ApiContext): void {
-  const { backend, closing } = context;
-  const { control } = backend.containers;
-  const addControlRoute = (path: string, work: (id: string, query: Query) => Promise<unknown>) =>
+  const { closing } = context;
+  const addControlRoute = (
+    path: string,
+    work: (control: Control, id: string, query: Query) => Promise<unknown>,
+  ) =>
     routes.post(
       `/containers/:id/${path}`,
-      { action: "control", resource: "container" },
+      { action: "control", resource: "container", role: "admin" },
       async (request, reply) => {
-        const changed = await work(pathParameter(request, "id"), getQuery(request));
+        const { control } = getBackend(request).containers;
+        const changed = await work(control, pathParameter(request, "id"), getQuery(request));
         return sendEmpty(reply, changed === false ? 304 : 204);
       },
     );
 
   routes.post(
     "/containers/create",
-    { action: "create", resource: "container" },
+    { action: "create", resource: "container", role: "admin" },
     async (request, reply) => {
+      const { control } = getBackend(request).containers;
+      const backend = getBackend(request);
       const query = getQuery(request);
       const platform = query.get("platform") || null;
       const body = await readJson(request);
@@ -74,17 +82,18 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
     },
   );
 
-  addControlRoute("start", (id) => control.start(id));
-  addControlRoute("stop", (id, query) => control.stop(id, readStop(query)));
-  addControlRoute("restart", (id, query) => control.restart(id, readStop(query)));
-  addControlRoute("kill", (id, query) => control.kill(id, query.get("signal")));
-  addControlRoute("pause", (id) => control.pause(id));
-  addControlRoute("unpause", (id) => control.unpause(id));
-  addControlRoute("rename", (id, query) => control.rename(id, query.get("name")));
+  addControlRoute("start", (control, id) => control.start(id));
+  addControlRoute("stop", (control, id, query) => control.stop(id, readStop(query)));
+  addControlRoute("restart", (control, id, query) => control.restart(id, readStop(query)));
+  addControlRoute("kill", (control, id, query) => control.kill(id, query.get("signal")));
+  addControlRoute("pause", (control, id) => control.pause(id));
+  addControlRoute("unpause", (control, id) => control.unpause(id));
+  addControlRoute("rename", (control, id, query) => control.rename(id, query.get("name")));
   routes.post(
     "/containers/:id/resize",
-    { action: "attach", resource: "container", forwarded: true },
+    { action: "attach", resource: "container", forwarded: true, role: "deployer" },
     async (request, reply) => {
+      const { control } = getBackend(request).containers;
       await control.resize(pathParameter(request, "id"), readTerminalSize(getQuery(request)));
       return sendEmpty(reply, 200);
     },
@@ -92,8 +101,9 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
 
   routes.delete(
     "/containers/:id",
-    { action: "delete", resource: "container" },
+    { action: "delete", resource: "container", role: "admin" },
     async (request, reply) => {
+      const { control } = getBackend(request).containers;
       const query = getQuery(request);
       if (query.flag("link")) {
         await control.unlink(pathParameter(request, "id"));
@@ -108,8 +118,9 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
   // docker-py does not escape the slash in CONTAINER/ALIAS.
   routes.delete(
     "/containers/:id/:alias",
-    { action: "update", resource: "container" },
+    { action: "update", resource: "container", role: "admin" },
     async (request, reply) => {
+      const { control } = getBackend(request).containers;
       const path = `${pathParameter(request, "id")}/${pathParameter(request, "alias")}`;
       if (!getQuery(request).flag("link")) throw failure("not-found", `No such container: ${path}`);
       await control.unlink(path);
@@ -119,8 +130,10 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
 
   routes.post(
     "/containers/:id/update",
-    { action: "update", resource: "container" },
+    { action: "update", resource: "container", role: "admin" },
     async (request, reply) => {
+      const { control } = getBackend(request).containers;
+      const backend = getBackend(request);
       const hostInfo = await backend.system.info();
       const body = await readJson(request);
       const current = writeHostConfig(await backend.containers.get(pathParameter(request, "id")));
@@ -139,20 +152,21 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
     routes,
     context,
     "/containers/:id/attach",
-    { action: "attach", resource: "container", forwarded: true },
+    { action: "attach", resource: "container", forwarded: true, role: "deployer" },
     (request) => attach(request, false),
   );
   webSocketRoute(
     routes,
     context,
     "/containers/:id/attach/ws",
-    { action: "attach", resource: "container" },
+    { action: "attach", resource: "container", role: "admin" },
     (request) => attach(request, true),
   );
 
   /** If `unframed` is true, stdout and stderr are merged without Docker's frame headers. */
   async function attach(request: StreamRequest, unframed: boolean): Promise<void> {
-    const { query } = request;
+    const { backend, query } = request;
+    const { control } = backend.containers;
     const keys = parseDetachKeys(query.get("detachKeys"));
     const container = await backend.containers.get(request.pathParameter("id"));
     const streams = {

@@ -7,6 +7,7 @@ import type { ApiContext } from "../context.ts";
 import { formatTime } from "../convert/time.ts";
 import { clientSignal, openStream, sendEmpty, sendJson } from "../reply.ts";
 import { bodyStream, getQuery, pathParameter } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
 const statusHeader = "x-docker-container-path-stat";
@@ -15,13 +16,13 @@ const changeKindCodes = { modified: 0, added: 1, deleted: 2 } as const;
 const emptyArchiveBytes = 1024;
 
 export function containerFileRoutes(routes: RouteTable, context: ApiContext): void {
-  const { files } = context.backend.containers;
   const archive = "/containers/:id/archive";
 
   routes.head(
     archive,
-    { action: "export", resource: "container", forwarded: true },
+    { action: "export", resource: "container", forwarded: true, role: "deployer" },
     async (request, reply) => {
+      const { files } = getBackend(request).containers;
       const status = await files.status(
         pathParameter(request, "id"),
         requirePath(getQuery(request).get("path")),
@@ -32,8 +33,9 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
 
   routes.get(
     archive,
-    { action: "export", resource: "container", forwarded: true },
+    { action: "export", resource: "container", forwarded: true, role: "deployer" },
     async (request, reply) => {
+      const { files } = getBackend(request).containers;
       const path = requirePath(getQuery(request).get("path"));
       const copy = await files.read(pathParameter(request, "id"), path);
       const signal = clientSignal(request, reply, context.closing);
@@ -60,8 +62,9 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
 
   routes.put(
     archive,
-    { action: "import", resource: "container", forwarded: true },
+    { action: "import", resource: "container", forwarded: true, role: "deployer" },
     async (request, reply) => {
+      const { files } = getBackend(request).containers;
       const query = getQuery(request);
       const path = requirePath(query.get("path"));
       await files.write(pathParameter(request, "id"), path, orEmptyArchive(bodyStream(request)), {
@@ -74,8 +77,9 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
 
   routes.get(
     "/containers/:id/export",
-    { action: "export", resource: "container", forwarded: true },
+    { action: "export", resource: "container", forwarded: true, role: "deployer" },
     async (request, reply) => {
+      const { files } = getBackend(request).containers;
       const rootArchive = await files.export(pathParameter(request, "id"));
       const signal = clientSignal(request, reply, context.closing);
       const stream = openStream(reply, "application/octet-stream", signal);
@@ -95,8 +99,9 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
 
   routes.get(
     "/containers/:id/changes",
-    { action: "inspect", resource: "container", forwarded: true },
+    { action: "inspect", resource: "container", forwarded: true, role: "deployer" },
     async (request, reply) => {
+      const { files } = getBackend(request).containers;
       const changes = await files.changes(pathParameter(request, "id"));
       return sendJson(
         reply,

@@ -7,6 +7,7 @@ import type { ApiContext } from "../context.ts";
 import { writeUsage } from "../convert/usage.ts";
 import { clientSignal, openStream } from "../reply.ts";
 import { getQuery, pathParameter } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 
@@ -14,17 +15,16 @@ import { clientVersion } from "../version.ts";
 const sampleIntervalMs = 1_000;
 const conditions = ["not-running", "next-exit", "removed"] as const;
 
-export function containerWatchRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
-  const { control } = backend.containers;
-
+export function containerWatchRoutes(routes: RouteTable, { closing }: ApiContext): void {
   routes.post(
     "/containers/:id/wait",
-    { action: "watch", resource: "container", forwarded: true },
+    { action: "watch", resource: "container", forwarded: true, role: "operator" },
     async (request, reply) => {
+      const { control } = getBackend(request).containers;
       const text = getQuery(request).get("condition") || "not-running";
       const condition = conditions.find((candidate) => candidate === text);
       if (condition === undefined) throw failure("invalid", `invalid condition: "${text}"`);
-      const { id } = await backend.containers.get(pathParameter(request, "id"));
+      const { id } = await getBackend(request).containers.get(pathParameter(request, "id"));
       const signal = clientSignal(request, reply, closing);
       const exitResult = control.wait(id, condition, signal);
       // The Docker CLI waits for these headers before it starts the container.
@@ -47,8 +47,10 @@ export function containerWatchRoutes(routes: RouteTable, { backend, closing }: A
 
   routes.get(
     "/containers/:id/stats",
-    { action: "stats", resource: "container", forwarded: true },
+    { action: "stats", resource: "container", forwarded: true, role: "operator" },
     async (request, reply) => {
+      const { control } = getBackend(request).containers;
+      const backend = getBackend(request);
       const query = getQuery(request);
       const container = await backend.containers.get(pathParameter(request, "id"));
       const isStreaming = !query.has("stream") || query.flag("stream");

@@ -31,11 +31,11 @@ import { clientVersion, parseApiVersion } from "../version.ts";
 const summaryBatchSize = 128;
 
 export function containerRoutes(routes: RouteTable, context: ApiContext): void {
-  const { backend, clock, closing, log } = context;
+  const { clock, closing, log } = context;
 
   routes.get(
     "/containers/json",
-    { action: "list", resource: "container" },
+    { action: "list", resource: "container", role: "viewer", discovery: "node" },
     async (request, reply) => {
       const backend = getBackend(request);
       const query = getQuery(request);
@@ -76,9 +76,13 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.post(
     "/containers/prune",
-    { action: "prune", resource: "container" },
+    { action: "prune", resource: "container", role: "admin" },
     async (request, reply) => {
-      const prunable = await prunableContainers(context, getQuery(request).get("filters"));
+      const backend = getBackend(request);
+      const prunable = await prunableContainers(
+        { ...context, backend },
+        getQuery(request).get("filters"),
+      );
       const removed: string[] = [];
       let bytes = 0;
       for (const { id } of prunable) {
@@ -114,20 +118,27 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
   };
   routes.get(
     "/containers/:id/json",
-    { action: "inspect", resource: "container", forwarded: true },
+    {
+      action: "inspect",
+      resource: "container",
+      forwarded: true,
+      role: "operator",
+      discovery: "node",
+    },
     (request, reply) => inspect(request, reply, pathParameter(request, "id")),
   );
   routes.get(
     "/containers/:id/:alias/json",
-    { action: "inspect", resource: "container" },
+    { action: "inspect", resource: "container", role: "admin" },
     (request, reply) =>
       inspect(request, reply, `${pathParameter(request, "id")}/${pathParameter(request, "alias")}`),
   );
 
   routes.get(
     "/containers/:id/logs",
-    { action: "logs", resource: "container", forwarded: true },
+    { action: "logs", resource: "container", forwarded: true, role: "operator" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const signal = clientSignal(request, reply, closing);
       const { logs, format } = readLogsQuery(getQuery(request), signal, readContainerTail);
       const container = await backend.containers.get(pathParameter(request, "id"));
@@ -152,10 +163,10 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.get(
     "/containers/:id/top",
-    { action: "inspect", resource: "container", forwarded: true },
+    { action: "inspect", resource: "container", forwarded: true, role: "operator" },
     async (request, reply) => {
       const psArguments = getQuery(request).get("ps_args") || "-ef";
-      const { titles, processes } = await backend.containers.top(
+      const { titles, processes } = await getBackend(request).containers.top(
         pathParameter(request, "id"),
         psArguments,
       );

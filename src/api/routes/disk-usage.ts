@@ -2,13 +2,14 @@
 
 import { failure } from "../../lib/errors.ts";
 import { isBuildCache } from "../../model/image.ts";
-import type { ApiContext } from "../context.ts";
+import type { ApiContext, CallerContext } from "../context.ts";
 import { isActive } from "../convert/container-state.ts";
 import { writeImageSummary } from "../convert/image.ts";
 import { omitEmpty } from "../convert/omit-empty.ts";
 import { writeVolume } from "../convert/volume.ts";
 import { sendJson } from "../reply.ts";
 import { getQuery } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 import { writeCachedStep } from "./build.ts";
@@ -25,40 +26,45 @@ interface Item {
 }
 
 export function diskUsageRoutes(routes: RouteTable, context: ApiContext): void {
-  routes.get("/system/df", { action: "stats", resource: "system" }, async (request, reply) => {
-    const query = getQuery(request);
-    const version = clientVersion(request.originalUrl);
-    const types = query.all("type");
-    for (const type of types) {
-      if (!objectTypes.includes(type)) throw failure("invalid", `unknown object type: ${type}`);
-    }
-    const measure = (type: string, list: (context: ApiContext) => Promise<readonly Item[]>) =>
-      types.length === 0 || types.includes(type) ? list(context) : null;
-    const [images, containers, volumes, cache] = await Promise.all([
-      measure("image", imageItems),
-      measure("container", containerItems),
-      measure("volume", volumeItems),
-      measure("build-cache", cacheItems),
-    ]);
-    const layersBytes = images ? (await context.backend.system.diskUsage()).layersBytes : 0;
-    const isVerbose = version.supports("1.52") && query.flag("verbose");
-    return sendJson(reply, {
-      // A client that sends `verbose` knows API 1.52 and does not read the older fields.
-      ...(!isVerbose && {
-        LayersSize: layersBytes,
-        Images: toJsonList(images),
-        Containers: toJsonList(containers),
-        Volumes: toJsonList(volumes),
-        BuildCache: toJsonList(cache),
-      }),
-      ...(version.supports("1.52") && {
-        ...(images && { ImageUsage: writeTotals(images, isVerbose, layersBytes) }),
-        ...(containers && { ContainerUsage: writeTotals(containers, isVerbose) }),
-        ...(volumes && { VolumeUsage: writeTotals(volumes, isVerbose) }),
-        ...(cache && { BuildCacheUsage: writeTotals(cache, isVerbose) }),
-      }),
-    });
-  });
+  routes.get(
+    "/system/df",
+    { action: "stats", resource: "system", role: "admin" },
+    async (request, reply) => {
+      const query = getQuery(request);
+      const version = clientVersion(request.originalUrl);
+      const types = query.all("type");
+      for (const type of types) {
+        if (!objectTypes.includes(type)) throw failure("invalid", `unknown object type: ${type}`);
+      }
+      const backend = getBackend(request);
+      const measure = (type: string, list: (context: CallerContext) => Promise<readonly Item[]>) =>
+        types.length === 0 || types.includes(type) ? list({ ...context, backend }) : null;
+      const [images, containers, volumes, cache] = await Promise.all([
+        measure("image", imageItems),
+        measure("container", containerItems),
+        measure("volume", volumeItems),
+        measure("build-cache", cacheItems),
+      ]);
+      const layersBytes = images ? (await backend.system.diskUsage()).layersBytes : 0;
+      const isVerbose = version.supports("1.52") && query.flag("verbose");
+      return sendJson(reply, {
+        // A client that sends `verbose` knows API 1.52 and does not read the older fields.
+        ...(!isVerbose && {
+          LayersSize: layersBytes,
+          Images: toJsonList(images),
+          Containers: toJsonList(containers),
+          Volumes: toJsonList(volumes),
+          BuildCache: toJsonList(cache),
+        }),
+        ...(version.supports("1.52") && {
+          ...(images && { ImageUsage: writeTotals(images, isVerbose, layersBytes) }),
+          ...(containers && { ContainerUsage: writeTotals(containers, isVerbose) }),
+          ...(volumes && { VolumeUsage: writeTotals(volumes, isVerbose) }),
+          ...(cache && { BuildCacheUsage: writeTotals(cache, isVerbose) }),
+        }),
+      });
+    },
+  );
 }
 
 function toJsonList(items: readonly Item[] | null): readonly object[] | null {
@@ -80,7 +86,7 @@ function writeTotals(items: readonly Item[], isVerbose: boolean, totalBytes?: nu
   });
 }
 
-async function imageItems({ backend }: ApiContext): Promise<readonly Item[]> {
+async function imageItems({ backend }: CallerContext): Promise<readonly Item[]> {
   const [images, usages] = await Promise.all([backend.images.list(), backend.images.usage()]);
   return images
     .filter((image) => !isBuildCache(image))
@@ -95,7 +101,7 @@ async function imageItems({ backend }: ApiContext): Promise<readonly Item[]> {
     });
 }
 
-async function containerItems({ backend, clock }: ApiContext): Promise<readonly Item[]> {
+async function containerItems({ backend, clock }: CallerContext): Promise<readonly Item[]> {
   const now = clock.now();
   const ids = await nodeNetworkIds(backend);
   const items = (await backend.containers.list()).map(async (container) => {
@@ -109,7 +115,7 @@ async function containerItems({ backend, clock }: ApiContext): Promise<readonly 
   return await Promise.all(items);
 }
 
-async function volumeItems({ backend }: ApiContext): Promise<readonly Item[]> {
+async function volumeItems({ backend }: CallerContext): Promise<readonly Item[]> {
   const [volumes, containers] = await Promise.all([
     backend.volumes.list(),
     backend.containers.list(),
@@ -133,7 +139,7 @@ async function volumeItems({ backend }: ApiContext): Promise<readonly Item[]> {
 /**
  * The layers of cached steps belong to images, so their reclaimable bytes are counted under images.
  */
-async function cacheItems({ backend }: ApiContext): Promise<readonly Item[]> {
+async function cacheItems({ backend }: CallerContext): Promise<readonly Item[]> {
   return (await backend.builds.cache()).map((step) => ({
     json: writeCachedStep(step),
     isActive: step.inUse,

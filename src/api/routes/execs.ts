@@ -10,19 +10,18 @@ import { frame } from "../logs.ts";
 import { connectStreams, streamContentType } from "../process-stream.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { getQuery, pathParameter, readJson } from "../request.ts";
-import { getScope } from "../request-scope.ts";
+import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { streamRoute } from "../stream-routes.ts";
 import { readConsoleSize, readTerminalSize } from "../terminal-size.ts";
 import { compareVersions, parseApiVersion } from "../version.ts";
 
 export function execRoutes(routes: RouteTable, context: ApiContext): void {
-  const { execs } = context.backend.containers;
-
   routes.post(
     "/containers/:id/exec",
-    { action: "exec", resource: "container", forwarded: true },
+    { action: "exec", resource: "container", forwarded: true, role: "deployer" },
     async (request, reply) => {
+      const { execs } = getBackend(request).containers;
       const exec = readExec(await readJson(request));
       parseDetachKeys(exec.detachKeys);
       const { createExec } = getScope(request);
@@ -35,8 +34,9 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
     routes,
     context,
     "/exec/:id/start",
-    { action: "exec", resource: "exec", forwarded: true },
+    { action: "exec", resource: "exec", forwarded: true, role: "deployer" },
     async (request) => {
+      const { execs } = request.backend.containers;
       const { detach, size, expectsTerminal } = readStart(await request.json());
       const { id, request: execRequest } = await execs.get(request.pathParameter("id"));
       if (detach) {
@@ -74,8 +74,9 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.post(
     "/exec/:id/resize",
-    { action: "attach", resource: "exec", forwarded: true },
+    { action: "attach", resource: "exec", forwarded: true, role: "deployer" },
     async (request, reply) => {
+      const { execs } = getBackend(request).containers;
       await execs.resize(pathParameter(request, "id"), readTerminalSize(getQuery(request)));
       return sendEmpty(reply, 200);
     },
@@ -83,12 +84,12 @@ export function execRoutes(routes: RouteTable, context: ApiContext): void {
 
   routes.get(
     "/exec/:id/json",
-    { action: "inspect", resource: "exec", forwarded: true },
+    { action: "inspect", resource: "exec", forwarded: true, role: "deployer" },
     async (request, reply) =>
       sendJson(
         reply,
         writeExec(
-          await execs.get(pathParameter(request, "id")),
+          await getBackend(request).containers.execs.get(pathParameter(request, "id")),
           parseApiVersion(request.originalUrl),
         ),
       ),

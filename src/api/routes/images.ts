@@ -1,6 +1,7 @@
 /** Routes for this node's images. */
 
 import type { FastifyReply, FastifyRequest } from "fastify";
+import type { Backend } from "../../backend/backend.ts";
 import type { ImageBackend, RemovedImage } from "../../backend/images.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
@@ -12,129 +13,172 @@ import { imageForVersion, imageSummaryForVersion } from "../convert/versioned.ts
 import { matchingImages, pruneOptions } from "../image-filters.ts";
 import { clientSignal, openStream, sendEmpty, sendJson } from "../reply.ts";
 import { bodyStream, getQuery, pathParameter, type Query } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
 import { pushRoute } from "./push.ts";
 import { pullRoute } from "./registry.ts";
 
 export function imageRoutes(routes: RouteTable, context: ApiContext): void {
-  const { backend } = context;
-
-  routes.get("/images/json", { action: "list", resource: "image" }, async (request, reply) => {
-    const query = getQuery(request);
-    const images = await matchingImages(context, query.get("filters"), query.flag("all"));
-    const version = clientVersion(request.originalUrl);
-    const usages = await backend.images.usage();
-    const summaries = images.map((image) => {
-      const { containers = 0, sharedBytes = 0 } = usages.get(image.id) ?? {};
-      const summary = writeImageSummary(image, {
-        ...(version.supports("1.51") && { containers }),
-        ...(query.flag("shared-size") && { sharedBytes }),
+  routes.get(
+    "/images/json",
+    { action: "list", resource: "image", role: "admin" },
+    async (request, reply) => {
+      const query = getQuery(request);
+      const backend = getBackend(request);
+      const images = await matchingImages(
+        { ...context, backend },
+        query.get("filters"),
+        query.flag("all"),
+      );
+      const version = clientVersion(request.originalUrl);
+      const usages = await backend.images.usage();
+      const summaries = images.map((image) => {
+        const { containers = 0, sharedBytes = 0 } = usages.get(image.id) ?? {};
+        const summary = writeImageSummary(image, {
+          ...(version.supports("1.51") && { containers }),
+          ...(query.flag("shared-size") && { sharedBytes }),
+        });
+        return imageSummaryForVersion(summary, version);
       });
-      return imageSummaryForVersion(summary, version);
-    });
-    return sendJson(reply, summaries);
-  });
+      return sendJson(reply, summaries);
+    },
+  );
 
-  routes.post("/images/load", { action: "import", resource: "image" }, async (request, reply) => {
-    const signal = clientSignal(request, reply, context.closing);
-    const platform = getPlatforms(request);
-    const loaded = backend.images.load(bodyStream(request), platform)[Symbol.asyncIterator]();
-    const first = loaded.next();
-    // Wait for the first result before responding, because a client may stop uploading once it
-    // receives a response.
-    await first.catch(() => {});
-    // As in Docker, all errors are reported in the stream, which is the only place where clients
-    // look for them.
-    const stream = openStream(reply, "application/json", signal);
-    try {
-      for (let next = await first; next.done !== true; next = await loaded.next()) {
-        await stream.write(`${JSON.stringify({ stream: `${next.value}\n` })}\n`);
+  routes.post(
+    "/images/load",
+    { action: "import", resource: "image", role: "admin" },
+    async (request, reply) => {
+      const signal = clientSignal(request, reply, context.closing);
+      const platform = getPlatforms(request);
+      const loaded = getBackend(request)
+        .images.load(bodyStream(request), platform)
+        [Symbol.asyncIterator]();
+      const first = loaded.next();
+      // Wait for the first result before responding, because a client may stop uploading once it
+      // receives a response.
+      await first.catch(() => {});
+      // As in Docker, all errors are reported in the stream, which is the only place where clients
+      // look for them.
+      const stream = openStream(reply, "application/json", signal);
+      try {
+        for (let next = await first; next.done !== true; next = await loaded.next()) {
+          await stream.write(`${JSON.stringify({ stream: `${next.value}\n` })}\n`);
+        }
+      } catch (error) {
+        const message = clientMessage(error);
+        await stream.write(`${JSON.stringify({ errorDetail: { message }, error: message })}\n`);
+      } finally {
+        stream.end();
       }
-    } catch (error) {
-      const message = clientMessage(error);
-      await stream.write(`${JSON.stringify({ errorDetail: { message }, error: message })}\n`);
-    } finally {
+      return reply;
+    },
+  );
+
+  routes.post(
+    "/images/create",
+    { action: "create", resource: "image", role: "admin" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const query = getQuery(request);
+      if (query.get("fromImage") !== "") return await pullRoute(request, reply, context);
+      const signal = clientSignal(request, reply, context.closing);
+      const source = query.get("fromSrc");
+      // As in dockerd, a URL without a scheme uses HTTP.
+      const url = source.includes("://") ? source : `http://${source}`;
+      const archive =
+        source === "-" ? bodyStream(request) : await backend.registry.download(url, signal);
+      const id = await backend.images.importRoot(archive, importOptions(query));
+      const stream = openStream(reply, "application/json", signal);
+      await stream.write(`${JSON.stringify({ status: id })}\n`);
       stream.end();
-    }
-    return reply;
-  });
+      return reply;
+    },
+  );
 
-  routes.post("/images/create", { action: "create", resource: "image" }, async (request, reply) => {
-    const query = getQuery(request);
-    if (query.get("fromImage") !== "") return await pullRoute(request, reply, context);
-    const signal = clientSignal(request, reply, context.closing);
-    const source = query.get("fromSrc");
-    // As in dockerd, a URL without a scheme uses HTTP.
-    const url = source.includes("://") ? source : `http://${source}`;
-    const archive =
-      source === "-" ? bodyStream(request) : await backend.registry.download(url, signal);
-    const id = await backend.images.importRoot(archive, importOptions(query));
-    const stream = openStream(reply, "application/json", signal);
-    await stream.write(`${JSON.stringify({ status: id })}\n`);
-    stream.end();
-    return reply;
-  });
+  routes.get(
+    "/images/get",
+    { action: "export", resource: "image", role: "admin" },
+    async (request, reply) => {
+      return sendImageArchive(getQuery(request).all("names"), request, reply, context);
+    },
+  );
 
-  routes.get("/images/get", { action: "export", resource: "image" }, async (request, reply) => {
-    return sendImageArchive(getQuery(request).all("names"), request, reply, context);
-  });
-
-  routes.post("/images/prune", { action: "prune", resource: "image" }, async (request, reply) => {
-    const options = pruneOptions(context, getQuery(request).get("filters"));
-    const retained = await backend.listRetainedImages();
-    const { removed, reclaimedBytes } = await backend.images.prune({ ...options, retained });
-    return sendJson(reply, {
-      ImagesDeleted: removed.length === 0 ? null : removed.map(writeRemoved),
-      SpaceReclaimed: reclaimedBytes,
-    });
-  });
+  routes.post(
+    "/images/prune",
+    { action: "prune", resource: "image", role: "admin" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const options = pruneOptions(context, getQuery(request).get("filters"));
+      const retained = await backend.listRetainedImages();
+      const { removed, reclaimedBytes } = await backend.images.prune({ ...options, retained });
+      return sendJson(reply, {
+        ImagesDeleted: removed.length === 0 ? null : removed.map(writeRemoved),
+        SpaceReclaimed: reclaimedBytes,
+      });
+    },
+  );
 
   // An image name may contain slashes, so match a wildcard and take the operation from its last
   // segment.
-  routes.get("/images/*", { action: "export", resource: "image" }, async (request, reply) => {
-    const { name, verb } = splitNameAndVerb(request);
-    const platform = getPlatform(getQuery(request));
-    if (verb === "json") {
-      const image = await backend.images.get(name, platform);
-      const inspected = writeImage(image, (await backend.system.info()).storageDriver);
-      return sendJson(reply, imageForVersion(inspected, clientVersion(request.originalUrl)));
-    }
-    if (verb === "history") {
-      return sendJson(reply, writeHistory(await backend.images.history(name, platform)));
-    }
-    if (verb === "get") return sendImageArchive([name], request, reply, context);
-    return reply.callNotFound();
-  });
+  routes.get(
+    "/images/*",
+    { action: "export", resource: "image", role: "admin" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const { name, verb } = splitNameAndVerb(request);
+      const platform = getPlatform(getQuery(request));
+      if (verb === "json") {
+        const image = await backend.images.get(name, platform);
+        const inspected = writeImage(image, (await backend.system.info()).storageDriver);
+        return sendJson(reply, imageForVersion(inspected, clientVersion(request.originalUrl)));
+      }
+      if (verb === "history") {
+        return sendJson(reply, writeHistory(await backend.images.history(name, platform)));
+      }
+      if (verb === "get") return sendImageArchive([name], request, reply, context);
+      return reply.callNotFound();
+    },
+  );
 
-  routes.post("/images/*", { action: "update", resource: "image" }, async (request, reply) => {
-    const { name, verb } = splitNameAndVerb(request);
-    if (verb === "push") {
-      await requirePlatform(name, getQuery(request), context);
-      return await pushRoute(name, request, reply, context);
-    }
-    if (verb !== "tag") return reply.callNotFound();
-    const query = getQuery(request);
-    const tag = query.get("tag");
-    const repository = query.get("repo");
-    await backend.images.tag(name, tag === "" ? repository : `${repository}:${tag}`);
-    return sendEmpty(reply, 201);
-  });
+  routes.post(
+    "/images/*",
+    { action: "update", resource: "image", role: "admin" },
+    async (request, reply) => {
+      const { name, verb } = splitNameAndVerb(request);
+      const backend = getBackend(request);
+      if (verb === "push") {
+        await requirePlatform(name, getQuery(request), backend);
+        return await pushRoute(name, request, reply, context);
+      }
+      if (verb !== "tag") return reply.callNotFound();
+      const query = getQuery(request);
+      const tag = query.get("tag");
+      const repository = query.get("repo");
+      await backend.images.tag(name, tag === "" ? repository : `${repository}:${tag}`);
+      return sendEmpty(reply, 201);
+    },
+  );
 
-  routes.delete("/images/*", { action: "delete", resource: "image" }, async (request, reply) => {
-    const query = getQuery(request);
-    const reference = pathParameter(request, "*");
-    const platform = getPlatform(query);
-    const prune = !query.flag("noprune");
-    const mayRemoveParents = prune && (await hasUntaggedParent(backend.images, reference));
-    const removed = await backend.images.remove(reference, {
-      force: query.flag("force"),
-      prune,
-      platform,
-      ...(mayRemoveParents && { retained: await backend.listRetainedImages() }),
-    });
-    return sendJson(reply, removed.map(writeRemoved));
-  });
+  routes.delete(
+    "/images/*",
+    { action: "delete", resource: "image", role: "admin" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const query = getQuery(request);
+      const reference = pathParameter(request, "*");
+      const platform = getPlatform(query);
+      const prune = !query.flag("noprune");
+      const mayRemoveParents = prune && (await hasUntaggedParent(backend.images, reference));
+      const removed = await backend.images.remove(reference, {
+        force: query.flag("force"),
+        prune,
+        platform,
+        ...(mayRemoveParents && { retained: await backend.listRetainedImages() }),
+      });
+      return sendJson(reply, removed.map(writeRemoved));
+    },
+  );
 }
 
 async function hasUntaggedParent(images: ImageBackend, reference: string): Promise<boolean> {
@@ -147,12 +191,12 @@ async function sendImageArchive(
   names: readonly string[],
   request: FastifyRequest,
   reply: FastifyReply,
-  { backend, closing, log }: ApiContext,
+  { closing, log }: ApiContext,
 ): Promise<FastifyReply> {
   if (names.length === 0) throw failure("invalid", "no image specified");
   const signal = clientSignal(request, reply, closing);
   const platform = getPlatforms(request);
-  const archive = backend.images.save(names, platform)[Symbol.asyncIterator]();
+  const archive = getBackend(request).images.save(names, platform)[Symbol.asyncIterator]();
   // Read the first chunk before sending the headers, so that an early error can still set the HTTP
   // status.
   let next = await archive.next();
@@ -177,7 +221,7 @@ async function sendImageArchive(
  * Throws if the tagged image does not match the requested platform. Each tag refers to an image for
  * a single platform.
  */
-async function requirePlatform(name: string, query: Query, { backend }: ApiContext): Promise<void> {
+async function requirePlatform(name: string, query: Query, backend: Backend): Promise<void> {
   const platform = getPlatform(query);
   if (platform === null) return;
   const tag = query.get("tag");

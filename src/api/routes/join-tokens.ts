@@ -9,15 +9,16 @@ import { readAvailability } from "../convert/node.ts";
 import { formatTime } from "../convert/time.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { pathParameter, readJson } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
-export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiContext): void {
+export function joinTokenRoutes(routes: RouteTable, { clock }: ApiContext): void {
   const now = () => clock.now();
   routes.get(
     "/shoal/v1/swarm/join-tokens",
-    { action: "list", resource: "join-token" },
-    async (_request, reply) => {
-      const tokens = await backend.swarm.joinTokens();
+    { action: "list", resource: "join-token", role: "admin" },
+    async (request, reply) => {
+      const tokens = await getBackend(request).swarm.joinTokens();
       return sendJson(
         reply,
         tokens.map((token) => writeToken(token, now())),
@@ -27,7 +28,7 @@ export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiConte
 
   routes.post(
     "/shoal/v1/swarm/join-tokens/create",
-    { action: "create", resource: "join-token" },
+    { action: "create", resource: "join-token", role: "admin" },
     async (request, reply) => {
       const fields = GoJsonReader.root(await readJson(request), "join-token create", "JoinToken");
       const role = fields.text("Role");
@@ -42,7 +43,7 @@ export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiConte
         availability: availability === "" ? null : readAvailability(availability),
       } as const;
       fields.rejectUnknownFields();
-      const created = await backend.swarm.createJoinToken(spec);
+      const created = await getBackend(request).swarm.createJoinToken(spec);
       // The token value is revealed only in this response.
       return sendJson(reply, { ...writeToken(created, now()), Token: created.token }, 201);
     },
@@ -50,9 +51,9 @@ export function joinTokenRoutes(routes: RouteTable, { backend, clock }: ApiConte
 
   routes.delete(
     "/shoal/v1/swarm/join-tokens/:id",
-    { action: "delete", resource: "join-token" },
+    { action: "delete", resource: "join-token", role: "admin" },
     async (request, reply) => {
-      await backend.swarm.removeJoinToken(pathParameter(request, "id"));
+      await getBackend(request).swarm.removeJoinToken(pathParameter(request, "id"));
       return sendEmpty(reply, 200);
     },
   );

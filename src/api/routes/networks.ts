@@ -43,40 +43,44 @@ const pruneFilters = ["until", "label", "label!"];
 /** The predefined networks that services can use. */
 const nodeNetworks = ["host", "bridge"];
 
-export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiContext): void {
-  routes.get("/networks", { action: "list", resource: "network" }, async (request, reply) => {
-    const backend = getBackend(request);
-    const filters = parseFilters(getQuery(request).get("filters"), networkFilters);
-    requireValues(filters, "type", ["builtin", "custom"]);
-    const [swarm, local] = await Promise.all([
-      backend.networks.list(),
-      backend.networks.listLocal(),
-    ]);
-    const dangling = booleanFilter(filters, "dangling");
-    const usedNetworkIds = dangling === null ? null : await networksInUse(backend);
-    const all = [...swarm, ...local];
-    const ids = all.map(({ id }) => id);
-    const matchesId = await patternFilter(filters, "id", ids);
-    const matchesName = await patternFilter(filters, "name", all.map(getNetworkName));
-    const matching = all.filter(
-      (network) =>
-        matchesId(network.id) &&
-        matchesName(getNetworkName(network)) &&
-        networkMatches(network, filters) &&
-        (usedNetworkIds === null ||
-          (isCustom(network) && !usedNetworkIds.has(network.id)) === dangling),
-    );
-    return sendJson(
-      reply,
-      matching.map((network) =>
-        isSwarmNetwork(network) ? writeNetwork(network, null) : writeLocalNetwork(network, null),
-      ),
-    );
-  });
+export function networkRoutes(routes: RouteTable, { clock, log }: ApiContext): void {
+  routes.get(
+    "/networks",
+    { action: "list", resource: "network", role: "viewer", discovery: "manager" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const filters = parseFilters(getQuery(request).get("filters"), networkFilters);
+      requireValues(filters, "type", ["builtin", "custom"]);
+      const [swarm, local] = await Promise.all([
+        backend.networks.list(),
+        backend.networks.listLocal(),
+      ]);
+      const dangling = booleanFilter(filters, "dangling");
+      const usedNetworkIds = dangling === null ? null : await networksInUse(backend);
+      const all = [...swarm, ...local];
+      const ids = all.map(({ id }) => id);
+      const matchesId = await patternFilter(filters, "id", ids);
+      const matchesName = await patternFilter(filters, "name", all.map(getNetworkName));
+      const matching = all.filter(
+        (network) =>
+          matchesId(network.id) &&
+          matchesName(getNetworkName(network)) &&
+          networkMatches(network, filters) &&
+          (usedNetworkIds === null ||
+            (isCustom(network) && !usedNetworkIds.has(network.id)) === dangling),
+      );
+      return sendJson(
+        reply,
+        matching.map((network) =>
+          isSwarmNetwork(network) ? writeNetwork(network, null) : writeLocalNetwork(network, null),
+        ),
+      );
+    },
+  );
 
   routes.get(
     "/networks/:id",
-    { action: "inspect", resource: "network" },
+    { action: "inspect", resource: "network", role: "viewer", discovery: "manager" },
     async (request, reply) => {
       const backend = getBackend(request);
       const query = getQuery(request);
@@ -113,9 +117,11 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
 
   routes.get(
     "/shoal/v1/networks/doctor",
-    { action: "diagnose", resource: "network" },
+    { action: "diagnose", resource: "network", role: "admin" },
     async (request, reply) => {
-      const findings = await backend.networks.diagnose(getQuery(request).get("network") || null);
+      const findings = await getBackend(request).networks.diagnose(
+        getQuery(request).get("network") || null,
+      );
       return sendJson(reply, {
         Checks: findings.map(({ check, node, peer, problem }) => ({
           Node: node,
@@ -130,13 +136,13 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
 
   routes.get(
     "/shoal/v1/networks/reach",
-    { action: "diagnose", resource: "network" },
+    { action: "diagnose", resource: "network", role: "viewer" },
     async (request, reply) => sendJson(reply, await reach(getBackend(request), getQuery(request))),
   );
 
   routes.post(
     "/networks/create",
-    { action: "create", resource: "network" },
+    { action: "create", resource: "network", role: "deployer" },
     async (request, reply) => {
       const backend = getBackend(request);
       const spec = readNetworkSpec(await readJson(request), backend.networks.defaultBridgeOptions);
@@ -150,18 +156,19 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
 
   routes.post(
     "/networks/prune",
-    { action: "prune", resource: "network" },
+    { action: "prune", resource: "network", role: "admin" },
     async (request, reply) => {
       const filters = parseFilters(getQuery(request).get("filters"), pruneFilters);
-      const deleted = await prune(backend, filters, clock.now());
+      const deleted = await prune(getBackend(request), filters, clock.now());
       return sendJson(reply, { NetworksDeleted: deleted });
     },
   );
 
   routes.post(
     "/networks/:id/connect",
-    { action: "update", resource: "network" },
+    { action: "update", resource: "network", role: "admin" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const fields = GoJsonReader.root(
         await readJson(request),
         "network connect",
@@ -184,8 +191,9 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
 
   routes.post(
     "/networks/:id/disconnect",
-    { action: "update", resource: "network" },
+    { action: "update", resource: "network", role: "admin" },
     async (request, reply) => {
+      const backend = getBackend(request);
       const fields = GoJsonReader.root(
         await readJson(request),
         "network disconnect",
@@ -206,7 +214,7 @@ export function networkRoutes(routes: RouteTable, { backend, clock, log }: ApiCo
 
   routes.delete(
     "/networks/:id",
-    { action: "delete", resource: "network" },
+    { action: "delete", resource: "network", role: "deployer" },
     async (request, reply) => {
       const backend = getBackend(request);
       await backend.networks.remove(pathParameter(request, "id"));

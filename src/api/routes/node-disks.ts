@@ -3,26 +3,32 @@ import type { NodeResult } from "../../backend/nodes.ts";
 import { diskLevel } from "../../model/disk-level.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";
 import type { GarbageReport } from "../../model/garbage.ts";
-import type { ApiContext } from "../context.ts";
 import { sendJson } from "../reply.ts";
 import { getQuery } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
-export function nodeDiskRoutes(routes: RouteTable, { backend }: ApiContext): void {
+export function nodeDiskRoutes(routes: RouteTable): void {
   routes.get(
     "/shoal/v1/nodes/df",
-    { action: "stats", resource: "system" },
+    { action: "stats", resource: "system", role: "admin" },
     async (request, reply) => {
-      const results = await backend.nodeDisks.measure(getQuery(request).all("node"));
+      const results = await getBackend(request).nodeDisks.measure(getQuery(request).all("node"));
       return sendJson(reply, writeResults(results, writeUsage));
     },
   );
   const path = "/shoal/v1/nodes/prune";
-  routes.get(path, { action: "simulate", resource: "system" }, async (_request, reply) =>
-    sendJson(reply, writeResults(await backend.nodeDisks.prune(true), writeReport)),
+  routes.get(
+    path,
+    { action: "simulate", resource: "system", role: "admin" },
+    async (request, reply) =>
+      sendJson(reply, writeResults(await getBackend(request).nodeDisks.prune(true), writeReport)),
   );
-  routes.post(path, { action: "prune", resource: "system" }, async (_request, reply) =>
-    sendJson(reply, writeResults(await backend.nodeDisks.prune(false), writeReport)),
+  routes.post(
+    path,
+    { action: "prune", resource: "system", role: "admin" },
+    async (request, reply) =>
+      sendJson(reply, writeResults(await getBackend(request).nodeDisks.prune(false), writeReport)),
   );
 }
 

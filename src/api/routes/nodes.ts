@@ -1,5 +1,6 @@
 /** Routes for swarm nodes. */
 
+import type { Backend } from "../../backend/backend.ts";
 import type { ManagerStatus } from "../../backend/nodes.ts";
 import { nodeLoadsPath } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
@@ -23,8 +24,8 @@ import type { RouteTable } from "../route-table.ts";
 
 const nodeFilters = ["id", "name", "label", "node.label", "role", "membership"];
 
-export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext): void {
-  const createNodeWriter = (managers: readonly ManagerStatus[]) => {
+export function nodeRoutes(routes: RouteTable, { closing }: ApiContext): void {
+  const createNodeWriter = (backend: Backend, managers: readonly ManagerStatus[]) => {
     const { cluster } = backend.system.swarm();
     return (node: Node) =>
       writeNode(
@@ -34,28 +35,35 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
       );
   };
 
-  routes.get("/nodes", { action: "list", resource: "node" }, async (request, reply) => {
-    const rawFilters = parseFilters(getQuery(request).get("filters"), nodeFilters);
-    const filters = lowercaseFilter(lowercaseFilter(rawFilters, "role"), "membership");
-    requireValues(filters, "role", ["worker", "manager"]);
-    requireValues(filters, "membership", ["accepted", "pending"]);
-    const visible = getBackend(request).nodes;
-    const [nodes, managers] = await Promise.all([visible.list(), visible.managers()]);
-    const matching = nodes.filter((node) => nodeMatches(node, filters));
-    return sendJsonList(reply, matching, createNodeWriter(managers));
-  });
+  routes.get(
+    "/nodes",
+    { action: "list", resource: "node", role: "viewer", discovery: "manager" },
+    async (request, reply) => {
+      const rawFilters = parseFilters(getQuery(request).get("filters"), nodeFilters);
+      const filters = lowercaseFilter(lowercaseFilter(rawFilters, "role"), "membership");
+      requireValues(filters, "role", ["worker", "manager"]);
+      requireValues(filters, "membership", ["accepted", "pending"]);
+      const backend = getBackend(request);
+      const [nodes, managers] = await Promise.all([backend.nodes.list(), backend.nodes.managers()]);
+      const matching = nodes.filter((node) => nodeMatches(node, filters));
+      return sendJsonList(reply, matching, createNodeWriter(backend, managers));
+    },
+  );
 
-  routes.get(nodeLoadsPath, { action: "stats", resource: "node" }, async (_request, reply) => {
-    const loads = [...(await backend.nodes.loads())].map(([id, { cpuShare, memoryShare }]) => [
-      id,
-      { CPU: cpuShare, Memory: memoryShare },
-    ]);
-    return sendJson(reply, Object.fromEntries(loads));
-  });
+  routes.get(
+    nodeLoadsPath,
+    { action: "stats", resource: "node", role: "admin" },
+    async (request, reply) => {
+      const loads = [...(await getBackend(request).nodes.loads())].map(
+        ([id, { cpuShare, memoryShare }]) => [id, { CPU: cpuShare, Memory: memoryShare }],
+      );
+      return sendJson(reply, Object.fromEntries(loads));
+    },
+  );
 
   routes.get(
     "/shoal/v1/nodes/forecast",
-    { action: "simulate", resource: "node" },
+    { action: "simulate", resource: "node", role: "admin" },
     async (request, reply) => {
       const query = getQuery(request);
       const [without, drain] = [query.all("without"), query.all("drain")];
@@ -64,7 +72,7 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
       const lostNodes = [...without, ...drain];
       if (lostNodes.length === 0)
         throw failure("invalid", "without: specify the nodes whose loss to simulate");
-      const { keepsMajority, tasks } = await backend.nodes.forecast(
+      const { keepsMajority, tasks } = await getBackend(request).nodes.forecast(
         lostNodes,
         clientSignal(request, reply, closing),
         drain.length > 0,
@@ -84,14 +92,19 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
     },
   );
 
-  routes.get("/nodes/:id", { action: "inspect", resource: "node" }, async (request, reply) => {
-    const node = await getBackend(request).nodes.get(pathParameter(request, "id"));
-    return sendJson(reply, createNodeWriter(await backend.nodes.managers())(node));
-  });
+  routes.get(
+    "/nodes/:id",
+    { action: "inspect", resource: "node", role: "viewer", discovery: "manager" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const node = await backend.nodes.get(pathParameter(request, "id"));
+      return sendJson(reply, createNodeWriter(backend, await backend.nodes.managers())(node));
+    },
+  );
 
   routes.post(
     "/nodes/:id/update",
-    { action: "update", resource: "node" },
+    { action: "update", resource: "node", role: "admin" },
     async (request, reply) => {
       const backend = getBackend(request);
       const spec = readNodeSpec(await readJson(request));
@@ -103,16 +116,22 @@ export function nodeRoutes(routes: RouteTable, { backend, closing }: ApiContext)
 
   routes.post(
     "/shoal/v1/nodes/:id/fence",
-    { action: "administer", resource: "node" },
+    { action: "administer", resource: "node", role: "admin" },
     async (request, reply) =>
-      sendJson(reply, { Tasks: await backend.nodes.fence(pathParameter(request, "id")) }),
+      sendJson(reply, {
+        Tasks: await getBackend(request).nodes.fence(pathParameter(request, "id")),
+      }),
   );
 
-  routes.delete("/nodes/:id", { action: "delete", resource: "node" }, async (request, reply) => {
-    const backend = getBackend(request);
-    await backend.nodes.remove(pathParameter(request, "id"), getQuery(request).flag("force"));
-    return sendEmpty(reply, 200);
-  });
+  routes.delete(
+    "/nodes/:id",
+    { action: "delete", resource: "node", role: "admin" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      await backend.nodes.remove(pathParameter(request, "id"), getQuery(request).flag("force"));
+      return sendEmpty(reply, 200);
+    },
+  );
 }
 
 /** As in Docker, `label` matches engine labels and `node.label` matches node labels. */

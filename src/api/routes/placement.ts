@@ -5,20 +5,20 @@
 
 import type { RebalanceView } from "../../backend/services.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
-import type { ApiContext } from "../context.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";
 import { sendJson } from "../reply.ts";
 import { getQuery, readJson } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
-export function placementRoutes(routes: RouteTable, { backend }: ApiContext): void {
+export function placementRoutes(routes: RouteTable): void {
   routes.post(
     "/shoal/v1/placement/trial",
-    { action: "simulate", resource: "service" },
+    { action: "simulate", resource: "service", role: "admin" },
     async (request, reply) => {
       const spec = readServiceSpec(await readJson(request), "service create");
       await checkLogPatterns(spec.task.logDriver);
-      const { nodes, waiting } = await backend.placement.tryService(spec);
+      const { nodes, waiting } = await getBackend(request).placement.tryService(spec);
       return sendJson(reply, {
         Nodes: nodes.map(({ name, tasks }) => ({ Name: name, Tasks: tasks })),
         Waiting: waiting.map(({ tasks, reason }) => ({ Tasks: tasks, Reason: reason })),
@@ -26,17 +26,27 @@ export function placementRoutes(routes: RouteTable, { backend }: ApiContext): vo
     },
   );
   const path = "/shoal/v1/placement/rebalance";
-  routes.get(path, { action: "simulate", resource: "service" }, async (request, reply) =>
-    sendJson(
-      reply,
-      writeRebalance(await backend.placement.rebalancePlan(getQuery(request).all("service"))),
-    ),
+  routes.get(
+    path,
+    { action: "simulate", resource: "service", role: "admin" },
+    async (request, reply) =>
+      sendJson(
+        reply,
+        writeRebalance(
+          await getBackend(request).placement.rebalancePlan(getQuery(request).all("service")),
+        ),
+      ),
   );
-  routes.post(path, { action: "rebalance", resource: "service" }, async (request, reply) =>
-    sendJson(
-      reply,
-      writeRebalance(await backend.placement.rebalance(getQuery(request).all("service"))),
-    ),
+  routes.post(
+    path,
+    { action: "rebalance", resource: "service", role: "admin" },
+    async (request, reply) =>
+      sendJson(
+        reply,
+        writeRebalance(
+          await getBackend(request).placement.rebalance(getQuery(request).all("service")),
+        ),
+      ),
   );
 }
 

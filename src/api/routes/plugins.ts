@@ -9,15 +9,16 @@ import { writeProgress } from "../convert/progress.ts";
 import { booleanFilter, matchesExactly, parseFilters } from "../filters.ts";
 import { clientSignal, sendEmpty, sendJson } from "../reply.ts";
 import { bodyStream, getQuery, pathParameter, readJson } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { sendLines } from "../stream-lines.ts";
 import { getCredentials } from "./registry.ts";
 
 export function pluginRoutes(routes: RouteTable, context: ApiContext): void {
-  const { plugins } = context.backend;
   const resource = "plugin";
 
-  routes.get("/plugins", { action: "list", resource }, async (request, reply) => {
+  routes.get("/plugins", { action: "list", resource, role: "admin" }, async (request, reply) => {
+    const { plugins } = getBackend(request);
     const filters = parseFilters(getQuery(request).get("filters"), ["capability", "enabled"]);
     const enabled = booleanFilter(filters, "enabled");
     const matching = (await plugins.list()).filter(
@@ -28,42 +29,67 @@ export function pluginRoutes(routes: RouteTable, context: ApiContext): void {
     return sendJson(reply, matching.map(writePlugin));
   });
 
-  routes.get("/plugins/privileges", { action: "resolve", resource }, async (request, reply) => {
-    const access = readAccess(request, reply, context);
-    return sendJson(reply, await plugins.privileges(getQuery(request).get("remote"), access));
-  });
+  routes.get(
+    "/plugins/privileges",
+    { action: "resolve", resource, role: "admin" },
+    async (request, reply) => {
+      const { plugins } = getBackend(request);
+      const access = readAccess(request, reply, context);
+      return sendJson(reply, await plugins.privileges(getQuery(request).get("remote"), access));
+    },
+  );
 
-  routes.get("/plugins/*", { action: "inspect", resource }, async (request, reply) => {
-    const { name, operation } = splitPath(request);
-    if (operation !== "json") return reply.callNotFound();
-    return sendJson(reply, writePlugin(await plugins.get(name)));
-  });
+  routes.get(
+    "/plugins/*",
+    { action: "inspect", resource, role: "admin" },
+    async (request, reply) => {
+      const { plugins } = getBackend(request);
+      const { name, operation } = splitPath(request);
+      if (operation !== "json") return reply.callNotFound();
+      return sendJson(reply, writePlugin(await plugins.get(name)));
+    },
+  );
 
-  routes.post("/plugins/create", { action: "create", resource }, async (request, reply) => {
-    await plugins.create(getQuery(request).get("name"), bodyStream(request));
-    return sendEmpty(reply, 204);
-  });
+  routes.post(
+    "/plugins/create",
+    { action: "create", resource, role: "admin" },
+    async (request, reply) => {
+      const { plugins } = getBackend(request);
+      await plugins.create(getQuery(request).get("name"), bodyStream(request));
+      return sendEmpty(reply, 204);
+    },
+  );
 
-  routes.post("/plugins/pull", { action: "create", resource }, async (request, reply) => {
-    const pull = await readPull(request, reply, context);
-    const name = plugins.localName(pull.remote, getQuery(request).get("name"));
-    // The Docker CLI uses this name to configure and enable the plugin.
-    reply.header("Docker-Plugin-Name", name);
-    return await sendLines(plugins.pull(name, pull), writeProgress, pull.signal, reply);
-  });
+  routes.post(
+    "/plugins/pull",
+    { action: "create", resource, role: "admin" },
+    async (request, reply) => {
+      const { plugins } = getBackend(request);
+      const pull = await readPull(request, reply, context);
+      const name = plugins.localName(pull.remote, getQuery(request).get("name"));
+      // The Docker CLI uses this name to configure and enable the plugin.
+      reply.header("Docker-Plugin-Name", name);
+      return await sendLines(plugins.pull(name, pull), writeProgress, pull.signal, reply);
+    },
+  );
 
-  routes.post("/plugins/*", { action: "update", resource }, (request, reply) =>
+  routes.post("/plugins/*", { action: "update", resource, role: "admin" }, (request, reply) =>
     updatePlugin(request, reply, context),
   );
 
-  routes.delete("/plugins/*", { action: "delete", resource }, async (request, reply) => {
-    await plugins.remove(pathParameter(request, "*"), getQuery(request).flag("force"));
-    return sendEmpty(reply, 200);
-  });
+  routes.delete(
+    "/plugins/*",
+    { action: "delete", resource, role: "admin" },
+    async (request, reply) => {
+      const { plugins } = getBackend(request);
+      await plugins.remove(pathParameter(request, "*"), getQuery(request).flag("force"));
+      return sendEmpty(reply, 200);
+    },
+  );
 }
 
 async function updatePlugin(request: FastifyRequest, reply: FastifyReply, context: ApiContext) {
-  const { plugins } = context.backend;
+  const { plugins } = getBackend(request);
   const { name, operation } = splitPath(request);
   const query = getQuery(request);
   switch (operation) {

@@ -5,6 +5,7 @@ import type { ApiContext } from "../context.ts";
 import { writeProgress } from "../convert/progress.ts";
 import { clientSignal } from "../reply.ts";
 import { getQuery } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import { sendLines } from "../stream-lines.ts";
 import { getCredentials } from "./registry.ts";
 
@@ -12,10 +13,10 @@ export async function pushRoute(
   name: string,
   request: FastifyRequest,
   reply: FastifyReply,
-  { backend, closing }: ApiContext,
+  { closing }: ApiContext,
 ): Promise<FastifyReply> {
   const signal = clientSignal(request, reply, closing);
-  const lines = backend.registry.push({
+  const lines = getBackend(request).registry.push({
     name,
     tag: getQuery(request).get("tag") || null,
     credentials: getCredentials(request),

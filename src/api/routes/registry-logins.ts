@@ -18,7 +18,7 @@ const verifyTimeoutMs = 5_000;
 export function registryLoginRoutes(routes: RouteTable): void {
   const resource = "registry";
 
-  routes.get(loginsPath, { action: "list", resource }, async (request, reply) =>
+  routes.get(loginsPath, { action: "list", resource, role: "deployer" }, async (request, reply) =>
     sendJsonList(reply, await getBackend(request).registryLogins.list(), (login) => ({
       Host: login.host,
       Stack: login.stack,
@@ -28,23 +28,31 @@ export function registryLoginRoutes(routes: RouteTable): void {
     })),
   );
 
-  routes.post(loginsPath, { action: "login", resource }, async (request, reply) => {
-    const { registryLogins, registry } = getBackend(request);
-    const spec = readLogin(await readJson(request));
-    // An invalid address can contain a password before an at sign.
-    const name = spec.host.slice(spec.host.lastIndexOf("@") + 1);
-    getScope(request).audit.noteTarget({ name, labels: { [stackLabel]: spec.stack } });
-    const { host, warnings } = await registryLogins.set(spec);
-    const problems = await verifyLogin(registry, { ...spec, host });
-    return sendJson(reply, { Host: host, Warnings: [...problems, ...warnings] });
-  });
+  routes.post(
+    loginsPath,
+    { action: "login", resource, role: "deployer" },
+    async (request, reply) => {
+      const { registryLogins, registry } = getBackend(request);
+      const spec = readLogin(await readJson(request));
+      // An invalid address can contain a password before an at sign.
+      const name = spec.host.slice(spec.host.lastIndexOf("@") + 1);
+      getScope(request).audit.noteTarget({ name, labels: { [stackLabel]: spec.stack } });
+      const { host, warnings } = await registryLogins.set(spec);
+      const problems = await verifyLogin(registry, { ...spec, host });
+      return sendJson(reply, { Host: host, Warnings: [...problems, ...warnings] });
+    },
+  );
 
-  routes.delete(`${loginsPath}/:name`, { action: "delete", resource }, async (request, reply) => {
-    const [name, stack] = [pathParameter(request, "name"), getQuery(request).get("stack")];
-    getScope(request).audit.noteTarget({ name, labels: { [stackLabel]: stack } });
-    await getBackend(request).registryLogins.remove(name, stack);
-    return sendEmpty(reply, 200);
-  });
+  routes.delete(
+    `${loginsPath}/:name`,
+    { action: "delete", resource, role: "deployer" },
+    async (request, reply) => {
+      const [name, stack] = [pathParameter(request, "name"), getQuery(request).get("stack")];
+      getScope(request).audit.noteTarget({ name, labels: { [stackLabel]: stack } });
+      await getBackend(request).registryLogins.remove(name, stack);
+      return sendEmpty(reply, 200);
+    },
+  );
 }
 
 function readLogin(body: unknown): RegistryLoginSpec {

@@ -17,26 +17,29 @@ const defaultSearchLimit = 25;
 const searchLimitMax = 100;
 
 export function registryRoutes(routes: RouteTable, context: ApiContext): void {
-  const { registry } = context.backend;
-
-  routes.post("/auth", { action: "login", resource: "registry" }, async (request, reply) => {
-    const signal = clientSignal(request, reply, context.closing);
-    const credentials = readCredentials(await readJson(request));
-    if (credentials === null) throw failure("invalid", "no credentials were given");
-    const identityToken = await registry.login(credentials, signal);
-    return sendJson(reply, { IdentityToken: identityToken, Status: "Login Succeeded" });
-  });
+  routes.post(
+    "/auth",
+    { action: "login", resource: "registry", role: "deployer" },
+    async (request, reply) => {
+      const { registry } = getBackend(request);
+      const signal = clientSignal(request, reply, context.closing);
+      const credentials = readCredentials(await readJson(request));
+      if (credentials === null) throw failure("invalid", "no credentials were given");
+      const identityToken = await registry.login(credentials, signal);
+      return sendJson(reply, { IdentityToken: identityToken, Status: "Login Succeeded" });
+    },
+  );
 
   // The Docker CLI calls this before it creates or updates a service, to pin the image to a digest.
   routes.get(
     "/distribution/*",
-    { action: "resolve", resource: "registry" },
+    { action: "resolve", resource: "registry", role: "deployer" },
     async (request, reply) => {
       const path = pathParameter(request, "*");
       if (!path.endsWith("/json")) return reply.callNotFound();
       const name = path.slice(0, -"/json".length);
       const signal = clientSignal(request, reply, context.closing);
-      const { registryLogins } = getBackend(request);
+      const { registry, registryLogins } = getBackend(request);
       const found = await registry.distribution(name, getCredentials(request), signal, (domain) =>
         registryLogins.findForRegistry(domain),
       );
@@ -47,40 +50,45 @@ export function registryRoutes(routes: RouteTable, context: ApiContext): void {
     },
   );
 
-  routes.get("/images/search", { action: "list", resource: "registry" }, async (request, reply) => {
-    const query = getQuery(request);
-    const limit = Number(query.get("limit") || defaultSearchLimit);
-    if (!Number.isInteger(limit) || limit < 1 || limit > searchLimitMax) {
-      throw failure(
-        "invalid",
-        `limit ${query.get("limit")} is outside the range of [1, ${searchLimitMax}]`,
+  routes.get(
+    "/images/search",
+    { action: "list", resource: "registry", role: "admin" },
+    async (request, reply) => {
+      const { registry } = getBackend(request);
+      const query = getQuery(request);
+      const limit = Number(query.get("limit") || defaultSearchLimit);
+      if (!Number.isInteger(limit) || limit < 1 || limit > searchLimitMax) {
+        throw failure(
+          "invalid",
+          `limit ${query.get("limit")} is outside the range of [1, ${searchLimitMax}]`,
+        );
+      }
+      const filters = parseFilters(query.get("filters"), ["is-automated", "is-official", "stars"]);
+      const official = booleanFilter(filters, "is-official");
+      const automated = booleanFilter(filters, "is-automated");
+      const stars = Math.max(0, ...(filters.get("stars") ?? []).map(parseStars));
+      const signal = clientSignal(request, reply, context.closing);
+      const term = query.get("term");
+      const found = await registry.search(term, limit, getCredentials(request), signal);
+      const matching = found.filter(
+        (result) =>
+          (official === null || result.official === official) &&
+          // Docker Hub no longer reports automated builds, so this filter matches nothing.
+          automated !== true &&
+          result.stars >= stars,
       );
-    }
-    const filters = parseFilters(query.get("filters"), ["is-automated", "is-official", "stars"]);
-    const official = booleanFilter(filters, "is-official");
-    const automated = booleanFilter(filters, "is-automated");
-    const stars = Math.max(0, ...(filters.get("stars") ?? []).map(parseStars));
-    const signal = clientSignal(request, reply, context.closing);
-    const term = query.get("term");
-    const found = await registry.search(term, limit, getCredentials(request), signal);
-    const matching = found.filter(
-      (result) =>
-        (official === null || result.official === official) &&
-        // Docker Hub no longer reports automated builds, so this filter matches nothing.
-        automated !== true &&
-        result.stars >= stars,
-    );
-    return sendJson(
-      reply,
-      matching.map((result) => ({
-        star_count: result.stars,
-        is_official: result.official,
-        name: result.name,
-        is_automated: false,
-        description: result.description,
-      })),
-    );
-  });
+      return sendJson(
+        reply,
+        matching.map((result) => ({
+          star_count: result.stars,
+          is_official: result.official,
+          name: result.name,
+          is_automated: false,
+          description: result.description,
+        })),
+      );
+    },
+  );
 }
 
 /** Handles `POST /images/create` with `fromImage`, which pulls an image. */
@@ -91,7 +99,7 @@ export async function pullRoute(
 ): Promise<FastifyReply> {
   const query = getQuery(request);
   const signal = clientSignal(request, reply, context.closing);
-  const lines = context.backend.registry.pull({
+  const lines = getBackend(request).registry.pull({
     name: query.get("fromImage"),
     tag: query.get("tag") || null,
     platform: query.get("platform") || null,

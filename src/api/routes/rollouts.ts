@@ -9,7 +9,7 @@ export function rolloutRoutes(routes: RouteTable): void {
   for (const operation of rolloutOperations) {
     routes.post(
       `/shoal/v1/services/:id/${operation}`,
-      { action: "update", resource: "service" },
+      { action: "update", resource: "service", role: "operator" },
       async (request, reply) => {
         await getBackend(request).services.controlRollout(pathParameter(request, "id"), operation);
         return sendEmpty(reply, 200);

@@ -5,7 +5,7 @@
 
 import type { FastifyRequest } from "fastify";
 import type { Secret } from "../../model/secret.ts";
-import { type ApiContext, requireManager } from "../context.ts";
+import { requireManager } from "../context.ts";
 import { readFileSpec, writeSecretOrConfig } from "../convert/secret.ts";
 import {
   type Filters,
@@ -20,35 +20,45 @@ import { getQuery, pathParameter, readJson, versionParameter } from "../request.
 import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
-export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void {
+export function secretRoutes(routes: RouteTable): void {
   for (const noun of ["secret", "config"] as const) {
     const getFiles = (request: FastifyRequest) => getBackend(request)[`${noun}s`];
 
-    routes.get(`/${noun}s`, { action: "list", resource: noun }, async (request, reply) => {
-      const filters = parseFilters(getQuery(request).get("filters"), [
-        "id",
-        "label",
-        "name",
-        "names",
-      ]);
-      requireManager(backend);
-      const matching = (await getFiles(request).list()).filter((row) => fileMatches(row, filters));
-      return sendJsonList(reply, matching, (row) => writeSecretOrConfig(row, noun));
-    });
+    routes.get(
+      `/${noun}s`,
+      { action: "list", resource: noun, role: "viewer" },
+      async (request, reply) => {
+        const filters = parseFilters(getQuery(request).get("filters"), [
+          "id",
+          "label",
+          "name",
+          "names",
+        ]);
+        requireManager(getBackend(request));
+        const matching = (await getFiles(request).list()).filter((row) =>
+          fileMatches(row, filters),
+        );
+        return sendJsonList(reply, matching, (row) => writeSecretOrConfig(row, noun));
+      },
+    );
 
-    routes.get(`/${noun}s/:id`, { action: "inspect", resource: noun }, async (request, reply) => {
-      requireManager(backend);
-      return sendJson(
-        reply,
-        writeSecretOrConfig(await getFiles(request).get(pathParameter(request, "id")), noun),
-      );
-    });
+    routes.get(
+      `/${noun}s/:id`,
+      { action: "inspect", resource: noun, role: "viewer" },
+      async (request, reply) => {
+        requireManager(getBackend(request));
+        return sendJson(
+          reply,
+          writeSecretOrConfig(await getFiles(request).get(pathParameter(request, "id")), noun),
+        );
+      },
+    );
 
     routes.post(
       `/${noun}s/create`,
-      { action: "create", resource: noun },
+      { action: "create", resource: noun, role: "deployer" },
       async (request, reply) => {
-        requireManager(backend);
+        requireManager(getBackend(request));
         const spec = readFileSpec(await readJson(request), noun);
         getScope(request).audit.noteTarget(spec);
         const id = await getFiles(request).create(spec);
@@ -58,9 +68,9 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
 
     routes.post(
       `/${noun}s/:id/update`,
-      { action: "update", resource: noun },
+      { action: "update", resource: noun, role: "deployer" },
       async (request, reply) => {
-        requireManager(backend);
+        requireManager(getBackend(request));
         const version = versionParameter(getQuery(request), noun);
         const spec = readFileSpec(await readJson(request), noun);
         await getFiles(request).update(pathParameter(request, "id"), version, spec);
@@ -68,11 +78,15 @@ export function secretRoutes(routes: RouteTable, { backend }: ApiContext): void 
       },
     );
 
-    routes.delete(`/${noun}s/:id`, { action: "delete", resource: noun }, async (request, reply) => {
-      requireManager(backend);
-      await getFiles(request).remove(pathParameter(request, "id"));
-      return sendEmpty(reply, 204);
-    });
+    routes.delete(
+      `/${noun}s/:id`,
+      { action: "delete", resource: noun, role: "deployer" },
+      async (request, reply) => {
+        requireManager(getBackend(request));
+        await getFiles(request).remove(pathParameter(request, "id"));
+        return sendEmpty(reply, 204);
+      },
+    );
   }
 }
 

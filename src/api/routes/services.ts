@@ -38,30 +38,34 @@ import { parseApiVersion } from "../version.ts";
 const serviceFilters = ["id", "name", "label", "mode", "runtime"];
 
 export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void {
-  routes.get("/services", { action: "list", resource: "service" }, async (request, reply) => {
-    const backend = getBackend(request);
-    const query = getQuery(request);
-    const filters = parseFilters(query.get("filters"), serviceFilters);
-    const all = await backend.services.list();
-    const services = await runInSlices(
-      filterInSteps(all, (service) => serviceMatches(service, filters)),
-    );
-    const counts = query.flag("status")
-      ? await backend.services.counts(services.map(({ id }) => id))
-      : null;
-    const zeroCounts = { running: 0, desired: 0, completed: 0 };
-    const defaults = query.flag("insertDefaults");
-    return sendJsonList(reply, services, (service) =>
-      writeService(service, {
-        counts: counts === null ? null : (counts.get(service.id) ?? zeroCounts),
-        defaults,
-      }),
-    );
-  });
+  routes.get(
+    "/services",
+    { action: "list", resource: "service", role: "viewer", discovery: "manager" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const query = getQuery(request);
+      const filters = parseFilters(query.get("filters"), serviceFilters);
+      const all = await backend.services.list();
+      const services = await runInSlices(
+        filterInSteps(all, (service) => serviceMatches(service, filters)),
+      );
+      const counts = query.flag("status")
+        ? await backend.services.counts(services.map(({ id }) => id))
+        : null;
+      const zeroCounts = { running: 0, desired: 0, completed: 0 };
+      const defaults = query.flag("insertDefaults");
+      return sendJsonList(reply, services, (service) =>
+        writeService(service, {
+          counts: counts === null ? null : (counts.get(service.id) ?? zeroCounts),
+          defaults,
+        }),
+      );
+    },
+  );
 
   routes.post(
     "/services/create",
-    { action: "create", resource: "service" },
+    { action: "create", resource: "service", role: "deployer" },
     async (request, reply) => {
       const backend = getBackend(request);
       const spec = readServiceSpec(await readJson(request), "service create");
@@ -74,7 +78,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
 
   routes.get(
     "/services/:id",
-    { action: "inspect", resource: "service" },
+    { action: "inspect", resource: "service", role: "viewer" },
     async (request, reply) => {
       const backend = getBackend(request);
       const service = await backend.services.get(pathParameter(request, "id"));
@@ -85,7 +89,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
 
   routes.post(
     "/services/:id/update",
-    { action: "update", resource: "service" },
+    { action: "update", resource: "service", role: "operator" },
     async (request, reply) => {
       const backend = getBackend(request);
       const query = getQuery(request);
@@ -109,7 +113,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
 
   routes.delete(
     "/services/:id",
-    { action: "delete", resource: "service" },
+    { action: "delete", resource: "service", role: "deployer" },
     async (request, reply) => {
       const backend = getBackend(request);
       await backend.services.remove(pathParameter(request, "id"));
@@ -119,7 +123,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
 
   routes.get(
     "/services/:id/logs",
-    { action: "logs", resource: "service" },
+    { action: "logs", resource: "service", role: "operator" },
     async (request, reply) => {
       const backend = getBackend(request);
       const signal = clientSignal(request, reply, closing);
@@ -136,7 +140,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
 
   routes.get(
     "/shoal/v1/services/:id/explain",
-    { action: "inspect", resource: "service" },
+    { action: "inspect", resource: "service", role: "viewer" },
     async (request, reply) => {
       const backend = getBackend(request);
       const tasks = await backend.services.explain(pathParameter(request, "id"));
@@ -148,7 +152,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
 
   routes.get(
     "/shoal/v1/services/health",
-    { action: "list", resource: "service" },
+    { action: "list", resource: "service", role: "viewer" },
     async (request, reply) => {
       const verdicts = await getBackend(request).services.health(null);
       return sendJsonList(reply, verdicts, ([ID, health]) => ({

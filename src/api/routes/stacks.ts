@@ -25,31 +25,38 @@ export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
   const update = { action: "update", resource: "stack" } as const;
   const inspect = { action: "inspect", resource: "stack" } as const;
 
-  routes.post(`${path}/plan`, simulate, async (request, reply) => {
+  routes.post(`${path}/plan`, { ...simulate, role: "deployer" }, async (request, reply) => {
     const { stack } = await readStackRequest(request);
     const options = readPlanOptions(request, reply, closing);
     return sendJson(reply, await getBackend(request).stacks.plan(stack, options));
   });
-  routes.post(`${path}/deploy`, update, async (request, reply) => {
+  routes.post(`${path}/deploy`, { ...update, role: "deployer" }, async (request, reply) => {
     const { stack, options } = await readStackRequest(request);
     return sendJson(reply, await getBackend(request).stacks.deploy(stack, options));
   });
-  routes.post(`${path}/rollback/plan`, simulate, async (request, reply) => {
-    const [name, revision] = [readStackName(request), readRevision(request)];
-    const options = readPlanOptions(request, reply, closing);
-    return sendJson(reply, await getBackend(request).stacks.planRollback(name, revision, options));
-  });
-  routes.post(`${path}/rollback`, update, async (request, reply) => {
+  routes.post(
+    `${path}/rollback/plan`,
+    { ...simulate, role: "deployer" },
+    async (request, reply) => {
+      const [name, revision] = [readStackName(request), readRevision(request)];
+      const options = readPlanOptions(request, reply, closing);
+      return sendJson(
+        reply,
+        await getBackend(request).stacks.planRollback(name, revision, options),
+      );
+    },
+  );
+  routes.post(`${path}/rollback`, { ...update, role: "deployer" }, async (request, reply) => {
     const [name, revision] = [readStackName(request), readRevision(request)];
     const fields = GoJsonReader.root(await readJson(request), "stack rollback", "StackRollback");
     const options = { ...readDeploymentOptions(fields), file: null };
     fields.rejectUnknownFields();
     return sendJson(reply, await getBackend(request).stacks.rollBack(name, revision, options));
   });
-  routes.get(`${path}/history`, inspect, async (request, reply) =>
+  routes.get(`${path}/history`, { ...inspect, role: "viewer" }, async (request, reply) =>
     sendJson(reply, await getBackend(request).stacks.history(readStackName(request))),
   );
-  routes.get(`${path}/file`, inspect, async (request, reply) => {
+  routes.get(`${path}/file`, { ...inspect, role: "operator" }, async (request, reply) => {
     const isExport = getQuery(request).flag("export");
     return sendJson(reply, await getBackend(request).stacks.file(readStackName(request), isExport));
   });
@@ -59,7 +66,7 @@ export function serviceRevisionRoutes(routes: RouteTable, { closing }: ApiContex
   const path = "/shoal/v1/services/:id";
   routes.post(
     `${path}/plan`,
-    { action: "simulate", resource: "service" },
+    { action: "simulate", resource: "service", role: "operator" },
     async (request, reply) => {
       const spec = readServiceSpec(await readJson(request), "service update");
       await checkLogPatterns(spec.task.logDriver);
@@ -70,7 +77,7 @@ export function serviceRevisionRoutes(routes: RouteTable, { closing }: ApiContex
   );
   routes.get(
     `${path}/history`,
-    { action: "inspect", resource: "service" },
+    { action: "inspect", resource: "service", role: "viewer" },
     async (request, reply) =>
       sendJson(
         reply,
@@ -79,7 +86,7 @@ export function serviceRevisionRoutes(routes: RouteTable, { closing }: ApiContex
   );
   routes.post(
     `${path}/rollback`,
-    { action: "update", resource: "service" },
+    { action: "update", resource: "service", role: "deployer" },
     async (request, reply) => {
       const revision = readRevision(request);
       if (revision === null)

@@ -5,32 +5,34 @@
 
 import type { RecoveryPreview } from "../../backend/swarm.ts";
 import type { InstantMs } from "../../lib/clock.ts";
-import type { ApiContext } from "../context.ts";
 import { formatTime } from "../convert/time.ts";
 import { sendJson } from "../reply.ts";
 import { bodyStream, getQuery } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
-export function swarmRecoveryRoutes(routes: RouteTable, { backend }: ApiContext): void {
+export function swarmRecoveryRoutes(routes: RouteTable): void {
   routes.get(
     "/shoal/v1/swarm/recovery",
-    { action: "simulate", resource: "swarm" },
-    async (_request, reply) =>
-      sendJson(reply, writeRecovery(await backend.swarm.recoveryPreview())),
+    { action: "simulate", resource: "swarm", role: "admin" },
+    async (request, reply) =>
+      sendJson(reply, writeRecovery(await getBackend(request).swarm.recoveryPreview())),
   );
 
   // This route uses POST because a backup contains secrets, and read-only API proxies allow GET
   // requests.
   routes.post(
     "/shoal/v1/swarm/backup",
-    { action: "administer", resource: "swarm" },
-    async (_request, reply) =>
-      reply.header("content-type", "application/octet-stream").send(await backend.swarm.backup()),
+    { action: "administer", resource: "swarm", role: "admin" },
+    async (request, reply) =>
+      reply
+        .header("content-type", "application/octet-stream")
+        .send(await getBackend(request).swarm.backup()),
   );
 
   routes.post(
     "/shoal/v1/swarm/restore",
-    { action: "administer", resource: "swarm" },
+    { action: "administer", resource: "swarm", role: "admin" },
     async (request, reply) => {
       const query = getQuery(request);
       const addresses = {
@@ -38,7 +40,10 @@ export function swarmRecoveryRoutes(routes: RouteTable, { backend }: ApiContext)
         advertiseAddress: query.get("advertise-addr"),
         dataPathAddress: query.get("data-path-addr"),
       };
-      return sendJson(reply, await backend.swarm.restore(bodyStream(request), addresses));
+      return sendJson(
+        reply,
+        await getBackend(request).swarm.restore(bodyStream(request), addresses),
+      );
     },
   );
 }

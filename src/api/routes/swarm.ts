@@ -1,7 +1,6 @@
 /** Routes for swarm init, join, leave, inspect, update and unlock. */
 
 import { failure } from "../../lib/errors.ts";
-import type { ApiContext } from "../context.ts";
 import {
   readClusterSpec,
   readInitRequest,
@@ -12,68 +11,78 @@ import {
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
 import { getQuery, type Query, readJson, versionParameter } from "../request.ts";
+import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
-export function swarmRoutes(routes: RouteTable, { backend }: ApiContext): void {
-  routes.get("/swarm", { action: "inspect", resource: "swarm" }, async (_request, reply) =>
-    sendJson(reply, writeSwarm(await backend.swarm.inspect())),
+export function swarmRoutes(routes: RouteTable): void {
+  routes.get(
+    "/swarm",
+    { action: "inspect", resource: "swarm", role: "admin" },
+    async (request, reply) =>
+      sendJson(reply, writeSwarm(await getBackend(request).swarm.inspect())),
   );
 
   routes.post(
     "/swarm/init",
-    { action: "administer", resource: "swarm" },
+    { action: "administer", resource: "swarm", role: "admin" },
     async (request, reply) => {
       const init = readInitRequest(await readJson(request));
-      return sendJson(reply, await backend.swarm.init(init));
+      return sendJson(reply, await getBackend(request).swarm.init(init));
     },
   );
 
   routes.post(
     "/swarm/join",
-    { action: "administer", resource: "swarm" },
+    { action: "administer", resource: "swarm", role: "admin" },
     async (request, reply) => {
-      await backend.swarm.join(readJoinRequest(await readJson(request)));
+      await getBackend(request).swarm.join(readJoinRequest(await readJson(request)));
       return sendEmpty(reply, 200);
     },
   );
 
   routes.post(
     "/swarm/leave",
-    { action: "administer", resource: "swarm" },
+    { action: "administer", resource: "swarm", role: "admin" },
     async (request, reply) => {
-      await backend.swarm.leave(getQuery(request).flag("force"));
+      await getBackend(request).swarm.leave(getQuery(request).flag("force"));
       return sendEmpty(reply, 200);
     },
   );
 
-  routes.post("/swarm/update", { action: "update", resource: "swarm" }, async (request, reply) => {
-    const query = getQuery(request);
-    const body = await readJson(request);
-    const version = versionParameter(query, "swarm");
-    const rotate = {
-      workerToken: strictFlag(query, "rotateWorkerToken"),
-      managerToken: strictFlag(query, "rotateManagerToken"),
-      unlockKey: strictFlag(query, "rotateManagerUnlockKey"),
-    };
-    const { spec } = await backend.swarm.inspect();
-    await backend.swarm.update(version, readClusterSpec(body, spec), rotate, readSigningCa(body));
-    return sendEmpty(reply, 200);
-  });
+  routes.post(
+    "/swarm/update",
+    { action: "update", resource: "swarm", role: "admin" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const query = getQuery(request);
+      const body = await readJson(request);
+      const version = versionParameter(query, "swarm");
+      const rotate = {
+        workerToken: strictFlag(query, "rotateWorkerToken"),
+        managerToken: strictFlag(query, "rotateManagerToken"),
+        unlockKey: strictFlag(query, "rotateManagerUnlockKey"),
+      };
+      const { spec } = await backend.swarm.inspect();
+      await backend.swarm.update(version, readClusterSpec(body, spec), rotate, readSigningCa(body));
+      return sendEmpty(reply, 200);
+    },
+  );
 
   routes.get(
     "/swarm/unlockkey",
-    { action: "administer", resource: "swarm" },
-    async (_request, reply) => sendJson(reply, { UnlockKey: await backend.swarm.unlockKey() }),
+    { action: "administer", resource: "swarm", role: "admin" },
+    async (request, reply) =>
+      sendJson(reply, { UnlockKey: await getBackend(request).swarm.unlockKey() }),
   );
 
   routes.post(
     "/swarm/unlock",
-    { action: "administer", resource: "swarm" },
+    { action: "administer", resource: "swarm", role: "admin" },
     async (request, reply) => {
       const fields = GoJsonReader.root(await readJson(request), "swarm unlock", "UnlockRequest");
       const key = fields.text("UnlockKey");
       fields.rejectUnknownFields();
-      await backend.swarm.unlock(key);
+      await getBackend(request).swarm.unlock(key);
       return sendEmpty(reply, 200);
     },
   );

@@ -42,48 +42,60 @@ const taskFilters = [
 ];
 
 export function taskRoutes(routes: RouteTable, { closing }: ApiContext): void {
-  routes.get("/tasks", { action: "list", resource: "task" }, async (request, reply) => {
-    const backend = getBackend(request);
-    const rawFilters = parseFilters(getQuery(request).get("filters"), taskFilters);
-    const filters = lowercaseFilter(rawFilters, "desired-state");
-    requireValues(filters, "desired-state", taskStates);
-    const [serviceIds, nodeIds] = await Promise.all([
-      resolveFilterIds(filters, "service", async (name) => (await backend.services.get(name)).id),
-      resolveFilterIds(filters, "node", async (name) => (await resolveNode(backend, name)).id),
-    ]);
-    const isSelected = (task: Task) =>
-      (serviceIds === null || serviceIds.has(task.serviceId)) &&
-      (nodeIds === null || (task.nodeId !== null && nodeIds.has(task.nodeId))) &&
-      taskMatches(task, filters);
-    const [onlyService] = serviceIds?.size === 1 ? serviceIds : [];
-    const listed = await backend.tasks.list(onlyService);
-    const matching = await runInSlices(filterInSteps(listed, isSelected));
-    const tasks =
-      booleanFilter(filters, "_up-to-date") === true
-        ? await backend.tasks.upToDate(matching)
-        : matching;
-    const networks = await loadNetworks(backend, tasks);
-    return sendJsonTexts(reply, tasks, (task) => serializeTask(task, networks));
-  });
+  routes.get(
+    "/tasks",
+    { action: "list", resource: "task", role: "viewer", discovery: "manager" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const rawFilters = parseFilters(getQuery(request).get("filters"), taskFilters);
+      const filters = lowercaseFilter(rawFilters, "desired-state");
+      requireValues(filters, "desired-state", taskStates);
+      const [serviceIds, nodeIds] = await Promise.all([
+        resolveFilterIds(filters, "service", async (name) => (await backend.services.get(name)).id),
+        resolveFilterIds(filters, "node", async (name) => (await resolveNode(backend, name)).id),
+      ]);
+      const isSelected = (task: Task) =>
+        (serviceIds === null || serviceIds.has(task.serviceId)) &&
+        (nodeIds === null || (task.nodeId !== null && nodeIds.has(task.nodeId))) &&
+        taskMatches(task, filters);
+      const [onlyService] = serviceIds?.size === 1 ? serviceIds : [];
+      const listed = await backend.tasks.list(onlyService);
+      const matching = await runInSlices(filterInSteps(listed, isSelected));
+      const tasks =
+        booleanFilter(filters, "_up-to-date") === true
+          ? await backend.tasks.upToDate(matching)
+          : matching;
+      const networks = await loadNetworks(backend, tasks);
+      return sendJsonTexts(reply, tasks, (task) => serializeTask(task, networks));
+    },
+  );
 
-  routes.get("/tasks/:id", { action: "inspect", resource: "task" }, async (request, reply) => {
-    const backend = getBackend(request);
-    const task = await backend.tasks.get(pathParameter(request, "id"));
-    return sendJsonText(reply, serializeTask(task, await loadNetworks(backend, [task])));
-  });
+  routes.get(
+    "/tasks/:id",
+    { action: "inspect", resource: "task", role: "viewer" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const task = await backend.tasks.get(pathParameter(request, "id"));
+      return sendJsonText(reply, serializeTask(task, await loadNetworks(backend, [task])));
+    },
+  );
 
-  routes.get("/tasks/:id/logs", { action: "logs", resource: "task" }, async (request, reply) => {
-    const backend = getBackend(request);
-    const signal = clientSignal(request, reply, closing);
-    const { logs, format } = readLogsQuery(getQuery(request), signal, readServiceTail);
-    const task = await backend.tasks.get(pathParameter(request, "id"));
-    const lines = backend.tasks.logs(task.id, logs);
-    const terminal = task.spec.container.tty;
-    const type = streamContentType(terminal, parseApiVersion(request.originalUrl));
-    const stream = openStream(reply, type, signal);
-    await writeLogs(stream, lines, format, swarmDetails, terminal);
-    return reply;
-  });
+  routes.get(
+    "/tasks/:id/logs",
+    { action: "logs", resource: "task", role: "operator" },
+    async (request, reply) => {
+      const backend = getBackend(request);
+      const signal = clientSignal(request, reply, closing);
+      const { logs, format } = readLogsQuery(getQuery(request), signal, readServiceTail);
+      const task = await backend.tasks.get(pathParameter(request, "id"));
+      const lines = backend.tasks.logs(task.id, logs);
+      const terminal = task.spec.container.tty;
+      const type = streamContentType(terminal, parseApiVersion(request.originalUrl));
+      const stream = openStream(reply, type, signal);
+      await writeLogs(stream, lines, format, swarmDetails, terminal);
+      return reply;
+    },
+  );
 }
 
 function taskMatches(task: Task, filters: Filters): boolean {

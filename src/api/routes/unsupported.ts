@@ -12,9 +12,12 @@ const operations: readonly (readonly [Method, string])[] = [["PUT", "/volumes/{n
 export function unsupportedRoutes(routes: RouteTable): void {
   for (const [method, path] of operations) {
     const pattern = path.replaceAll(/\{(\w+)\}/g, ":$1");
-    routes.add({ method, path: pattern, action: "update", resource: "volume" }, async () => {
-      throw unsupported(method, path);
-    });
+    routes.add(
+      { method, path: pattern, action: "update", resource: "volume", role: "admin" },
+      async () => {
+        throw unsupported(method, path);
+      },
+    );
   }
 }
 

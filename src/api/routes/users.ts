@@ -40,7 +40,7 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
 
   routes.get(
     "/shoal/v1/whoami",
-    { action: "inspect", resource: "self" },
+    { action: "inspect", resource: "self", role: "viewer" },
     async (request, reply) => {
       const { principal, caller } = getScope(request);
       const name = caller.kind === "tcp" && caller.commonName ? `CN=${caller.commonName}` : "root";
@@ -63,23 +63,33 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
     },
   );
 
-  routes.get(usersPath, { action: "list", resource }, async (request, reply) =>
+  routes.get(usersPath, { action: "list", resource, role: "admin" }, async (request, reply) =>
     sendJsonList(reply, await getBackend(request).users.list(), writeUser),
   );
 
-  routes.get(`${usersPath}/:name`, { action: "inspect", resource }, async (request, reply) =>
-    sendJson(reply, writeUser(await getBackend(request).users.get(pathParameter(request, "name")))),
+  routes.get(
+    `${usersPath}/:name`,
+    { action: "inspect", resource, role: "admin" },
+    async (request, reply) =>
+      sendJson(
+        reply,
+        writeUser(await getBackend(request).users.get(pathParameter(request, "name"))),
+      ),
   );
 
-  routes.post(`${usersPath}/create`, { action: "create", resource }, async (request, reply) => {
-    const spec = readUserSpec(await readJson(request), "user create");
-    getScope(request).audit.noteTarget(spec);
-    return sendJson(reply, { ID: await getBackend(request).users.create(spec) }, 201);
-  });
+  routes.post(
+    `${usersPath}/create`,
+    { action: "create", resource, role: "admin" },
+    async (request, reply) => {
+      const spec = readUserSpec(await readJson(request), "user create");
+      getScope(request).audit.noteTarget(spec);
+      return sendJson(reply, { ID: await getBackend(request).users.create(spec) }, 201);
+    },
+  );
 
   routes.post(
     `${usersPath}/:name/update`,
-    { action: "update", resource },
+    { action: "update", resource, role: "admin" },
     async (request, reply) => {
       const spec = readUserSpec(await readJson(request), "user update");
       const version = versionParameter(getQuery(request), "user");
@@ -90,7 +100,7 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
 
   routes.post(
     `${usersPath}/:name/certificate`,
-    { action: "administer", resource },
+    { action: "administer", resource, role: "admin" },
     async (request, reply) => {
       const fields = GoJsonReader.root(await readJson(request), "user context", "Certificate");
       const options = {
@@ -113,7 +123,7 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
 
   routes.post(
     `${usersPath}/:name/revoke`,
-    { action: "administer", resource },
+    { action: "administer", resource, role: "admin" },
     async (request, reply) => {
       const query = getQuery(request);
       const serial = query.has("serial") ? query.get("serial") : null;
@@ -124,10 +134,14 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
     },
   );
 
-  routes.delete(`${usersPath}/:name`, { action: "delete", resource }, async (request, reply) => {
-    await getBackend(request).users.remove(pathParameter(request, "name"));
-    return sendEmpty(reply, 200);
-  });
+  routes.delete(
+    `${usersPath}/:name`,
+    { action: "delete", resource, role: "admin" },
+    async (request, reply) => {
+      await getBackend(request).users.remove(pathParameter(request, "name"));
+      return sendEmpty(reply, 200);
+    },
+  );
 }
 
 /** Names the services whose tasks act as the user. They need no certificate. */
@@ -147,7 +161,7 @@ export function quotaRoutes(routes: RouteTable): void {
     Tasks: tasks,
   });
 
-  routes.get(quotasPath, { action: "list", resource }, async (request, reply) =>
+  routes.get(quotasPath, { action: "list", resource, role: "viewer" }, async (request, reply) =>
     sendJsonList(reply, await getBackend(request).quotas.list(), ({ quota, usage }) => ({
       Stack: quota.stack,
       Limits: writeAmounts(quota.limits),
@@ -155,38 +169,50 @@ export function quotaRoutes(routes: RouteTable): void {
     })),
   );
 
-  routes.post(`${quotasPath}/:name`, { action: "update", resource }, async (request, reply) => {
-    const stack = pathParameter(request, "name");
-    getScope(request).audit.noteTarget({ name: stack, labels: { [stackLabel]: stack } });
-    await getBackend(request).quotas.set(stack, readLimits(await readJson(request)));
-    return sendEmpty(reply, 200);
-  });
+  routes.post(
+    `${quotasPath}/:name`,
+    { action: "update", resource, role: "admin" },
+    async (request, reply) => {
+      const stack = pathParameter(request, "name");
+      getScope(request).audit.noteTarget({ name: stack, labels: { [stackLabel]: stack } });
+      await getBackend(request).quotas.set(stack, readLimits(await readJson(request)));
+      return sendEmpty(reply, 200);
+    },
+  );
 
-  routes.delete(`${quotasPath}/:name`, { action: "delete", resource }, async (request, reply) => {
-    await getBackend(request).quotas.remove(pathParameter(request, "name"));
-    return sendEmpty(reply, 200);
-  });
+  routes.delete(
+    `${quotasPath}/:name`,
+    { action: "delete", resource, role: "admin" },
+    async (request, reply) => {
+      await getBackend(request).quotas.remove(pathParameter(request, "name"));
+      return sendEmpty(reply, 200);
+    },
+  );
 }
 
-export function auditRoutes(routes: RouteTable, { backend, clock }: ApiContext): void {
-  routes.get(auditPath, { action: "list", resource: "audit" }, async (request, reply) => {
-    const query = getQuery(request);
-    const since = new Date(
-      Number((parseTimestamp("since", query.get("since"), clock.now()) ?? 0n) / 1_000_000n),
-    );
-    if (!(since.getUTCFullYear() <= 9_999)) {
-      throw failure(
-        "invalid",
-        `invalid value for "since": "${query.get("since")}" is out of range`,
+export function auditRoutes(routes: RouteTable, { clock }: ApiContext): void {
+  routes.get(
+    auditPath,
+    { action: "list", resource: "audit", role: "admin" },
+    async (request, reply) => {
+      const query = getQuery(request);
+      const since = new Date(
+        Number((parseTimestamp("since", query.get("since"), clock.now()) ?? 0n) / 1_000_000n),
       );
-    }
-    const { Entries, ...rest } = await backend.audit.read(
-      { since: since.toISOString(), user: query.get("user"), stack: query.get("stack") },
-      getScope(request).caller.kind === "manager",
-    );
-    const start = `${JSON.stringify(rest).slice(0, -1)},"Entries":[`;
-    return sendJsonList(reply, Entries, (entry) => entry, [start, "]}"]);
-  });
+      if (!(since.getUTCFullYear() <= 9_999)) {
+        throw failure(
+          "invalid",
+          `invalid value for "since": "${query.get("since")}" is out of range`,
+        );
+      }
+      const { Entries, ...rest } = await getBackend(request).audit.read(
+        { since: since.toISOString(), user: query.get("user"), stack: query.get("stack") },
+        getScope(request).caller.kind === "manager",
+      );
+      const start = `${JSON.stringify(rest).slice(0, -1)},"Entries":[`;
+      return sendJsonList(reply, Entries, (entry) => entry, [start, "]}"]);
+    },
+  );
 }
 
 function readUserSpec(body: unknown, operation: string): UserSpec {

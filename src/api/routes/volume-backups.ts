@@ -17,38 +17,53 @@ const administer = { action: "administer", resource: "volume" } as const;
 const getBackups = (request: FastifyRequest) => getBackend(request).volumeBackups;
 
 export function volumeBackupRoutes(routes: RouteTable, { closing }: ApiContext): void {
-  routes.post("/shoal/v1/volumes/:name/backup", administer, async (request, reply) =>
-    sendJson(reply, { JobID: await getBackups(request).backUp(pathParameter(request, "name")) }),
+  routes.post(
+    "/shoal/v1/volumes/:name/backup",
+    { ...administer, role: "deployer" },
+    async (request, reply) =>
+      sendJson(reply, { JobID: await getBackups(request).backUp(pathParameter(request, "name")) }),
   );
-  routes.get("/shoal/v1/volumes/:name/snapshots", administer, async (request, reply) => {
-    const name = pathParameter(request, "name");
-    const snapshots = await getBackups(request).snapshots(name, readRepositoryQuery(request));
-    return sendJson(reply, snapshots.map(writeRelatedSnapshot));
-  });
-  routes.post("/shoal/v1/volumes/:name/restore", administer, async (request, reply) => {
-    const as = getQuery(request).get("as") || null;
-    const signal = clientSignal(request, reply, closing);
-    const query = {
-      ...readRepositoryQuery(request),
-      at: readSnapshotSelector(request),
-      as,
-      signal,
-    };
-    const started = await getBackups(request).restore(pathParameter(request, "name"), query);
-    const snapshot = writeRelatedSnapshot(started.snapshot);
-    return sendJson(reply, { ...writeStartedTransfer(started), Snapshot: snapshot });
-  });
-  routes.post("/shoal/v1/volumes/:name/verify", administer, async (request, reply) => {
-    const query = {
-      at: readSnapshotSelector(request),
-      signal: clientSignal(request, reply, closing),
-    };
-    const started = await getBackups(request).verify(pathParameter(request, "name"), query);
-    return sendJson(reply, {
-      JobID: started.jobId,
-      Snapshot: writeRelatedSnapshot(started.snapshot),
-    });
-  });
+  routes.get(
+    "/shoal/v1/volumes/:name/snapshots",
+    { ...administer, role: "deployer" },
+    async (request, reply) => {
+      const name = pathParameter(request, "name");
+      const snapshots = await getBackups(request).snapshots(name, readRepositoryQuery(request));
+      return sendJson(reply, snapshots.map(writeRelatedSnapshot));
+    },
+  );
+  routes.post(
+    "/shoal/v1/volumes/:name/restore",
+    { ...administer, role: "deployer" },
+    async (request, reply) => {
+      const as = getQuery(request).get("as") || null;
+      const signal = clientSignal(request, reply, closing);
+      const query = {
+        ...readRepositoryQuery(request),
+        at: readSnapshotSelector(request),
+        as,
+        signal,
+      };
+      const started = await getBackups(request).restore(pathParameter(request, "name"), query);
+      const snapshot = writeRelatedSnapshot(started.snapshot);
+      return sendJson(reply, { ...writeStartedTransfer(started), Snapshot: snapshot });
+    },
+  );
+  routes.post(
+    "/shoal/v1/volumes/:name/verify",
+    { ...administer, role: "deployer" },
+    async (request, reply) => {
+      const query = {
+        at: readSnapshotSelector(request),
+        signal: clientSignal(request, reply, closing),
+      };
+      const started = await getBackups(request).verify(pathParameter(request, "name"), query);
+      return sendJson(reply, {
+        JobID: started.jobId,
+        Snapshot: writeRelatedSnapshot(started.snapshot),
+      });
+    },
+  );
 }
 
 function readRepositoryQuery(request: FastifyRequest): RepositoryQuery {

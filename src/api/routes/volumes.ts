@@ -24,37 +24,45 @@ import { clientVersion } from "../version.ts";
 const listFilters = ["dangling", "driver", "label", "name"];
 const pruneFilters = ["all", "label", "label!"];
 
-export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): void {
-  const { volumes } = backend;
+export function volumeRoutes(routes: RouteTable, { log }: ApiContext): void {
+  routes.get(
+    "/volumes",
+    { action: "list", resource: "volume", role: "viewer" },
+    async (request, reply) => {
+      const { volumes, containers } = getBackend(request);
+      const filters = parseFilters(getQuery(request).get("filters"), listFilters);
+      const dangling = booleanFilter(filters, "dangling");
+      const usedVolumeNames = dangling === null ? null : volumesInUse(await containers.list());
+      const fromPlugins = await volumes.listFromPlugins();
+      const all = [...(await volumes.list()), ...fromPlugins.volumes];
+      const names = all.map(({ name }) => name);
+      const matchesName = await patternFilter(filters, "name", names);
+      const matching = all.filter(
+        (volume) =>
+          matchesName(volume.name) &&
+          volumeMatches(volume, filters) &&
+          (usedVolumeNames === null || usedVolumeNames.has(volume.name) !== dangling),
+      );
+      return sendJson(reply, {
+        Volumes: matching.map(writeVolume),
+        Warnings: fromPlugins.warnings,
+      });
+    },
+  );
 
-  routes.get("/volumes", { action: "list", resource: "volume" }, async (request, reply) => {
-    const { volumes, containers } = getBackend(request);
-    const filters = parseFilters(getQuery(request).get("filters"), listFilters);
-    const dangling = booleanFilter(filters, "dangling");
-    const usedVolumeNames = dangling === null ? null : volumesInUse(await containers.list());
-    const fromPlugins = await volumes.listFromPlugins();
-    const all = [...(await volumes.list()), ...fromPlugins.volumes];
-    const names = all.map(({ name }) => name);
-    const matchesName = await patternFilter(filters, "name", names);
-    const matching = all.filter(
-      (volume) =>
-        matchesName(volume.name) &&
-        volumeMatches(volume, filters) &&
-        (usedVolumeNames === null || usedVolumeNames.has(volume.name) !== dangling),
-    );
-    return sendJson(reply, { Volumes: matching.map(writeVolume), Warnings: fromPlugins.warnings });
-  });
-
-  routes.get("/volumes/:name", { action: "inspect", resource: "volume" }, async (request, reply) =>
-    sendJson(
-      reply,
-      writeVolume(await getBackend(request).volumes.get(pathParameter(request, "name"))),
-    ),
+  routes.get(
+    "/volumes/:name",
+    { action: "inspect", resource: "volume", role: "viewer" },
+    async (request, reply) =>
+      sendJson(
+        reply,
+        writeVolume(await getBackend(request).volumes.get(pathParameter(request, "name"))),
+      ),
   );
 
   routes.post(
     "/volumes/create",
-    { action: "create", resource: "volume" },
+    { action: "create", resource: "volume", role: "deployer" },
     async (request, reply) => {
       const { volumes } = getBackend(request);
       const { driver, spec } = readVolumeSpec(await readJson(request));
@@ -66,26 +74,31 @@ export function volumeRoutes(routes: RouteTable, { backend, log }: ApiContext): 
     },
   );
 
-  routes.post("/volumes/prune", { action: "prune", resource: "volume" }, async (request, reply) => {
-    const filters = parseFilters(getQuery(request).get("filters"), pruneFilters);
-    // Before API 1.42, a prune also removed named volumes. The Docker CLI of those versions warns
-    // about this.
-    const all =
-      (booleanFilter(filters, "all") ?? false) ||
-      !clientVersion(request.originalUrl).supports("1.42");
-    const prunable = (await volumes.list()).filter(
-      ({ labels }) =>
-        (all || Object.hasOwn(labels, anonymousLabel)) &&
-        matchesLabels(filters, "label", labels) &&
-        !(filters.has("label!") && matchesLabels(filters, "label!", labels)),
-    );
-    const { removed, bytes } = await volumes.prune(prunable.map(({ name }) => name));
-    return sendJson(reply, { VolumesDeleted: removed, SpaceReclaimed: bytes });
-  });
+  routes.post(
+    "/volumes/prune",
+    { action: "prune", resource: "volume", role: "admin" },
+    async (request, reply) => {
+      const { volumes } = getBackend(request);
+      const filters = parseFilters(getQuery(request).get("filters"), pruneFilters);
+      // Before API 1.42, a prune also removed named volumes. The Docker CLI of those versions warns
+      // about this.
+      const all =
+        (booleanFilter(filters, "all") ?? false) ||
+        !clientVersion(request.originalUrl).supports("1.42");
+      const prunable = (await volumes.list()).filter(
+        ({ labels }) =>
+          (all || Object.hasOwn(labels, anonymousLabel)) &&
+          matchesLabels(filters, "label", labels) &&
+          !(filters.has("label!") && matchesLabels(filters, "label!", labels)),
+      );
+      const { removed, bytes } = await volumes.prune(prunable.map(({ name }) => name));
+      return sendJson(reply, { VolumesDeleted: removed, SpaceReclaimed: bytes });
+    },
+  );
 
   routes.delete(
     "/volumes/:name",
-    { action: "delete", resource: "volume" },
+    { action: "delete", resource: "volume", role: "deployer" },
     async (request, reply) => {
       const { volumes, managedVolumes } = getBackend(request);
       const name = pathParameter(request, "name");

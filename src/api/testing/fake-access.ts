@@ -1,9 +1,9 @@
 /** Fakes access control for API tests without users. It discards audit entries. */
-import type { Backend } from "../../backend/backend.ts";
+import type { ServerBackend } from "../../backend/backend.ts";
 import { failure } from "../../lib/errors.ts";
 
 export function fakeAccessControl(): Pick<
-  Backend,
+  ServerBackend,
   "users" | "quotas" | "registryLogins" | "audit" | "access"
 > {
   const refuse = (): never => {

@@ -3,7 +3,7 @@
  * calls that it recorded.
  */
 
-import type { Backend } from "../../backend/backend.ts";
+import type { ServerBackend } from "../../backend/backend.ts";
 import type { LogsQuery } from "../../backend/logs.ts";
 import { failure } from "../../lib/errors.ts";
 import { fullCgroupSupport } from "../../model/cgroup-support.ts";
@@ -19,7 +19,7 @@ import { fakeStacks } from "./fake-stacks.ts";
 import { type FakeState, ids, now } from "./fake-state.ts";
 
 /** Creates a backend that reads from `state`. Later changes to `state` are visible. */
-export function fakeBackend(state: FakeState): Backend {
+export function fakeBackend(state: FakeState): ServerBackend {
   const record = (name: string, value: unknown) => state.calls.push({ name, value });
   const stream = <T>(items: readonly T[], follow: boolean, signal: AbortSignal) =>
     streamItems(state, items, follow, signal);

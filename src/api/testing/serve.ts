@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Backend } from "../../backend/backend.ts";
+import type { ServerBackend } from "../../backend/backend.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { silentLog } from "../../lib/log.ts";
 import { createApiServer } from "../server.ts";
@@ -33,7 +33,7 @@ export interface TestResponse {
 /** Starts the server. `close` stops it and removes its directory. */
 export async function serve(
   state: FakeState = aFakeState(),
-  adapt: (backend: Backend) => Backend = (backend) => backend,
+  adapt: (backend: ServerBackend) => ServerBackend = (backend) => backend,
 ): Promise<TestServer> {
   const directory = mkdtempSync(join(tmpdir(), "shoal-api-"));
   const socketPath = join(directory, "api.sock");

@@ -44,6 +44,7 @@ import type { NetworkSpec } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
 import { AccessDenied, deny, hasRole, notFoundError, type UserSpec } from "../../model/user.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
+import { reserveForAdmins } from "./admin-only.ts";
 import { restrictVolumeBackups } from "./restricted-backups.ts";
 import { hideCauses, restrictNodeObjects } from "./restricted-node.ts";
 
@@ -56,8 +57,25 @@ interface Scope {
 
 export function restrictBackend(backend: Backend, user: UserSpec, view: () => View): Backend {
   const scope = { user, view, isViewer: !hasRole(user, "operator") };
+  // Each part is named, so that the compiler demands a decision about a new one.
   return {
-    ...backend,
+    swarm: reserveForAdmins(user, "the swarm", backend.swarm),
+    nodeDisks: reserveForAdmins(user, "the disks of nodes", backend.nodeDisks),
+    placement: reserveForAdmins(user, "the placement of tasks", backend.placement),
+    builds: reserveForAdmins(user, "builds", backend.builds),
+    plugins: reserveForAdmins(user, "plugins", backend.plugins),
+    users: reserveForAdmins(user, "users", backend.users),
+    audit: reserveForAdmins(user, "the audit log", backend.audit),
+    // `docker info` counts the images, and `docker ps` resolves those of the user's containers.
+    images: reserveForAdmins(user, "images", backend.images, ["list", "get"]),
+    listRetainedImages: async () => new Set(),
+    registry: reserveForAdmins(user, "images", backend.registry, [
+      "distribution",
+      "login",
+      "verifyLogin",
+    ]),
+    dashboard: reserveForAdmins(user, "the dashboard", backend.dashboard, ["createSignInLink"]),
+    quotas: reserveForAdmins(user, "quotas", backend.quotas, ["list"]),
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),
@@ -77,7 +95,12 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
         await backend.registryLogins.remove(host, stack);
       },
     },
-    nodes: hideCauses(backend.nodes),
+    nodes: reserveForAdmins(user, "nodes", hideCauses(backend.nodes), [
+      "list",
+      "get",
+      "managers",
+      "loads",
+    ]),
     ...restrictNodeObjects(backend, user, view),
   };
 }

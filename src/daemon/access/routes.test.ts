@@ -1,6 +1,5 @@
 /** Sends every registered route as every role, for an object of the user's stack and of another stack. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { getRequiredRole } from "../../api/route-roles.ts";
 import type { Route } from "../../api/route-table.ts";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
@@ -116,7 +115,7 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
       fixture.audit.length = 0;
       const { status, text } = await fixture.call(role, route.method, url, body);
       const results = fixture.audit.map(({ User, Result }) => `${User} ${Result}`);
-      const hasRequiredRole = hasRole({ role }, getRequiredRole(route));
+      const hasRequiredRole = hasRole({ role }, route.role);
       if (!hasRequiredRole || (stack === "blog" && hasTarget(route))) {
         const expected =
           hasRequiredRole && !/\/create$|\/registry-logins/.test(route.path) ? 404 : 403;

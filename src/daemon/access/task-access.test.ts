@@ -1,6 +1,5 @@
 /** Tests the rights of tasks with the label `shoal.api`, as a manager and the task's node enforce them. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { discoveryRoutes } from "../../api/discovery-routes.ts";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aFakeState } from "../../api/testing/fake-state.ts";
@@ -69,13 +68,13 @@ test.each([
     await startTask("discover");
     const references: Record<string, string> = { container: containerIds.blog, node: "w1" };
     const services = [...fixture.store.view().table("services").all()];
-    for (const { method, path, resource } of routes) {
+    for (const { method, path, resource, discovery } of routes) {
       const name = `${method} ${path}`;
       const url = path.replaceAll(/:\w+|\*/g, references[resource] ?? "blog_a");
       fixture.audit.length = 0;
       const query = "?all=1&verbose=1&status=1&insertDefaults=1&since=0&until=1";
       const reply = await fixture.call(caller, method, url + query);
-      const isAllowed = [source, "both"].includes(discoveryRoutes.get(name) ?? "");
+      const isAllowed = [source, "both"].includes(discovery ?? "");
       expect([name, reply.status]).toEqual([name, isAllowed ? 200 : 403]);
       expect(reply.text).not.toContain(marker);
       expect(fixture.audit).toMatchObject(

@@ -1,5 +1,4 @@
 import { expect, test, vi } from "vitest";
-import { getRequiredRole } from "../../api/route-roles.ts";
 import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { createNodeDiskBackend } from "./node-disks.ts";
@@ -28,14 +27,3 @@ test("a node that cannot be pruned is named, and does not keep the others from i
     ["ready", false],
   ]);
 });
-
-test.each([
-  ["GET", "/shoal/v1/nodes/df"],
-  ["GET", "/shoal/v1/nodes/prune"],
-  ["POST", "/shoal/v1/nodes/prune"],
-] as const)(
-  "%s %s requires an admin, because it names the objects of all stacks",
-  (method, path) => {
-    expect(getRequiredRole({ method, path })).toBe("admin");
-  },
-);

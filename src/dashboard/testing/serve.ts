@@ -4,7 +4,7 @@ import { createServer } from "node:net";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aFakeState, type FakeState, ids } from "../../api/testing/fake-state.ts";
-import type { Backend } from "../../backend/backend.ts";
+import type { ServerBackend } from "../../backend/backend.ts";
 import { findProgramPaths } from "../../daemon/program-paths.ts";
 import { stackConverters } from "../../daemon/stack-converters.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
@@ -43,14 +43,17 @@ export async function serveDashboard(
 ): Promise<ServedDashboard> {
   const { host = "127.0.0.1", port = await freePort(), world: state = aFakeState() } = options;
   const { folders: pageDirectories = findProgramPaths().page } = options;
-  const backend: Backend = fakeBackend(state);
+  const backend: ServerBackend = fakeBackend(state);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket });
   const signIns = fakeSignInStore(state);
   const dashboard = await openDashboard({
     host,
     port,
     tls: null,
-    backend,
+    node: {
+      swarm: () => backend.system.swarm(),
+      recoveryPreview: () => backend.swarm.recoveryPreview(),
+    },
     folders: pageDirectories,
     signIns,
     limitConnections: () => {},

@@ -10,7 +10,7 @@ import { text } from "node:stream/consumers";
 import { createApiServer } from "../../../api/server.ts";
 import { fakeBackend } from "../../../api/testing/fake-backend.ts";
 import { aFakeState, aVolume, type FakeState } from "../../../api/testing/fake-state.ts";
-import type { Backend } from "../../../backend/backend.ts";
+import type { Backend, ServerBackend } from "../../../backend/backend.ts";
 import type { Caller } from "../../../backend/requests.ts";
 import type { EventLog } from "../../../engine/event-log.ts";
 import { acceptWebSocket } from "../../../io/connections/web-socket.ts";
@@ -159,7 +159,7 @@ function createBackend(
   state: FakeState,
   audit: AccessFixture["audit"],
   overrides: Partial<ClusterBackendOptions>,
-): Backend {
+): ServerBackend {
   const linearize = async () => void (await proposer.propose([]));
   const raft = {
     propose: proposer.propose,
@@ -175,7 +175,7 @@ function createBackend(
     state: () => null,
     onManager: (listener) => listener(manager),
   } as SwarmNode;
-  const fake = fakeBackend(state);
+  const { access: _access, taskContainers, ...fake } = fakeBackend(state);
   const events = {
     publish: (event) => void state.events.push({ ...event, timeNs: 1n }),
   } as EventLog;
@@ -205,6 +205,10 @@ function createBackend(
     ...fake,
     ...withRows(createClusterBackend(options)),
     audit: { ...fake.audit, write: (entry) => void audit.push(entry) },
+  };
+  return {
+    ...backend,
+    taskContainers,
     access: new AccessControl({
       swarm,
       clock,
@@ -214,7 +218,6 @@ function createBackend(
       }),
     }),
   };
-  return backend;
 }
 
 async function createStacks(
