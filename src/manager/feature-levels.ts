@@ -5,7 +5,7 @@
 
 import { failure } from "../lib/errors.ts";
 import { type FeatureLevel, featureLevels, isBelowLevel } from "../model/feature-level.ts";
-import { allLabels, labelText } from "../model/labels.ts";
+import { type UsedLabel, usedLabels, usedServiceLabels } from "../model/label-effects.ts";
 import type { Node } from "../model/node.ts";
 import { usesScheduleMacro } from "../model/schedule.ts";
 import { tableDefinitions, tableNames } from "../store/definitions.ts";
@@ -34,6 +34,16 @@ export function requireLevel(view: View, level: FeatureLevel, feature = "this fe
   );
 }
 
+/** Throws `failed-precondition` for a label that must not be set while a manager would ignore it. */
+export function requireLabelSupport(view: View, labels: readonly UsedLabel[]): void {
+  for (const { definition, managerLevel } of labels) {
+    if (definition.withOlderManager !== "refused") continue;
+    const feature = `the label ${definition.key}`;
+    requireLevel(view, definition.level, feature);
+    requireLevel(view, managerLevel, `this value of ${feature}`);
+  }
+}
+
 /** Throws `failed-precondition` if a manager could not apply these groups. */
 export function requireTables(view: View, groups: readonly ActionGroup[]): void {
   for (const table of new Set(groups.flat().map((action) => action.table))) {
@@ -60,17 +70,20 @@ function unsupportedFeature(view: View, level: number): string | undefined {
     // were since removed.
     if (view.table(table).size > 0 || managersHaveLevel(view, requiredLevel)) return feature;
   }
-  const unsupportedLabels = allLabels.filter((definition) => definition.level > level);
-  if (unsupportedLabels.length === 0) return undefined;
-  const labeledTables = ["clusters", "services", "networks"] as const;
-  for (const { spec } of labeledTables.flatMap((table) => [...view.table(table).all()])) {
-    const usedLabel = unsupportedLabels.find(
-      (definition) => labelText(definition, spec.labels) !== undefined,
-    );
-    if (usedLabel !== undefined) return `the label ${usedLabel.key}, which this swarm uses`;
-    if (level < featureLevels.housekeeping && usesScheduleMacro(spec.labels)) {
-      return "schedules such as @daily, which this swarm uses";
-    }
+  for (const { definition, managerLevel } of labelsInUse(view)) {
+    if (managerLevel > level) return `the label ${definition.key}, which this swarm uses`;
+  }
+  if (level >= featureLevels.housekeeping) return undefined;
+  for (const { spec } of view.table("services").all()) {
+    if (usesScheduleMacro(spec.labels)) return "schedules such as @daily, which this swarm uses";
   }
   return undefined;
+}
+
+function* labelsInUse(view: View): Iterable<UsedLabel> {
+  for (const { spec } of view.table("clusters").all()) yield* usedLabels("swarm", spec.labels);
+  for (const { spec } of view.table("networks").all()) yield* usedLabels("network", spec.labels);
+  for (const { spec } of view.table("services").all()) {
+    yield* usedServiceLabels(spec.labels, spec.task);
+  }
 }

@@ -2,9 +2,9 @@
  * Warns about labels on swarm objects that have no effect, or that take effect only after the
  * managers are upgraded.
  */
-import { featureLevels } from "../model/feature-level.ts";
+import { usedLabels } from "../model/label-effects.ts";
 import { labelWarnings } from "../model/label-warnings.ts";
-import { allLabels, type LabelTarget } from "../model/labels.ts";
+import type { LabelTarget } from "../model/labels.ts";
 import type { ServiceSpec } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
 import type { View } from "../store/types.ts";
@@ -73,16 +73,11 @@ function* objectWarnings(view: View): Generator<readonly [name: string, warnings
 
 function targetWarnings(view: View, target: LabelTarget, labels: Labels): string[] {
   const warnings = labelWarnings(target, labels);
-  for (const { key, spellings, targets, level } of allLabels) {
-    const usedSpelling = spellings.find((spelling) => labels[spelling] !== undefined);
-    if (usedSpelling === undefined || !targets.includes(target)) continue;
-    // Earlier releases know only one spelling of each label.
-    const requiredLevel =
-      usedSpelling === key ? level : Math.max(level, featureLevels.stagedFailover);
-    const outdatedManager = managerBelowLevel(view, requiredLevel)?.description?.hostname;
+  for (const { key, managerLevel } of usedLabels(target, labels)) {
+    const outdatedManager = managerBelowLevel(view, managerLevel)?.description?.hostname;
     if (outdatedManager === undefined) continue;
     warnings.push(
-      `${target} label "${usedSpelling}" has no effect while manager ${outdatedManager} is the leader, because it runs an earlier release; upgrade it`,
+      `${target} label "${key}" has no effect while manager ${outdatedManager} is the leader, because it runs an earlier release; upgrade it`,
     );
   }
   return warnings;

@@ -2,12 +2,15 @@
 
 import { nsPerMs } from "../lib/clock.ts";
 import { goDurationNs } from "../lib/go-duration.ts";
+import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 
 export interface LabelParser<T> {
   /** Completes the sentence "expected ...". */
   readonly expected: string;
   /** Returns undefined for an invalid value. */
   parse(text: string): T | undefined;
+  /** Returns the feature level that introduced this value, if it is newer than the label. */
+  valueLevel?(text: string): FeatureLevel | undefined;
 }
 
 /** Accepts any text. The module that reads the label has its own grammar and error messages. */
@@ -20,9 +23,31 @@ export function oneOf<const W extends string>(...words: readonly W[]): LabelPars
   };
 }
 
-export const boolean: LabelParser<boolean> = {
-  expected: "true or false",
-  parse: (value) => (value === "true" || value === "false" ? value === "true" : undefined),
+const switchWords: ReadonlyMap<string, boolean> = new Map([
+  ...["true", "on", "auto"].map((word) => [word, true] as const),
+  ...["false", "off"].map((word) => [word, false] as const),
+]);
+
+/** Every switch accepts all of `switchWords`. Earlier releases know only its own two values. */
+function onOrOff<const T extends string | boolean>(on: T, off: T): LabelParser<T> {
+  return {
+    expected: `${on} or ${off}`,
+    parse: (value) => (switchWords.has(value) ? (switchWords.get(value) ? on : off) : undefined),
+    valueLevel: (value) =>
+      switchWords.has(value) && value !== `${on}` && value !== `${off}`
+        ? featureLevels.teams
+        : undefined,
+  };
+}
+
+export const boolean: LabelParser<boolean> = onOrOff(true, false);
+export const autoOrOff: LabelParser<"auto" | "off"> = onOrOff("auto", "off");
+
+/** Accepts any text, like `text`, and reads `false` as `off`. */
+export const textOrOff: LabelParser<string> = {
+  expected: "text",
+  parse: (value) => (value === "false" ? "off" : value),
+  valueLevel: (value) => (value === "false" ? featureLevels.teams : undefined),
 };
 
 export function integer(min: number, max: number): LabelParser<number> {

@@ -45,7 +45,8 @@ function describeTargets({ targets }: LabelDefinition, actualTarget: LabelTarget
   return `on ${targets.map((candidate) => (candidate === "swarm" ? "the swarm" : `a ${candidate}`)).join(" or ")}`;
 }
 
-function nearestLabel(key: string): LabelDefinition {
+/** Returns the label whose key is most similar to `key`. Separators and case are ignored. */
+export function nearestLabel(key: string): LabelDefinition {
   const input = normalized(key.slice(0, keyLengthMax));
   const scored = allLabels
     .filter(({ isInternal }) => isInternal !== true)

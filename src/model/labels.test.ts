@@ -1,9 +1,15 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { labelWarnings } from "./label-warnings.ts";
-import { allLabels, readLabel, shoalLabels, validateLabelValues } from "./labels.ts";
+import { allLabels, labelText, readLabel, shoalLabels, validateLabelValues } from "./labels.ts";
 
-test("docs/labels.md lists every label with its targets, values and default", () => {
+const changeNames = {
+  "replaces-task": "replaces tasks",
+  "next-task": "new tasks",
+  live: "immediate",
+};
+
+test("docs/labels.md lists every label with its targets, values, default and effects", () => {
   const page = readFileSync(new URL("../../docs/labels.md", import.meta.url), "utf8");
   const rows = page
     .split("\n")
@@ -13,9 +19,12 @@ test("docs/labels.md lists every label with its targets, values and default", ()
   expect(rows.map(([, key]) => key).sort()).toEqual(
     documented.map(({ key }) => `\`${key}\``).sort(),
   );
-  for (const { key, targets, parser, fallback } of documented) {
-    const [, , on, values = "", shown = ""] = rows.find((row) => row[1] === `\`${key}\``) ?? [];
+  for (const { key, targets, parser, fallback, change, withOlderManager } of documented) {
+    const [, , on, values = "", shown = "", onChange, onUpgrade] =
+      rows.find((row) => row[1] === `\`${key}\``) ?? [];
     expect(on, key).toBe(targets.join(", "));
+    expect(onChange, key).toBe(changeNames[change]);
+    expect(onUpgrade, key).toBe(withOlderManager);
     for (const [, value = ""] of values.matchAll(/`(.*?)`/g)) {
       expect(parser.parse(value), `${key}=${value}`).toBeDefined();
     }
@@ -83,4 +92,33 @@ test("the number and the length of warnings are limited", () => {
   const warnings = labelWarnings("service", Object.fromEntries(keys));
   expect(warnings).toHaveLength(21);
   expect(warnings.join().length).toBeLessThan(5_000);
+});
+
+test.each([
+  [shoalLabels.sticky, true, false],
+  [shoalLabels.rebalance, "auto", "off"],
+  [shoalLabels.renew, "auto", "off"],
+])("the switch $0.key accepts the values of every switch", ({ parser }, on, off) => {
+  const values = ["true", "on", "auto", "false", "off", "", "maybe"].map((x) => parser.parse(x));
+  expect(values).toEqual([on, on, on, off, off, undefined, undefined]);
+});
+
+test("a backup schedule of false means off", () => {
+  expect(readLabel(shoalLabels.backupSchedule, { "shoal.backup.schedule": "false" })).toBe("off");
+});
+
+test("a key with any other separators is accepted, or answered with the label that was meant", () => {
+  for (const definition of allLabels.filter(({ isInternal }) => isInternal !== true)) {
+    const [first, ...words] = definition.key.slice("shoal.".length).split(/[-_.]/);
+    const keys = words.reduce(
+      (starts, word) => starts.flatMap((start) => ["-", "_", ".", ""].map((x) => start + x + word)),
+      [`shoal.${first}`],
+    );
+    for (const key of keys) {
+      const isAccepted = labelText(definition, { [key]: "x" }) === "x";
+      expect(labelWarnings(definition.targets[0] ?? "service", { [key]: "x" }), key).toEqual(
+        isAccepted ? [] : [expect.stringContaining(`similar label is "${definition.key}"`)],
+      );
+    }
+  }
 });

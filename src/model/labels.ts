@@ -1,6 +1,7 @@
 /**
  * The table of all `shoal.*` labels. To add a label, add a row here and a row to docs/labels.md,
- * and read it with `readLabel`. In every key, `_` and `-` are interchangeable.
+ * and read it with `readLabel`. The row alone decides whether a change replaces tasks, and which
+ * managers and nodes can apply the label. In every key, `_` and `-` are interchangeable.
  */
 
 import { failure, type ShoalError } from "../lib/errors.ts";
@@ -23,6 +24,14 @@ export type LabelTarget =
   | "secret"
   | "config";
 
+/**
+ * What happens when a label is added, changed or removed.
+ * - `replaces-task`: The label is part of the task, so the change starts a rolling update.
+ * - `next-task`: Existing tasks keep the value that they were created with.
+ * - `live`: The current value applies, and no task is replaced.
+ */
+export type LabelChange = "replaces-task" | "next-task" | "live";
+
 interface LabelRow<T> {
   readonly key: string;
   /** The objects on which the label has an effect. */
@@ -30,8 +39,20 @@ interface LabelRow<T> {
   readonly parser: parse.LabelParser<NonNullable<T>>;
   /** The value of an absent label. Null means that the code that reads the label decides. */
   readonly fallback: T;
+  /** Never change this to `replaces-task` for a released label, or an upgrade would replace tasks. */
+  readonly change: LabelChange;
+  /** Returns the part of the value that `change` applies to. The rest of the value is live. */
+  taskPart?(value: T): unknown;
   /** The feature level that managers need to support the label. */
   readonly level: FeatureLevel;
+  /** The answer to a request while a manager is below `level`. Refuse if ignoring the label can do harm. */
+  readonly withOlderManager: "refused" | "warning";
+  /** The feature level that a node needs to run a task with the label. Null means any node. */
+  readonly nodeLevel: FeatureLevel | null;
+  /** Completes the sentence "the node does not support ...". The default is the key. */
+  readonly nodeFeature?: string;
+  /** A value that describes what earlier releases do anyway, so it needs no feature level. */
+  readonly neutralValue?: string;
   /** The key can also be followed by a dot and a port number. */
   readonly hasPortSuffix?: true;
   /** Shoal sets the label itself. */
@@ -96,70 +117,101 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     targets: ["service"],
     parser: parse.serviceNames,
     fallback: null,
+    change: "next-task",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   allowFrom: label({
     key: "shoal.allow-from",
     targets: ["service"],
     parser: allowFromRules,
     fallback: null,
+    change: "live",
     level: featureLevels.accessControl,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.accessControl,
+    nodeFeature: "network policy",
   }),
   antiAffinity: label({
     key: "shoal.anti-affinity",
     targets: ["service"],
     parser: parse.serviceNames,
     fallback: null,
+    change: "next-task",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   api: label({
     key: "shoal.api",
     targets: ["service"],
     parser: parse.taskApi,
     fallback: null,
+    change: "replaces-task",
     level: featureLevels.accessControl,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.accessControl,
   }),
   backup: label({
     key: "shoal.backup",
     targets: ["volume"],
     parser: backupSecretName,
     fallback: null,
+    change: "live",
     level: featureLevels.storage,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
   }),
   backupCheck: label({
     key: "shoal.backup.check",
     targets: ["volume"],
     parser: parse.percentage,
     fallback: null,
+    change: "live",
     level: featureLevels.dataSafety,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
   }),
   backupKeep: label({
     key: "shoal.backup.keep",
     targets: ["volume"],
     parser: backupRetention,
     fallback: null,
+    change: "live",
     level: featureLevels.storage,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
   }),
   backupMode: label({
     key: "shoal.backup.mode",
     targets: ["volume"],
     parser: parse.oneOf("pause", "stop", "live"),
     fallback: "pause",
+    change: "live",
     level: featureLevels.storage,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
   }),
   backupSchedule: label({
     key: "shoal.backup.schedule",
     targets: ["volume"],
-    parser: parse.text,
+    parser: parse.textOrOff,
     fallback: "30 2 * * *",
+    change: "live",
     level: featureLevels.storage,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
   }),
   build: label({
     key: "shoal.build",
     targets: ["container"],
     parser: parse.text,
     fallback: null,
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
     isInternal: true,
   }),
   canary: label({
@@ -167,105 +219,154 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     targets: ["service"],
     parser: parse.canarySize,
     fallback: null,
+    change: "live",
     level: featureLevels.delivery,
+    withOlderManager: "refused",
+    nodeLevel: null,
   }),
   canaryCheck: label({
     key: "shoal.canary.check",
     targets: ["service"],
     parser: parse.serviceName,
     fallback: null,
+    change: "live",
     level: featureLevels.delivery,
+    withOlderManager: "refused",
+    nodeLevel: null,
   }),
   canaryPromote: label({
     key: "shoal.canary.promote",
     targets: ["service"],
     parser: parse.manualOrDurationMs,
     fallback: null,
+    change: "live",
     level: featureLevels.delivery,
+    withOlderManager: "refused",
+    nodeLevel: null,
   }),
   canaryTraffic: label({
     key: "shoal.canary.traffic",
     targets: ["service"],
     parser: parse.percentage,
     fallback: null,
+    change: "live",
     level: featureLevels.delivery,
+    withOlderManager: "refused",
+    nodeLevel: null,
   }),
   dataWait: label({
     key: "shoal.data-wait",
     targets: ["service", "swarm"],
     parser: parse.durationMs,
     fallback: null,
+    change: "live",
     level: stagedFailover,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   dependsOn: label({
     key: "shoal.depends_on",
     targets: ["service"],
     parser: parse.text,
     fallback: null,
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   devices: label({
     key: "shoal.devices",
     targets: ["service"],
     parser: parse.text,
     fallback: null,
+    change: "next-task",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: secrets,
   }),
   drain: label({
     key: "shoal.drain",
     targets: ["service"],
     parser: parse.oneOf("start-first", "stop-first"),
     fallback: null,
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   exclusive: label({
     key: "shoal.exclusive",
     targets: ["service"],
     parser: parse.waitOrLeaseMs,
     fallback: null,
+    change: "replaces-task",
     level: featureLevels.storage,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
+    // The managers enforce `wait` by themselves. Only a lease is part of the task.
+    taskPart: (value) => (value === "wait" ? null : value),
   }),
   health: label({
     key: "shoal.health",
     targets: ["service"],
     parser: probeAddress,
     fallback: null,
+    change: "replaces-task",
     level: featureLevels.delivery,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.delivery,
   }),
   nodeGrace: label({
     key: "shoal.node-grace",
     targets: ["service", "swarm"],
     parser: parse.durationMs,
     fallback: null,
+    change: "live",
     level: stagedFailover,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   placement: label({
     key: "shoal.placement",
     targets: ["service"],
     parser: parse.oneOf("spread", "binpack"),
     fallback: "spread",
+    change: "next-task",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   policy: label({
     key: "shoal.policy",
     targets: ["network"],
     parser: { ...parse.oneOf("stack"), expected: "stack" },
     fallback: null,
+    change: "live",
     level: featureLevels.accessControl,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.accessControl,
+    nodeFeature: "network policy",
   }),
   priority: label({
     key: "shoal.priority",
     targets: ["service"],
     parser: parse.integer(-1_000, 1_000),
     fallback: 0,
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   publish: label({
     key: "shoal.publish",
     targets: ["service"],
     parser: parse.oneOf("nat", "keep", "local"),
     fallback: "nat",
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: secrets,
+    neutralValue: "nat",
     hasPortSuffix: true,
   }),
   ready: label({
@@ -273,105 +374,151 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     targets: ["service"],
     parser: probeAddress,
     fallback: null,
+    change: "replaces-task",
     level: featureLevels.delivery,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.delivery,
   }),
   readyInterval: label({
     key: "shoal.ready.interval",
     targets: ["service"],
     parser: parse.positiveDurationMs,
     fallback: 2_000,
+    change: "replaces-task",
     level: featureLevels.delivery,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.delivery,
   }),
   rebalance: label({
     key: "shoal.rebalance",
     targets: ["service", "swarm"],
-    parser: parse.oneOf("auto", "off"),
+    parser: parse.autoOrOff,
     fallback: null,
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   renew: label({
     key: "shoal.renew",
     targets: ["secret", "config"],
-    parser: parse.oneOf("auto", "off"),
+    parser: parse.autoOrOff,
     fallback: "off",
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   restartDelayMax: label({
     key: "shoal.restart.delay_max",
     targets: ["service"],
     parser: parse.positiveDurationMs,
     fallback: null,
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   schedule: label({
     key: "shoal.schedule",
     targets: ["service"],
     parser: parse.text,
     fallback: null,
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   scheduleMissed: label({
     key: "shoal.schedule.missed",
     targets: ["service"],
     parser: parse.oneOf("run", "skip"),
     fallback: "run",
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   scheduleOverlap: label({
     key: "shoal.schedule.overlap",
     targets: ["service"],
     parser: parse.oneOf("skip", "replace"),
     fallback: "skip",
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   scheduleTimeZone: label({
     key: "shoal.schedule.timezone",
     targets: ["service"],
     parser: parse.text,
     fallback: "UTC",
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   secretEnv: label({
     key: "shoal.secret-env",
     targets: ["service"],
     parser: parse.secretEnv,
     fallback: null,
+    change: "replaces-task",
     level: featureLevels.accessControl,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.accessControl,
   }),
   sticky: label({
     key: "shoal.sticky",
     targets: ["service"],
     parser: parse.boolean,
     fallback: false,
+    change: "live",
     level: secrets,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   timeout: label({
     key: "shoal.timeout",
     targets: ["service"],
     parser: parse.positiveDurationMs,
     fallback: null,
+    change: "live",
     level: featureLevels.housekeeping,
+    withOlderManager: "warning",
+    nodeLevel: null,
   }),
   volumeMaxDowntime: label({
     key: "shoal.volume.max-downtime",
     targets: ["volume"],
     parser: parse.positiveDurationMs,
     fallback: 120_000,
+    change: "live",
     level: featureLevels.dataSafety,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
   }),
   volume: label({
     key: "shoal.volume",
     targets: ["volume"],
     parser: parse.oneOf("pinned", "follow"),
     fallback: "pinned",
+    change: "live",
     level: featureLevels.storage,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
+    nodeFeature: "managed volumes",
   }),
   volumeStacks: label({
     key: "shoal.volume.stacks",
     targets: ["volume"],
     parser: parse.text,
     fallback: null,
+    change: "live",
     level: featureLevels.dataSafety,
+    withOlderManager: "warning",
+    nodeLevel: null,
     isInternal: true,
   }),
   volumeStandby: label({
@@ -379,14 +526,21 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     targets: ["volume"],
     parser: parse.standbyIntervalMs,
     fallback: null,
+    change: "live",
     level: featureLevels.storage,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
   }),
   volumeWriters: label({
     key: "shoal.volume.writers",
     targets: ["volume"],
     parser: parse.oneOf("one", "many"),
     fallback: null,
+    change: "live",
     level: featureLevels.dataSafety,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.dataSafety,
+    neutralValue: "many",
   }),
 };
 
@@ -409,12 +563,16 @@ export function readLabel<T>(definition: LabelDefinition<T>, labels: Labels): T 
   return (text === undefined ? undefined : definition.parser.parse(text)) ?? definition.fallback;
 }
 
+const labelsBySpelling: ReadonlyMap<string, LabelDefinition> = new Map(
+  allLabels.flatMap((definition) => definition.spellings.map((key) => [key, definition] as const)),
+);
+const portLabels = allLabels.filter(({ hasPortSuffix }) => hasPortSuffix === true);
+
 /** Returns the row that a key belongs to, or undefined if the key is unknown. */
 export function findLabel(key: string): LabelDefinition | undefined {
-  return allLabels.find(
-    ({ spellings, hasPortSuffix }) =>
-      spellings.includes(key) ||
-      (hasPortSuffix === true && spellings.some((spelling) => key.startsWith(`${spelling}.`))),
+  return (
+    labelsBySpelling.get(key) ??
+    portLabels.find(({ spellings }) => spellings.some((spelling) => key.startsWith(`${spelling}.`)))
   );
 }
 

@@ -4,6 +4,7 @@
  */
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { goDurationNs } from "../lib/go-duration.ts";
+import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import { type LogOptionValues, parseBool, parseBytes } from "./log-option-values.ts";
 
 export type LogReceiver =
@@ -73,6 +74,8 @@ export interface LogSource {
 
 interface ForwardingDriver {
   readonly options: readonly string[];
+  /** The feature level that managers and nodes need to support the driver. */
+  readonly level: FeatureLevel;
   /** Throws ShoalError("invalid") for an invalid option. */
   readonly parse: (
     options: LogOptionValues,
@@ -93,6 +96,7 @@ export const forwardingDrivers: ReadonlyMap<string, ForwardingDriver> = new Map(
         ...prefixed("fluentd", "address buffer-limit max-retries request-ack retry-wait"),
         ...prefixed("fluentd", "sub-second-precision write-timeout"),
       ],
+      level: featureLevels.delivery,
       parse: parseFluentd,
     },
   ],
@@ -103,6 +107,7 @@ export const forwardingDrivers: ReadonlyMap<string, ForwardingDriver> = new Map(
         "gelf",
         "address compression-level compression-type tcp-max-reconnect tcp-reconnect-delay",
       ),
+      level: featureLevels.delivery,
       parse: parseGelf,
     },
   ],
@@ -113,6 +118,7 @@ export const forwardingDrivers: ReadonlyMap<string, ForwardingDriver> = new Map(
         "syslog",
         "address facility format tls-ca-cert tls-cert tls-key tls-skip-verify",
       ),
+      level: featureLevels.delivery,
       parse: parseSyslog,
     },
   ],

@@ -3,6 +3,7 @@ import { failure } from "../lib/errors.ts";
 import { compileTemplate } from "../lib/go-template.ts";
 import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
 import { goFunctions } from "../lib/go-values.ts";
+import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import { forwardingDrivers, type LogForward, type LogSource } from "./log-forwarding.ts";
 import { type LogOptionValues, parseBool, parseBytes } from "./log-option-values.ts";
 import type { Labels } from "./stored.ts";
@@ -16,13 +17,16 @@ export interface LogOptions {
   readonly compress: boolean;
 }
 
+/** The log drivers other than `none`, each with the feature level that managers and nodes need. */
+const driverLevels: ReadonlyMap<string, FeatureLevel> = new Map([
+  ...[...forwardingDrivers].map(([name, { level }]) => [name, level] as const),
+  ["journald", featureLevels.liveMtu],
+  ["json-file", featureLevels.initial],
+  ["local", featureLevels.secrets],
+]);
+
 /** The log drivers other than `none`. */
-export const logDrivers: readonly string[] = [
-  ...forwardingDrivers.keys(),
-  "journald",
-  "json-file",
-  "local",
-].sort();
+export const logDrivers: readonly string[] = [...driverLevels.keys()].sort();
 
 /** Docker's default for max-buffer-size. */
 const bufferBytesDefault: number = 1024 * 1024;
@@ -117,11 +121,20 @@ export function parseLogOptions(driver: TaskSpec["logDriver"]): LogOptions | nul
 
 /** Returns true if the driver, or an option for the node's default driver, names a log receiver. */
 export function forwardsLogs(driver: TaskSpec["logDriver"]): boolean {
-  const names = [
-    driver?.name,
-    ...Object.keys(driver?.options ?? {}).map((key) => key.split("-")[0]),
-  ];
-  return driver?.name !== "none" && names.some((name) => forwardingDrivers.has(name ?? ""));
+  return namedDrivers(driver).some((name) => forwardingDrivers.has(name));
+}
+
+/** Returns the feature level that a release needs to support the driver and its options. */
+export function logDriverLevel(driver: TaskSpec["logDriver"]): FeatureLevel {
+  const levels = namedDrivers(driver).map((name) => driverLevels.get(name) ?? 0);
+  return Math.max(featureLevels.initial, ...levels) as FeatureLevel;
+}
+
+/** Returns the driver's name, and the prefixes of its options, which can name the node's default driver. */
+function namedDrivers(driver: TaskSpec["logDriver"]): readonly string[] {
+  if (driver === null || driver.name === "none") return [];
+  const prefixes = Object.keys(driver.options).map((key) => key.split("-")[0] ?? "");
+  return [...new Set([driver.name, ...prefixes])];
 }
 
 /**

@@ -18,10 +18,6 @@ export interface ReadinessProbe {
   readonly intervalMs: number;
 }
 
-export function usesProbes(labels: Labels): boolean {
-  return [shoalLabels.health, shoalLabels.ready].some((label) => readLabel(label, labels) !== null);
-}
-
 export function readReadinessProbe(labels: Labels): ReadinessProbe | null {
   const address = readLabel(shoalLabels.ready, labels);
   return address && { address, intervalMs: readLabel(shoalLabels.readyInterval, labels) };

@@ -1,4 +1,5 @@
 /** Classifies the `shoal.` labels for users who are limited to some stacks. */
+import { nearestLabel } from "../../model/label-warnings.ts";
 import { findLabel, shoalLabels } from "../../model/labels.ts";
 import type { Labels } from "../../model/stored.ts";
 import { deny, formatStacks, getStack, ownsStack, stackLabel } from "../../model/user.ts";
@@ -84,7 +85,10 @@ export function checkLabels(labels: Labels, context: RuleContext): void {
     if (!key.startsWith("shoal.")) continue;
     // A later release may give an unknown label a meaning that this user must not have.
     const rule = rulesByKey.get(findLabel(key)?.key ?? "");
-    if (rule === undefined) requireAdmin(context, `set the unknown label ${key}`);
+    if (rule === undefined) {
+      const hint = `the most similar label is ${nearestLabel(key).key}`;
+      requireAdmin(context, `set the unknown label ${key} (${hint})`);
+    }
     if (rule === "admin") requireAdmin(context, `set the label ${key}`);
     if (rule !== "free") rule(text, context);
   }

@@ -3,6 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { readCanaryPolicy, usesCanaryLabels } from "../../model/canary.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
+import { shoalLabels } from "../../model/labels.ts";
 import type { RolloutOperation, Service, ServiceSpec } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -32,9 +33,8 @@ export function controlRollout(
 /** Refuses canaries while a node would treat them as ordinary tasks. */
 export function checkCanarySupport(view: View, { labels }: ServiceSpec): void {
   if (!usesCanaryLabels(labels)) return;
-  requireLevel(view, featureLevels.delivery, "canaries");
   for (const node of view.table("nodes").all()) {
-    if (node.state === "down" || !isBelowLevel(node, featureLevels.delivery)) continue;
+    if (node.state === "down" || !isBelowLevel(node, shoalLabels.canary.level)) continue;
     throw failure(
       "failed-precondition",
       `node ${node.description?.hostname} runs an earlier release that does not support canaries; upgrade it first`,

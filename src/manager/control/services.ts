@@ -8,8 +8,6 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
-import { isExclusive } from "../../model/exclusive.ts";
-import { shoalLabels } from "../../model/labels.ts";
 import {
   isJob,
   nextJobStatus,
@@ -22,7 +20,6 @@ import type { NetworkAttachmentSpec } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { requireLevel } from "../feature-levels.ts";
 import { checkServicePolicy } from "../network-policy/checks.ts";
 import { isSameTaskSpec } from "../orchestrator/dirty.ts";
 import { rpcError } from "./commit.ts";
@@ -58,11 +55,10 @@ export function createService(
     );
   }
   checkDependencies(view, spec);
+  checkServiceLabels(view, spec, null);
   checkVolumeDeclarations(view, spec, null);
   checkServicePolicy(view, spec, null);
-  checkExclusive(view, spec);
   checkCanarySupport(view, spec);
-  checkServiceLabels(view, spec, null);
   checkJobLabels(view, spec, null);
   const fileChecks = checkFiles(view, spec);
   const { networks, checks } = resolveNetworks(view, spec, null);
@@ -104,12 +100,11 @@ export function updateService(
     throw rpcError("not-implemented", "service mode change is not allowed");
   }
   checkDependencies(view, spec);
+  checkServiceLabels(view, spec, service.spec);
   checkVolumeDeclarations(view, spec, service);
   checkServicePolicy(view, spec, service);
   const fileChecks = checkFiles(view, spec);
-  checkExclusive(view, spec);
   checkCanarySupport(view, spec);
-  checkServiceLabels(view, spec, service.spec);
   checkJobLabels(view, spec, service.spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
@@ -138,12 +133,6 @@ function rollbackTarget(
   return isSameDeployment && previousSpec !== null
     ? { previousSpec, previousSpecVersion }
     : { previousSpec: spec, previousSpecVersion: specVersion };
-}
-
-/** Rejects an exclusive service while any manager would ignore the label as the leader. */
-function checkExclusive(view: View, { labels }: ServiceSpec): void {
-  const { key, level } = shoalLabels.exclusive;
-  if (isExclusive(labels)) requireLevel(view, level, `the label ${key}`);
 }
 
 /** Scaling leaves an update paused, but a new task spec starts an update of its own. */
@@ -198,7 +187,6 @@ export function rollBackService(
   if (service.previousSpec === null) {
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
-  checkExclusive(view, service.previousSpec);
   checkServiceLabels(view, service.previousSpec, service.spec);
   checkServicePolicy(view, service.previousSpec, service);
   const fileChecks = checkFiles(view, service.previousSpec);

@@ -3,7 +3,6 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
-import { labelText, shoalLabels } from "../../model/labels.ts";
 import {
   findSpareCopy,
   isActivating,
@@ -17,11 +16,9 @@ import {
   hasManagedLabel,
   mountedVolumes,
 } from "../../model/volume-declarations.ts";
-import { declaresOneWriter } from "../../model/volume-writers.ts";
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { cancelJobs } from "../backups/jobs.ts";
-import { requireLevel } from "../feature-levels.ts";
 import { cancelActivation } from "../volumes/activation.ts";
 import { startMove } from "../volumes/controller.ts";
 import {
@@ -213,15 +210,7 @@ export function checkVolumeDeclarations(
   spec: ServiceSpec,
   service: Service | null,
 ): void {
-  const { key, level } = shoalLabels.volumeWriters;
-  if (declaresOneWriter(spec.task.container)) requireLevel(view, level, `the label ${key}`);
   if (!declaresVolumes(spec.task.container)) return;
-  requireLevel(view, featureLevels.storage, "managed volumes");
-  const limit = shoalLabels.volumeMaxDowntime;
-  for (const { volume } of spec.task.container.mounts) {
-    const isSet = labelText(limit, volume?.labels ?? {}) !== undefined;
-    if (isSet) requireLevel(view, limit.level, `the label ${limit.key}`);
-  }
   const nodesByName = new Map<string, Set<string>>();
   const tasks = [...view.table("services").by("mounts-volumes", "yes")].flatMap(({ id }) => [
     ...view.table("tasks").by("service", id),

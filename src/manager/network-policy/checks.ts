@@ -1,24 +1,24 @@
 /** Refuses a network policy that would not be enforced. */
 import { failure } from "../../lib/errors.ts";
+import { usedLabels } from "../../model/label-effects.ts";
 import { shoalLabels, validateLabelValues } from "../../model/labels.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import { hasAllowFrom, hasStackPolicy } from "../../model/network-policy.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
-import { requireLevel } from "../feature-levels.ts";
+import { requireLabelSupport } from "../feature-levels.ts";
 import { findOutdatedNode } from "./tasks.ts";
 
 /** Checks the spec that a service is about to get. `current` is null for a new service. */
 export function checkServicePolicy(view: View, spec: ServiceSpec, current: Service | null): void {
   if (!hasAllowFrom(spec.labels)) return;
-  const { key, level } = shoalLabels.allowFrom;
+  const { key } = shoalLabels.allowFrom;
   if (spec.task.networks.some(({ target }) => target === "host")) {
     throw failure(
       "invalid",
       `the label ${key} cannot protect service ${spec.name}, because it uses the host network; use an overlay network or the node's firewall`,
     );
   }
-  requireLevel(view, level, `the label ${key}`);
   if (current === null || hasAllowFrom(current.spec.labels)) return;
   const node = findOutdatedNode(view, current.id);
   if (node === undefined) return;
@@ -30,13 +30,13 @@ export function checkServicePolicy(view: View, spec: ServiceSpec, current: Servi
 
 export function checkNetworkPolicy(view: View, spec: NetworkSpec): void {
   validateLabelValues("network", spec.labels);
+  requireLabelSupport(view, usedLabels("network", spec.labels));
   if (!hasStackPolicy({ spec })) return;
-  const { key, level } = shoalLabels.policy;
+  const { key } = shoalLabels.policy;
   if (spec.ingress) {
     throw failure(
       "invalid",
       `the label ${key} is not supported on the ingress network, because published ports are always open`,
     );
   }
-  requireLevel(view, level, `the label ${key}`);
 }

@@ -1,5 +1,5 @@
 /** Finds the network policy of tasks. It follows the labels that their service has now. */
-import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
+import { isBelowLevel } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import { hasAllowFrom, hasStackPolicy } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
@@ -34,7 +34,7 @@ export function findOutdatedNode(view: View, serviceId: string): Node | undefine
   for (const task of view.table("tasks").by("service", serviceId)) {
     const node = isOnNode(task) ? view.table("nodes").get(task.nodeId ?? "") : undefined;
     if (node === undefined || node.state === "down") continue;
-    if (isBelowLevel(node, featureLevels.accessControl)) return node;
+    if (isBelowLevel(node, shoalLabels.allowFrom.nodeLevel ?? 0)) return node;
   }
   return undefined;
 }

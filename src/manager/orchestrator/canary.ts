@@ -4,20 +4,19 @@
  */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { type CanaryPolicy, readCanaryPolicy } from "../../model/canary.ts";
-import { shoalLabels } from "../../model/labels.ts";
+import { withTaskLabelsOf } from "../../model/label-effects.ts";
 import {
   type CanaryState,
   type Service,
   specVersionOfThisWrite,
   type UpdateStatus,
 } from "../../model/service.ts";
-import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { decideHold, enterPhase } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
-import { containerLabels, isSameTaskSpec } from "./dirty.ts";
+import { isSameTaskSpec } from "./dirty.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
 import { setDesiredState } from "./rows.ts";
 import { freeSlotNumbers } from "./scale.ts";
@@ -81,7 +80,7 @@ function begin(context: ReconcileContext, others: readonly Slot[]): OtherSlots {
   const previous = service.previousSpec ?? service.spec;
   const labels = isSameTaskSpec(previous.task, stable.spec)
     ? previous.labels
-    : withContainerLabels(previous.labels, stable.serviceLabels);
+    : withTaskLabelsOf(stable.serviceLabels, previous.labels);
   const canary: CanaryState = {
     phase: "starting",
     phaseStartedAt: now,
@@ -221,7 +220,7 @@ function keepOthers(
   takenNumbers: readonly number[],
 ): OtherSlots {
   const { service } = context;
-  const labels = withContainerLabels(service.spec.labels, stableSpec.labels);
+  const labels = withTaskLabelsOf(stableSpec.labels, service.spec.labels);
   const spec = { ...service.spec, labels, task: stableSpec.task };
   const stable = { ...service, spec, specVersion: stableSpecVersion, updateStatus: null };
   return {
@@ -229,20 +228,6 @@ function keepOthers(
     context: { ...context, service: stable, isDirty: () => false },
     takenNumbers,
   };
-}
-
-/**
- * Returns `labels` with the labels that configure a container taken from `source`. They must stay
- * with their task spec, or one user's image could get the socket or devices that an admin gave another.
- */
-function withContainerLabels(labels: Labels, source: Labels): Labels {
-  const keys = new Set(
-    [...containerLabels, shoalLabels.devices].flatMap(({ spellings }) => spellings),
-  );
-  return Object.fromEntries([
-    ...Object.entries(labels).filter(([key]) => !keys.has(key)),
-    ...Object.entries(source).filter(([key]) => keys.has(key)),
-  ]);
 }
 
 function endUpdate(

@@ -4,8 +4,7 @@
  */
 
 import { publishesIngress } from "../../model/endpoint.ts";
-import { leaseDurationMs } from "../../model/exclusive.ts";
-import { type LabelDefinition, readLabel, shoalLabels } from "../../model/labels.ts";
+import { replacingValues } from "../../model/label-effects.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Mount, Placement, Task, TaskSpec } from "../../model/task.ts";
@@ -14,28 +13,18 @@ import type { View } from "../../store/types.ts";
 import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
 
-/** The service labels that a node applies when it creates a task's container. */
-export const containerLabels: readonly LabelDefinition[] = [
-  shoalLabels.api,
-  shoalLabels.secretEnv,
-  shoalLabels.health,
-  shoalLabels.ready,
-  shoalLabels.readyInterval,
-];
-
 /**
  * Returns whether `task` is dirty, which means that it must be replaced to match its service. A
  * task with the same spec version or an equal task spec is not dirty. A placement change alone does
  * not replace a task whose node meets the new constraints. The service's replicas, labels and
- * update settings do not affect tasks, except for the duration of a lease and `containerLabels`.
+ * update settings do not affect tasks, except for the labels that are marked `replaces-task`.
  * Port changes matter only in host mode, or if the task must join or leave the ingress network.
  */
 export function isDirty(task: Task, service: Service, view: View): boolean {
   if (task.specVersion === service.specVersion) return false;
-  if (leaseDurationMs(task.serviceLabels) !== leaseDurationMs(service.spec.labels)) return true;
-  const isChanged = (label: LabelDefinition) =>
-    !isDeepEqual(readLabel(label, task.serviceLabels), readLabel(label, service.spec.labels));
-  if (containerLabels.some(isChanged)) return true;
+  if (!isDeepEqual(replacingValues(task.serviceLabels), replacingValues(service.spec.labels))) {
+    return true;
+  }
   const desiredSpec = service.spec.task;
   if (!matchesPorts(task, service.spec, view)) return true;
   switch (cachedDifference(task.spec, desiredSpec)) {
