@@ -36,8 +36,10 @@ export interface Cli extends Omit<Terminal, "out" | "err"> {
    * malformed.
    */
   engine(): EngineClient;
-  /** Whether the command line selects a daemon with `--host`. */
+  /** Whether the command line selects a daemon with `--host` or `--context`. */
   hasHostFlag?(): boolean;
+  /** Returns the name of the selected Docker context, or null for the default one. */
+  selectedContext?(): string | null;
   /** Aborted by Ctrl-C. */
   readonly signal: AbortSignal;
 }

@@ -1,11 +1,19 @@
-/** Resolves the daemon address from -H, DOCKER_HOST or SHOAL_HOST, and Docker's TLS variables. */
+/** Selects the daemon from the global flags, the environment and the Docker CLI's contexts. */
 import { readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { errorMessage, failure } from "../lib/errors.ts";
+import {
+  type DockerContext,
+  type Environment,
+  readDockerConfig,
+  readDockerContext,
+} from "./docker-config.ts";
 
 /** The socket of the local daemon. */
 const defaultHost = "unix:///run/shoal/shoal.sock";
+/** The context that stands for --host, DOCKER_HOST, SHOAL_HOST or the local socket. */
+const defaultContext = "default";
 const defaultPort = 2375;
 const defaultTlsPort = 2376;
 
@@ -28,6 +36,7 @@ export type Endpoint =
 
 export interface HostOptions {
   readonly host: string | null;
+  readonly context?: string | null;
   readonly tls: boolean;
   readonly tlsVerify: boolean;
   readonly caFile: string | null;
@@ -36,37 +45,87 @@ export interface HostOptions {
 }
 
 /**
- * Resolves the endpoint from flags and environment variables. Throws `invalid` with Docker's
- * message for a malformed address.
+ * Resolves the endpoint. Throws `invalid` for a malformed address or an unusable context, and so
+ * never falls back to the local socket when another daemon is selected.
  */
-export function resolveEndpoint(
-  options: HostOptions,
-  env: Readonly<Record<string, string | undefined>>,
-): Endpoint {
+export function resolveEndpoint(options: HostOptions, env: Environment): Endpoint {
+  const context = selectedContext(options, env);
+  if (context !== null) return contextEndpoint(context, options, env);
   const host = options.host || env["DOCKER_HOST"] || env["SHOAL_HOST"] || defaultHost;
-  if (host.startsWith("unix://")) {
-    const path = host.slice("unix://".length);
-    if (path === "") throw invalidHostError(host);
-    return { kind: "unix", host, path };
-  }
-  const match = /^(?:tcp:\/\/|https?:\/\/)?(\[[0-9a-fA-F:]+\]|[^:/]*)(?::(\d+))?\/?$/.exec(host);
-  if (match === null || (host.includes("://") && !/^(tcp|https?):\/\//.test(host))) {
-    throw invalidHostError(host);
-  }
   const verify = options.tlsVerify || Boolean(env["DOCKER_TLS_VERIFY"]);
   const withTls = verify || options.tls || Boolean(env["DOCKER_TLS"]);
+  const endpoint = parseHost(host, withTls ? () => readTls(options, verify, env) : null);
+  if (endpoint === null) throw endpointError(`invalid bind address format: ${host}`);
+  return endpoint;
+}
+
+/**
+ * Returns the name of the selected context, or null for the default one. The order is Docker's:
+ * --context, --host, DOCKER_HOST (and SHOAL_HOST), DOCKER_CONTEXT, the current context.
+ */
+export function selectedContext(options: HostOptions, env: Environment): string | null {
+  if (options.context && options.host !== null) {
+    throw failure("invalid", "conflicting options: cannot specify both --host and --context");
+  }
+  const hasHost = Boolean(options.host || env["DOCKER_HOST"] || env["SHOAL_HOST"]);
+  const name =
+    options.context || (hasHost ? defaultContext : env["DOCKER_CONTEXT"] || currentContext(env));
+  return name === defaultContext ? null : name;
+}
+
+/** Returns whether the command line selects a daemon. */
+export function hasHostFlag({ host, context }: HostOptions): boolean {
+  return host !== null || (Boolean(context) && context !== defaultContext);
+}
+
+function currentContext(env: Environment): string {
+  try {
+    return String(readDockerConfig(env).currentContext || defaultContext);
+  } catch (error) {
+    throw endpointError(
+      `reading the current context: ${errorMessage(error)}. Repair the file, or select a daemon with --context or --host.`,
+    );
+  }
+}
+
+function contextEndpoint(name: string, options: HostOptions, env: Environment): Endpoint {
+  const contextError = (problem: string): Error =>
+    endpointError(`context ${JSON.stringify(name)}: ${problem}`);
+  if (options.tls || options.tlsVerify || options.caFile || options.certFile || options.keyFile) {
+    throw contextError(
+      "a context has its own TLS settings. Remove the --tls flags, or use --host.",
+    );
+  }
+  let context: DockerContext;
+  try {
+    context = readDockerContext(env, name);
+  } catch (error) {
+    throw contextError(errorMessage(error));
+  }
+  const { host, skipsTlsVerify, ca, cert, key } = context;
+  const withTls = skipsTlsVerify || (ca ?? cert ?? key) !== null;
+  const tls = { ca: ca ?? "", cert, key, verify: !skipsTlsVerify };
+  const endpoint = parseHost(host, withTls ? () => tls : null);
+  if (endpoint !== null) return endpoint;
+  throw contextError(`cannot connect to ${host}: only unix:// and tcp:// addresses are supported`);
+}
+
+/** Returns null if the address is malformed. `loadTls` is called only for a TCP address. */
+function parseHost(host: string, loadTls: (() => TlsMaterial) | null): Endpoint | null {
+  if (host.startsWith("unix://")) {
+    const path = host.slice("unix://".length);
+    return path === "" ? null : { kind: "unix", host, path };
+  }
+  const match = /^(?:tcp:\/\/|https?:\/\/)?(\[[0-9a-fA-F:]+\]|[^:/]*)(?::(\d+))?\/?$/.exec(host);
+  if (match === null || (host.includes("://") && !/^(tcp|https?):\/\//.test(host))) return null;
   const address = (match[1] || "127.0.0.1").replace(/^\[|\]$/g, "");
-  const port = match[2] === undefined ? (withTls ? defaultTlsPort : defaultPort) : Number(match[2]);
-  if (port < 1 || port > 65535) throw invalidHostError(host);
-  const tls = withTls ? readTls(options, verify, env) : null;
+  const port = Number(match[2] ?? (loadTls === null ? defaultPort : defaultTlsPort));
+  if (port < 1 || port > 65535) return null;
+  const tls = loadTls?.() ?? null;
   return { kind: "tcp", host: host.includes("://") ? host : `tcp://${host}`, address, port, tls };
 }
 
-function readTls(
-  options: HostOptions,
-  verify: boolean,
-  env: Readonly<Record<string, string | undefined>>,
-): TlsMaterial {
+function readTls(options: HostOptions, verify: boolean, env: Environment): TlsMaterial {
   const directory = env["DOCKER_CERT_PATH"] || join(homedir(), ".docker");
   const read = (file: string | null, name: string, isRequired: boolean): string | null => {
     const path = file ?? join(directory, name);
@@ -75,11 +134,8 @@ function readTls(
     } catch (error) {
       const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
       if (isMissing && file === null && !isRequired) return null;
-      throw failure(
-        "invalid",
-        `Failed to initialize: unable to resolve docker endpoint: open ${path}: ${isMissing ? "no such file or directory" : errorMessage(error)}`,
-        error,
-      );
+      const reason = isMissing ? "no such file or directory" : errorMessage(error);
+      throw endpointError(`open ${path}: ${reason}`);
     }
   };
   return {
@@ -90,9 +146,6 @@ function readTls(
   };
 }
 
-function invalidHostError(host: string): Error {
-  return failure(
-    "invalid",
-    `Failed to initialize: unable to resolve docker endpoint: invalid bind address format: ${host}`,
-  );
+function endpointError(problem: string): Error {
+  return failure("invalid", `Failed to initialize: unable to resolve docker endpoint: ${problem}`);
 }

@@ -32,7 +32,7 @@ import { systemCommands } from "./commands/system.ts";
 import { userCommands, whoami } from "./commands/user.ts";
 import { type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
-import { type HostOptions, resolveEndpoint } from "./host.ts";
+import { type HostOptions, hasHostFlag, resolveEndpoint, selectedContext } from "./host.ts";
 import { quorumHint } from "./quorum.ts";
 import { shoalVersion } from "./shoal-version.ts";
 import { commandHint, serviceHint } from "./suggestions.ts";
@@ -129,7 +129,13 @@ const globalFlags: readonly FlagSpec[] = [
   {
     name: "config",
     kind: "string",
-    help: "Location of client config files, read for --with-registry-auth (DOCKER_CONFIG)",
+    help: "Location of client config files, with contexts and registry logins (DOCKER_CONFIG)",
+  },
+  {
+    name: "context",
+    short: "c",
+    kind: "string",
+    help: 'Name of the Docker context to connect with (overrides DOCKER_HOST, DOCKER_CONTEXT and "docker context use")',
   },
   { name: "debug", short: "D", kind: "bool", help: "Enable debug mode" },
   {
@@ -174,9 +180,10 @@ export async function runShoal(
       return directory === null ? terminal.env : { ...terminal.env, DOCKER_CONFIG: directory };
     },
     signal,
-    hasHostFlag: () => hostOptions(root.opts()).host !== null,
+    hasHostFlag: () => hasHostFlag(hostOptions(root.opts())),
+    selectedContext: () => selectedContext(hostOptions(root.opts()), cli.env),
     engine: () => {
-      engine ??= new EngineClient(resolveEndpoint(hostOptions(root.opts()), terminal.env));
+      engine ??= new EngineClient(resolveEndpoint(hostOptions(root.opts()), cli.env));
       return engine;
     },
   };
@@ -274,6 +281,8 @@ function findInvokedCommand(
     "-l",
     "--log-level",
     "--config",
+    "-c",
+    "--context",
     "--tlscacert",
     "--tlscert",
     "--tlskey",
@@ -310,6 +319,7 @@ function hostOptions(values: Readonly<Record<string, unknown>>): HostOptions {
   };
   return {
     host: text("host"),
+    context: text("context"),
     tls: values["tls"] === true,
     tlsVerify: values["tlsverify"] === true,
     caFile: text("tlscacert"),

@@ -1,28 +1,14 @@
 /** Looks up the registry credentials that `docker login` stored. */
 import { spawnSync } from "node:child_process";
-import { existsSync } from "node:fs";
-import { homedir } from "node:os";
-import { join } from "node:path";
 import { parseReference } from "../image/format/reference.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
 import type { Terminal } from "./cli.ts";
-import { readUserFile } from "./user-file.ts";
+import { type Credentials, type DockerConfig, readDockerConfig } from "./docker-config.ts";
 
 /** The key under which the Docker CLI stores the credentials of Docker Hub. */
 const hubAddress = "https://index.docker.io/v1/";
 /** How long a credential helper may take, including a passphrase prompt, in milliseconds. */
 const helperTimeoutMs = 120_000;
-
-interface Credentials {
-  readonly username?: string;
-  readonly password?: string;
-  readonly identitytoken?: string;
-}
-interface DockerConfig {
-  readonly auths?: Readonly<Record<string, Credentials & { readonly auth?: string }>>;
-  readonly credsStore?: string;
-  readonly credHelpers?: Readonly<Record<string, string>>;
-}
 
 /** Returns the `X-Registry-Auth` header for the registry of an image. Throws `invalid`. */
 export function registryAuthHeader(env: Terminal["env"], image: string): Record<string, string> {
@@ -43,14 +29,10 @@ export function registryAuthHeader(env: Terminal["env"], image: string): Record<
 }
 
 function readConfig(env: Terminal["env"]): DockerConfig {
-  const directory = env["DOCKER_CONFIG"] || join(env["HOME"] ?? homedir(), ".docker");
-  const path = join(directory, "config.json");
-  const text = existsSync(path) ? readUserFile(path).toString("utf8").trim() : "";
   try {
-    return (JSON.parse(text || "{}") as DockerConfig | null) ?? {};
+    return readDockerConfig(env);
   } catch (error) {
-    // Omit the parser's message, because it quotes the file, which contains passwords.
-    throw failure("invalid", `reading registry credentials: ${path} is not valid JSON`, error);
+    throw failure("invalid", `reading registry credentials: ${errorMessage(error)}`, error);
   }
 }
 

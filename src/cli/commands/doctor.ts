@@ -32,7 +32,7 @@ export const doctor: CommandSpec = {
     if (cli.hasHostFlag?.()) {
       throw failure(
         "invalid",
-        "shoal doctor checks only the host on which it runs: remove --host, and run it on that host",
+        "shoal doctor checks only the host on which it runs: remove --host or --context, and run it on that host",
       );
     }
     // These modules are loaded here, so that other commands start without them.

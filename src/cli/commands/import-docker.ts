@@ -315,8 +315,15 @@ async function readSettings({ cli, flags }: CommandContext, journal: Journal): P
 }
 
 function readShoalSocket(cli: Cli, flags: Flags): string | null {
-  if (cli.hasHostFlag?.() !== true) return flags.text("shoal-socket");
   const reason = "the import runs on a node and uses two daemons";
+  const context = cli.selectedContext?.() ?? null;
+  if (context !== null) {
+    throw failure(
+      "invalid",
+      `the context ${JSON.stringify(context)} cannot be used, because ${reason}; run \`shoal --context default import docker\` on a manager`,
+    );
+  }
+  if (cli.hasHostFlag?.() !== true) return flags.text("shoal-socket");
   throw failure(
     "invalid",
     `--host cannot be used, because ${reason}; use --docker-socket and --shoal-socket`,

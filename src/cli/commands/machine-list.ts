@@ -65,8 +65,14 @@ export const ls: CommandSpec = {
   },
 };
 
-/** Returns the daemon address that is set in the caller's environment. */
+/** Returns the daemon address that the caller's environment or context selects. */
 export function activeUrl(cli: Cli): string {
+  try {
+    if (cli.selectedContext?.()) return cli.engine().endpoint.host;
+  } catch {
+    // An unusable context selects no machine, and the machines can still be listed.
+    return "";
+  }
   return cli.env["DOCKER_HOST"] || cli.env["SHOAL_HOST"] || "";
 }
 
