@@ -6,7 +6,8 @@
 import { Command, CommanderError, Option } from "commander";
 import { errorMessage } from "../lib/errors.ts";
 import type { Cli } from "./cli.ts";
-import { checkFlagValue, type FlagSpec, Flags } from "./flag.ts";
+import { type FlagSpec, Flags, invalidValueMessage, parseFlagValue } from "./flag.ts";
+import { cut, parseBoolean } from "./go-values.ts";
 import { flagHelp } from "./help.ts";
 import { commandHint } from "./suggestions.ts";
 
@@ -106,8 +107,7 @@ export function toCommandError(
   if (error instanceof CommanderError) {
     return new CommandError(`${flagErrorMessage(error)}${usageFooter(command)}`, usageExitCode);
   }
-  // Flags with their own syntax (--mount) are parsed later, but their errors are reported like
-  // other flag errors.
+  // An invalid flag value is a usage error, whether the parser or the command finds it.
   if (/^invalid argument .* for ".*" flag: /s.test(errorMessage(error))) {
     return new CommandError(`${errorMessage(error)}${usageFooter(command)}`, usageExitCode);
   }
@@ -143,8 +143,8 @@ export function addFlag(command: Command, flag: FlagSpec): void {
     return;
   }
   option.argParser((text: string, previous: unknown) => {
-    checkFlagValue(flag, text);
-    return Array.isArray(previous) ? [...previous, text] : [text];
+    const value = parseFlagValue(flag, text);
+    return Array.isArray(previous) ? [...previous, value] : [value];
   });
   command.addOption(option);
 }
@@ -193,7 +193,7 @@ function findFlagOwner(command: Command, flag: string): Command | null {
   return null;
 }
 
-/** An executable command. It supports pflag's `--bool=false` syntax, which Commander does not. */
+/** An executable command. It supports the flag syntax of pflag that Commander does not. */
 class LeafCommand extends Command {
   readonly #spec: CommandSpec;
   constructor(spec: CommandSpec) {
@@ -201,14 +201,15 @@ class LeafCommand extends Command {
     this.#spec = spec;
   }
   override parseOptions(argv: string[]): { operands: string[]; unknown: string[] } {
-    return super.parseOptions(rewriteBools(argv, this.#spec));
+    return super.parseOptions(rewriteFlags(argv, this.#spec));
   }
 }
 
 /**
- * Rewrites `--detach=false` to the hidden option `--detach:false`. Other arguments are unchanged.
+ * Rewrites `--detach=false` to the hidden option `--detach:false`, and short flags such as `-dt`
+ * and `-e=A` to long ones. Other arguments are unchanged.
  */
-function rewriteBools(argv: readonly string[], spec: CommandSpec): string[] {
+function rewriteFlags(argv: readonly string[], spec: CommandSpec): string[] {
   const flags = spec.flags ?? [];
   const result: string[] = [];
   for (let index = 0; index < argv.length; index += 1) {
@@ -216,26 +217,44 @@ function rewriteBools(argv: readonly string[], spec: CommandSpec): string[] {
     if (word === "--" || (!word.startsWith("-") && spec.flagsFirst === true)) {
       return [...result, ...argv.slice(index)];
     }
-    const [flagSpelling = "", value] = word.split(/=(.*)/s);
-    const flag = flags.find(
-      ({ name, short }) => flagSpelling === `--${name}` || flagSpelling === `-${short}`,
-    );
-    if (flag?.kind === "bool" && value !== undefined) {
-      if (!/^(1|t|true|0|f|false)$/i.test(value)) {
-        const message = `invalid argument ${JSON.stringify(value)} for "--${flag.name}" flag: strconv.ParseBool: parsing ${JSON.stringify(value)}: invalid syntax`;
-        throw new CommanderError(usageExitCode, "shoal.value", message);
+    const uses = findFlagUses(word, flags);
+    if (uses.length === 0) result.push(word);
+    for (const { flag, value } of uses) {
+      if (flag.kind === "bool") result.push(rewriteBool(flag, value ?? "true"));
+      else if (value !== null) result.push(`--${flag.name}`, value);
+      else {
+        index += 1;
+        result.push(`--${flag.name}`, ...argv.slice(index, index + 1));
       }
-      result.push(/^[1t]/i.test(value) ? `--${flag.name}` : `--${flag.name}:false`);
-      continue;
-    }
-    result.push(word);
-    const takesNextArgument = flag !== undefined && flag.kind !== "bool" && value === undefined;
-    if (takesNextArgument && index + 1 < argv.length) {
-      index += 1;
-      result.push(argv[index] ?? "");
     }
   }
   return result;
+}
+
+/** Returns the flags that one argument sets, or none if it is not made of known flags. */
+function findFlagUses(
+  word: string,
+  flags: readonly FlagSpec[],
+): { flag: FlagSpec; value: string | null }[] {
+  if (word.startsWith("--")) {
+    const [name, value] = cut(word.slice(2), "=");
+    return flags.filter((flag) => flag.name === name).map((flag) => ({ flag, value }));
+  }
+  const flag = flags.find(({ short }) => short !== undefined && word.startsWith(`-${short}`));
+  if (flag === undefined) return [];
+  const rest = word.slice(2);
+  if (rest === "") return [{ flag, value: null }];
+  if (/^=./s.test(rest)) return [{ flag, value: rest.slice(1) }];
+  if (flag.kind !== "bool") return [{ flag, value: rest }];
+  const others = rest.startsWith("-") ? [] : findFlagUses(`-${rest}`, flags);
+  return others.length === 0 ? [] : [{ flag, value: null }, ...others];
+}
+
+function rewriteBool(flag: FlagSpec, value: string): string {
+  const isEnabled = parseBoolean(value);
+  if (isEnabled !== null) return isEnabled ? `--${flag.name}` : `--${flag.name}:false`;
+  const reason = `strconv.ParseBool: parsing ${JSON.stringify(value)}: invalid syntax`;
+  throw new CommanderError(usageExitCode, "shoal.value", invalidValueMessage(flag, value, reason));
 }
 
 function checkArgumentCount(spec: CommandSpec, fullName: string, count: number): void {

@@ -1,6 +1,13 @@
 /** Docker-style flags: value types, parsing and validation errors. */
-import { failure } from "../lib/errors.ts";
+import { errorMessage, failure } from "../lib/errors.ts";
 import { goDurationNs, parseByteSize } from "../specs/values.ts";
+import {
+  parseDuration,
+  parseFloat32,
+  parseInteger,
+  parseNanoCpus,
+  parseSize,
+} from "./go-values.ts";
 
 /** The type of a flag's value. As in pflag, the type name appears in the help. */
 export type FlagKind =
@@ -26,17 +33,26 @@ export interface FlagSpec {
   readonly help: string;
   /** The default value to show in the help. */
   readonly default?: string;
+  /** Checks a value that has its own syntax, and throws the reason if it is invalid. */
+  readonly check?: (text: string) => unknown;
 }
 
-/** Validates a flag value, and throws pflag's error message if it is invalid. */
-export function checkFlagValue(flag: FlagSpec, value: string): void {
-  const reason = validateValue(flag.kind, value);
-  if (reason === null) return;
+/**
+ * Returns the value of a flag, with numbers in decimal notation. Throws pflag's error message if
+ * the value is invalid.
+ */
+export function parseFlagValue(flag: FlagSpec, text: string): string {
+  try {
+    flag.check?.(text);
+    return normalizeValue(flag.kind, text);
+  } catch (error) {
+    throw failure("invalid", invalidValueMessage(flag, text, errorMessage(error)));
+  }
+}
+
+export function invalidValueMessage(flag: FlagSpec, text: string, reason: string): string {
   const flagName = flag.short === undefined ? `--${flag.name}` : `-${flag.short}, --${flag.name}`;
-  throw failure(
-    "invalid",
-    `invalid argument ${JSON.stringify(value)} for "${flagName}" flag: ${reason}`,
-  );
+  return `invalid argument ${JSON.stringify(text)} for "${flagName}" flag: ${reason}`;
 }
 
 /** The flag values of one command invocation. */
@@ -73,6 +89,11 @@ export class Flags {
     const text = this.text(name);
     return text === null ? null : goDurationNs(text);
   }
+  /** Returns the value of a decimal flag in nano-CPUs, or null if the flag is not set. */
+  nanoCpus(name: string): number | null {
+    const text = this.text(name);
+    return text === null ? null : Number(parseNanoCpus(text));
+  }
   /** Returns a size such as `512m` in bytes, or null if the flag is not set. */
   bytes(name: string): number | null {
     const text = this.text(name);
@@ -80,38 +101,32 @@ export class Flags {
   }
 }
 
-function validateValue(kind: FlagKind, value: string): string | null {
+function normalizeValue(kind: FlagKind, text: string): string {
   switch (kind) {
     case "int":
-      return /^[+-]?\d+$/.test(value)
-        ? null
-        : `strconv.ParseInt: parsing ${JSON.stringify(value)}: invalid syntax`;
     case "uint":
-      return /^\d+$/.test(value)
-        ? null
-        : `strconv.ParseUint: parsing ${JSON.stringify(value)}: invalid syntax`;
+      return String(parseInteger(text, { isSigned: kind === "int", bits: 64, base: 0 }));
     case "float":
-      return /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(value)
-        ? null
-        : `strconv.ParseFloat: parsing ${JSON.stringify(value)}: invalid syntax`;
+      return String(parseFloat32(text));
     case "decimal":
-      return /^[+-]?(\d+\.?\d*|\.\d+)$/.test(value)
-        ? null
-        : `failed to parse ${value} as a rational number`;
+      parseNanoCpus(text);
+      return text;
     case "duration":
-      return goDurationNs(value) === null
-        ? `time: invalid duration ${JSON.stringify(value)}`
-        : null;
+      parseDuration(text);
+      return text;
     case "bytes":
-      return parseByteSize(value) === null ? `invalid size: '${value}'` : null;
+      parseSize(text);
+      return text;
     case "filter":
-      return value.includes("=") ? null : "bad format of filter (expected name=value)";
+      if (text.includes("=")) return text;
+      throw failure("invalid", "bad format of filter (expected name=value)");
     case "map":
-      return value.includes("=") ? null : `${value} must be formatted as key=value`;
+      if (text.includes("=")) return text;
+      throw failure("invalid", `${text} must be formatted as key=value`);
     case "bool":
     case "string":
     case "list":
-      return null;
+      return text;
     default:
       return kind satisfies never;
   }

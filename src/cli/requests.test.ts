@@ -3,13 +3,14 @@
  * against the same engine, and all mutating requests are compared. The recordings in shared/data
  * are also compared if they are available.
  */
-import { execFile, execFileSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Flags } from "./flag.ts";
 import { createSpec } from "./service-spec.ts";
 import { updateSpec } from "./service-update.ts";
+import { dockerMajorVersion } from "./testing/docker-command.ts";
 import { FixtureEngine, type RecordedRequest, type Routes } from "./testing/fixture-engine.ts";
 import { leaderNode, networkId, swarmRoutes, webService } from "./testing/swarm-fixture.ts";
 
@@ -76,13 +77,7 @@ const cases: readonly string[] = [
   "rmi busybox:latest",
 ];
 
-const hasDocker = (() => {
-  try {
-    return execFileSync("docker", ["--version"], { encoding: "utf8" }).includes("28.");
-  } catch {
-    return false;
-  }
-})();
+const hasDocker = dockerMajorVersion() === 28;
 
 let engine: FixtureEngine;
 beforeEach(async () => {
@@ -106,6 +101,7 @@ describe.skipIf(!hasDocker)(
   },
 );
 
+const noIds = { network: new Map(), secret: new Map(), config: new Map() };
 const recordings = join(
   process.env["SHOAL_SHARED"] ?? join(import.meta.dirname, "../../../shared"),
   "data/engine-api/recordings",
@@ -130,7 +126,7 @@ describe.skipIf(!existsSync(recordings))(
       };
       delete recorded.TaskTemplate.Placement.Platforms;
       const image = recorded.TaskTemplate.ContainerSpec.Image;
-      const context = { networks: [], fileEnv: [], env: {} };
+      const context = { ids: noIds, env: {} };
       expect(createSpec(image, ["sleep", "1000"], flags, context)).toEqual(recorded);
     });
 
@@ -139,7 +135,7 @@ describe.skipIf(!existsSync(recordings))(
       const got = lines.find(({ m, u }) => m === "GET" && u.includes("/services/web"));
       const spec = (JSON.parse(got?.rb ?? "{}") as typeof webService).Spec;
       const flags = new Flags({ "env-add": ["C=d"] });
-      const context = { networksAdded: [], networksRemoved: new Set<string>(), env: {} };
+      const context = { ids: noIds, env: {} };
       expect(updateSpec(spec, flags, context)).toEqual(body("svc-update", "/update"));
     });
   },
@@ -276,12 +272,11 @@ it("network doctor shows failed checks and reports them in its exit code", async
 });
 
 it("rejects an unsupported option and names it before sending any request", async () => {
-  const refused = await engine.run("service", "create", "--secret", "s", "busybox");
-  expect(refused).toEqual({
-    code: 1,
-    out: "",
-    err: "service create: --secret is not supported by this version of shoal\n",
-  });
+  const refused = await engine.run("service", "create", "--credential-spec", "file://a", "busybox");
+  expect(refused).toMatchObject({ code: 125, out: "" });
+  expect(refused.err).toContain(
+    '"--credential-spec" flag: credential specs apply only to Windows containers',
+  );
   expect(engine.requests).toEqual([]);
 });
 

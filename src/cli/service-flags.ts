@@ -1,6 +1,22 @@
 /** The flags that define a service. `service create` and `service update` share most of them. */
 import { failure } from "../lib/errors.ts";
-import type { FlagKind, FlagSpec, Flags } from "./flag.ts";
+import type { FlagKind, FlagSpec } from "./flag.ts";
+import { parseMount } from "./service-mount.ts";
+import { parsePorts } from "./service-ports.ts";
+import {
+  checkCommandLine,
+  checkGenericResource,
+  checkLabel,
+  checkNonNegativeDuration,
+  checkVariable,
+  parseFileReference,
+  parseNameServer,
+  parseNetwork,
+  parsePreference,
+  parseSearchDomain,
+  parseUlimit,
+  toHostsLine,
+} from "./service-values.ts";
 
 type FlagRow = readonly [
   name: string,
@@ -181,6 +197,34 @@ const updateOnlyFlags: readonly FlagRow[] = [
   ["ulimit-rm", "list", "Remove a ulimit option"],
 ];
 
+/** The checks of values that have their own syntax. A check also applies to `--NAME-add`. */
+const checks: Readonly<Record<string, FlagSpec["check"]>> = {
+  args: checkCommandLine,
+  config: (text) => parseFileReference("config", text),
+  "container-label": checkLabel,
+  "credential-spec": refuseCredentialSpec,
+  dns: parseNameServer,
+  "dns-search": parseSearchDomain,
+  entrypoint: checkCommandLine,
+  env: checkVariable,
+  "generic-resource": checkGenericResource,
+  "health-interval": checkNonNegativeDuration,
+  "health-start-interval": checkNonNegativeDuration,
+  "health-start-period": checkNonNegativeDuration,
+  "health-timeout": checkNonNegativeDuration,
+  host: toHostsLine,
+  label: checkLabel,
+  "log-opt": checkVariable,
+  mount: parseMount,
+  network: parseNetwork,
+  "placement-pref": parsePreference,
+  "placement-pref-rm": parsePreference,
+  publish: parsePorts,
+  "publish-rm": parsePorts,
+  secret: (text) => parseFileReference("secret", text),
+  ulimit: parseUlimit,
+};
+
 export const serviceCreateFlags: readonly FlagSpec[] = [...sharedFlags, ...createOnlyFlags].map(
   toFlagSpec,
 );
@@ -188,38 +232,18 @@ export const serviceUpdateFlags: readonly FlagSpec[] = [...sharedFlags, ...updat
   toFlagSpec,
 );
 
-/**
- * Docker options that this version does not support. They are declared so that the error says "not
- * supported" instead of "unknown flag".
- */
-const unsupportedFlags = [
-  "config",
-  "secret",
-  "credential-spec",
-  "generic-resource",
-  "max-concurrent",
-];
-
-/** Throws `not-implemented` for the first unsupported flag that is set. */
-export function refuseUnsupported(command: string, flags: Flags): void {
-  for (const name of unsupportedFlags) {
-    for (const flagName of [name, `${name}-add`, `${name}-rm`]) {
-      if (flags.has(flagName)) {
-        throw failure(
-          "not-implemented",
-          `${command}: --${flagName} is not supported by this version of shoal`,
-        );
-      }
-    }
-  }
+function refuseCredentialSpec(text: string): void {
+  if (text !== "") throw failure("invalid", "credential specs apply only to Windows containers");
 }
 
 function toFlagSpec([name, kind, help, placeholder, short]: FlagRow): FlagSpec {
+  const check = checks[name.replace(/-add$/, "")];
   return {
     name,
     kind,
     help,
     ...(placeholder === undefined ? {} : { shown: placeholder }),
     ...(short === undefined ? {} : { short }),
+    ...(check === undefined ? {} : { check }),
   };
 }

@@ -11,28 +11,48 @@ import type {
   TaskTemplateJson,
   UpdateConfigJson,
 } from "../specs/engine-types.ts";
-import {
-  normalizeCapabilities,
-  normalizeImageReference,
-  omitEmpty,
-  parseMount,
-  parsePort,
-  parsePreference,
-  parseUlimit,
-  portJson,
-  toHostsLine,
-} from "../specs/service-values.ts";
-import { nanoCpus, parseKeyValuePairs, splitShellWords } from "../specs/values.ts";
+import { normalizeCapabilities, omitEmpty } from "../specs/service-values.ts";
+import { parseKeyValuePairs, splitShellWords } from "../specs/values.ts";
+import type { Environment } from "./docker-config.ts";
 import type { Flags } from "./flag.ts";
+import { cut } from "./go-values.ts";
+import { parseMount } from "./service-mount.ts";
+import { parsePorts } from "./service-ports.ts";
+import {
+  type FileKind,
+  familiarImage,
+  type NetworkArgument,
+  parseFileReference,
+  parseGenericResources,
+  parseNameServer,
+  parseNetwork,
+  parsePreference,
+  parseSearchDomain,
+  parseUlimit,
+  sortedBy,
+  toHostsLine,
+} from "./service-values.ts";
+
+type Ulimit = NonNullable<ContainerSpecJson["Ulimits"]>[number];
+
+const healthDurations = {
+  "health-interval": "Interval",
+  "health-timeout": "Timeout",
+  "health-start-period": "StartPeriod",
+  "health-start-interval": "StartInterval",
+} as const;
+const healthFlags = ["health-cmd", "health-retries", ...Object.keys(healthDurations)];
+
+/** The IDs of the objects that the flags name. An object that does not exist has no entry. */
+export type ObjectIds = Readonly<Record<"network" | FileKind, ReadonlyMap<string, string>>>;
 
 /** The inputs for a spec that do not come directly from flags. */
 export interface SpecContext {
-  /** The --network values, resolved to network IDs. */
-  readonly networks: NonNullable<TaskTemplateJson["Networks"]>;
-  /** The variables from --env-file, which --env overrides. */
-  readonly fileEnv: readonly string[];
+  readonly ids: ObjectIds;
+  /** The lines of --env-file, which --env overrides. */
+  readonly fileEnv?: readonly string[];
   /** The caller's environment, which supplies the value for `--env NAME`. */
-  readonly env: Readonly<Record<string, string | undefined>>;
+  readonly env: Environment;
 }
 
 /** Builds the spec of a new service. Throws `invalid` with Docker's error messages. */
@@ -42,41 +62,60 @@ export function createSpec(
   flags: Flags,
   context: SpecContext,
 ): ServiceSpecJson {
-  const name = flags.text("name") ?? "";
-  const spec: ServiceSpecJson = {
-    ...(name === "" ? {} : { Name: name }),
+  const mode = parseServiceMode(flags);
+  const update = updateConfig(flags, "update", undefined);
+  const rollback = updateConfig(flags, "rollback", undefined);
+  if ((mode.ReplicatedJob ?? mode.GlobalJob) && (update ?? rollback)) {
+    throw failure("invalid", "update and rollback configuration is not supported for jobs");
+  }
+  const generic = parseGenericResources(flags.list("generic-resource"));
+  const networks = flags
+    .list("network")
+    .map((text) => networkAttachment(parseNetwork(text), context.ids));
+  const restart = restartPolicy(flags, undefined);
+  const logging = logDriver(flags, context.env);
+  return {
+    ...omitEmpty({ Name: flags.text("name") ?? "" }),
     Labels: parseKeyValuePairs(flags.list("label")),
     TaskTemplate: {
       ContainerSpec: containerSpec(image, args, flags, context),
-      Resources: {
-        Limits: omitEmpty({
-          NanoCPUs: readNanoCpus(flags, "limit-cpu"),
-          MemoryBytes: flags.bytes("limit-memory") ?? 0,
-          Pids: flags.number("limit-pids") ?? 0,
-        }),
-        Reservations: omitEmpty({
-          NanoCPUs: readNanoCpus(flags, "reserve-cpu"),
-          MemoryBytes: flags.bytes("reserve-memory") ?? 0,
-        }),
-      },
+      Resources: resources(flags, { Reservations: { GenericResources: generic } }),
+      ...(restart === undefined ? {} : { RestartPolicy: restart }),
       Placement: placement(flags),
+      ...omitEmpty({ Networks: sortedBy(networks, ({ Target }) => Target) }),
+      ...(logging === undefined ? {} : { LogDriver: logging }),
       ForceUpdate: 0,
     },
-    Mode: parseServiceMode(flags),
-    EndpointSpec: { Mode: flags.text("endpoint-mode") ?? "vip" },
+    Mode: mode,
+    ...(update === undefined ? {} : { UpdateConfig: update }),
+    ...(rollback === undefined ? {} : { RollbackConfig: rollback }),
+    EndpointSpec: omitEmpty({
+      Mode: (flags.text("endpoint-mode") ?? "vip").toLowerCase(),
+      Ports: flags.list("publish").flatMap(parsePorts),
+    }),
   };
-  const restart = restartPolicy(flags, undefined);
-  if (restart !== undefined) spec.TaskTemplate.RestartPolicy = restart;
-  const logging = logDriver(flags);
-  if (logging !== undefined) spec.TaskTemplate.LogDriver = logging;
-  if (context.networks.length > 0) spec.TaskTemplate.Networks = [...context.networks];
-  const update = updateConfig(flags, "update", undefined);
-  if (update !== undefined) spec.UpdateConfig = update;
-  const rollback = updateConfig(flags, "rollback", undefined);
-  if (rollback !== undefined) spec.RollbackConfig = rollback;
-  const ports = flags.list("publish").flatMap(parsePort).map(portJson);
-  if (ports.length > 0) spec.EndpointSpec = { ...spec.EndpointSpec, Ports: ports };
-  return spec;
+}
+
+/** Applies the --limit-* and --reserve-* flags to the current resources. */
+export function resources(
+  flags: Flags,
+  current: TaskTemplateJson["Resources"],
+): NonNullable<TaskTemplateJson["Resources"]> {
+  const { Limits: limits, Reservations: reservations } = current ?? {};
+  return {
+    ...current,
+    Limits: omitEmpty({
+      ...limits,
+      NanoCPUs: flags.nanoCpus("limit-cpu") ?? limits?.NanoCPUs ?? 0,
+      MemoryBytes: flags.bytes("limit-memory") ?? limits?.MemoryBytes ?? 0,
+      Pids: flags.number("limit-pids") ?? limits?.Pids ?? 0,
+    }),
+    Reservations: omitEmpty({
+      ...reservations,
+      NanoCPUs: flags.nanoCpus("reserve-cpu") ?? reservations?.NanoCPUs ?? 0,
+      MemoryBytes: flags.bytes("reserve-memory") ?? reservations?.MemoryBytes ?? 0,
+    }),
+  };
 }
 
 /**
@@ -90,7 +129,7 @@ export function restartPolicy(
   if (!names.some((name) => flags.has(name))) return current;
   const policy = { ...(current ?? { Condition: "any", Delay: 5e9, MaxAttempts: 0 }) };
   const condition = flags.text("restart-condition");
-  if (condition !== null) policy.Condition = condition;
+  if (condition !== null) setOrDelete(policy, "Condition", condition);
   const delay = flags.durationNs("restart-delay");
   if (delay !== null) policy.Delay = delay;
   const attempts = flags.number("restart-max-attempts");
@@ -130,12 +169,11 @@ export function updateConfig(
   const parallelism = flags.number(`${kind}-parallelism`);
   if (parallelism !== null) config.Parallelism = parallelism;
   const delay = flags.durationNs(`${kind}-delay`);
-  if (delay !== null && delay !== 0) config.Delay = delay;
-  else if (delay === 0) delete config.Delay;
+  if (delay !== null) setOrDelete(config, "Delay", delay);
   const monitor = flags.durationNs(`${kind}-monitor`);
-  if (monitor !== null) config.Monitor = monitor;
+  if (monitor !== null) setOrDelete(config, "Monitor", monitor);
   const action = flags.text(`${kind}-failure-action`);
-  if (action !== null) config.FailureAction = action;
+  if (action !== null) setOrDelete(config, "FailureAction", action);
   const ratio = flags.number(`${kind}-max-failure-ratio`);
   if (ratio !== null) config.MaxFailureRatio = ratio;
   const order = flags.text(`${kind}-order`);
@@ -151,66 +189,137 @@ export function healthcheck(
   flags: Flags,
   current: ContainerSpecJson["Healthcheck"],
 ): ContainerSpecJson["Healthcheck"] {
-  const names = ["cmd", "interval", "retries", "start-interval", "start-period", "timeout"].map(
-    (n) => `health-${n}`,
-  );
-  const hasHealthFlags = names.some((name) => flags.has(name));
+  const hasSettings = healthFlags.some((name) => flags.has(name));
   if (flags.isEnabled("no-healthcheck")) {
-    if (hasHealthFlags)
-      throw failure("invalid", "--no-healthcheck conflicts with --health-* options");
-    return { Test: ["NONE"] };
+    if (!hasSettings) return { Test: ["NONE"] };
+    throw failure("invalid", "--no-healthcheck conflicts with --health-* options");
   }
-  if (!hasHealthFlags) return current;
+  if (!hasSettings && !flags.has("no-healthcheck")) return current;
   const check: NonNullable<ContainerSpecJson["Healthcheck"]> = { ...current };
   if (check.Test?.[0] === "NONE") delete check.Test;
   const command = flags.text("health-cmd");
   if (command !== null) check.Test = command === "" ? [] : ["CMD-SHELL", command];
-  const durationFields = {
-    "health-interval": "Interval",
-    "health-timeout": "Timeout",
-    "health-start-period": "StartPeriod",
-    "health-start-interval": "StartInterval",
-  } as const;
-  for (const [name, field] of Object.entries(durationFields)) {
+  for (const [name, field] of Object.entries(healthDurations)) {
     const ns = flags.durationNs(name);
     if (ns !== null) check[field] = ns;
   }
   const retries = flags.number("health-retries");
   if (retries !== null) check.Retries = retries;
-  return check;
-}
-
-/** Returns the log driver settings, or undefined if --log-driver is not set. */
-export function logDriver(flags: Flags): TaskTemplateJson["LogDriver"] {
-  const name = flags.text("log-driver");
-  if (name === null || name === "") return undefined;
-  const options = flags.list("log-opt");
-  return { Name: name, ...(options.length > 0 ? { Options: parseKeyValuePairs(options) } : {}) };
-}
-
-/** Returns the value of a CPU flag in nano-CPUs, or 0 if it is not set. */
-export function readNanoCpus(flags: Flags, name: string): number {
-  const text = flags.text(name);
-  return text === null ? 0 : nanoCpus(text);
+  return omitEmpty(check);
 }
 
 /**
- * Resolves environment variables like Docker. A bare `NAME` takes the caller's value, or is omitted
- * if the caller has none. Later entries override earlier ones.
+ * Returns the log driver settings, or undefined if --log-driver is not set. Throws `invalid` for
+ * options without a driver.
  */
-export function resolveEnvironment(
-  entries: readonly string[],
-  env: Readonly<Record<string, string | undefined>>,
-): string[] {
-  const values = new Map<string, string>();
-  for (const entry of entries) {
-    const separatorIndex = entry.indexOf("=");
-    const name = separatorIndex < 0 ? entry : entry.slice(0, separatorIndex);
-    if (name === "") throw failure("invalid", `invalid environment variable: ${entry}`);
-    const value = separatorIndex < 0 ? env[name] : entry.slice(separatorIndex + 1);
-    if (value !== undefined) values.set(name, `${name}=${value}`);
+export function logDriver(flags: Flags, env: Environment): TaskTemplateJson["LogDriver"] {
+  const name = flags.text("log-driver") ?? "";
+  const options = flags.list("log-opt").map((entry) => withCallerValue(entry, env));
+  if (name !== "") return omitEmpty({ Name: name, Options: parseKeyValuePairs(options) });
+  if (options.length === 0) return undefined;
+  throw failure(
+    "invalid",
+    "--log-opt has no effect without --log-driver: name the driver and all of its options",
+  );
+}
+
+/** Completes a bare `NAME` with the caller's value. If the caller has none, it stays bare. */
+export function withCallerValue(entry: string, env: Environment): string {
+  const isSet = !entry.includes("=") && Object.hasOwn(env, entry) && env[entry] !== undefined;
+  return isSet ? `${entry}=${env[entry]}` : entry;
+}
+
+export function networkAttachment(
+  { name, aliases, driverOptions }: NetworkArgument,
+  ids: ObjectIds,
+): NonNullable<TaskTemplateJson["Networks"]>[number] & { Target: string } {
+  return {
+    Target: ids.network.get(name) ?? name,
+    ...omitEmpty({ Aliases: [...aliases], DriverOpts: { ...driverOptions } }),
+  };
+}
+
+export function secretReferences(
+  values: readonly string[],
+  ids: ObjectIds,
+): NonNullable<ContainerSpecJson["Secrets"]> {
+  return fileReferences("secret", values, ids).map(({ id, source, file }) => ({
+    File: file,
+    SecretID: id,
+    SecretName: source,
+  }));
+}
+
+export function configReferences(
+  values: readonly string[],
+  ids: ObjectIds,
+): NonNullable<ContainerSpecJson["Configs"]> {
+  return fileReferences("config", values, ids).map(({ id, source, file }) => ({
+    File: file,
+    ConfigID: id,
+    ConfigName: source,
+  }));
+}
+
+/** Returns normalized capabilities in order. `ALL` makes the others redundant. */
+export function capabilityList(names: readonly string[]): string[] {
+  return names.includes("ALL") ? ["ALL"] : names.filter((name) => name !== "RESET").sort();
+}
+
+/** Returns the last limit of each name, in the order of the names. */
+export function ulimitList(limits: readonly Ulimit[]): Ulimit[] {
+  const byName = new Map(limits.map((limit) => [limit.Name, limit]));
+  return sortedBy([...byName.values()], ({ Name }) => Name);
+}
+
+/** Sets a field, or deletes it if the value is zero or empty, like Go's omitempty. */
+export function setOrDelete<T extends object, K extends keyof T>(
+  target: T,
+  key: K,
+  value: T[K],
+): void {
+  if ("value" in omitEmpty({ value })) target[key] = value;
+  else delete target[key];
+}
+
+function fileReferences(kind: FileKind, values: readonly string[], ids: ObjectIds) {
+  const references = values.map((text) => parseFileReference(kind, text));
+  const targets = new Set<string>();
+  for (const { source, file } of references) {
+    if (targets.has(file.Name)) {
+      throw failure("invalid", `duplicate ${kind} target for ${source} not allowed`);
+    }
+    targets.add(file.Name);
   }
-  return [...values.values()];
+  return references.map((reference) => {
+    const id = ids[kind].get(reference.source);
+    if (id === undefined) throw failure("not-found", `${kind} not found: ${reference.source}`);
+    return { ...reference, id };
+  });
+}
+
+/** Returns the last entry of each variable. A bare name in a file needs the caller's value. */
+function environment(flags: Flags, { fileEnv = [], env }: SpecContext): string[] {
+  const entries = [
+    ...fileEnv.map((line) => withCallerValue(line, env)).filter((line) => line.includes("=")),
+    ...flags.list("env").map((entry) => withCallerValue(entry, env)),
+  ];
+  const byName = new Map<string, string>();
+  for (const entry of entries) {
+    const [name] = cut(entry, "=");
+    byName.delete(name);
+    byName.set(name, entry);
+  }
+  return [...byName.values()];
+}
+
+/** Unlike in an update, an empty command and zero retries count as not set. */
+function initialHealthcheck(flags: Flags): ContainerSpecJson["Healthcheck"] {
+  const hasSettings =
+    Boolean(flags.text("health-cmd") || flags.number("health-retries")) ||
+    Object.keys(healthDurations).some((name) => flags.has(name));
+  if (hasSettings) return healthcheck(flags, undefined);
+  return flags.isEnabled("no-healthcheck") ? { Test: ["NONE"] } : undefined;
 }
 
 function containerSpec(
@@ -221,15 +330,17 @@ function containerSpec(
 ): ContainerSpecJson {
   const gracePeriodNs = flags.durationNs("stop-grace-period");
   const entrypoint = flags.text("entrypoint");
-  const health = healthcheck(flags, undefined);
+  const health = initialHealthcheck(flags);
+  const added = capabilityList(normalizeCapabilities(flags.list("cap-add")));
+  const dropped = capabilityList(normalizeCapabilities(flags.list("cap-drop")));
   return {
-    Image: normalizeImageReference(image),
     ...omitEmpty({
+      Image: familiarImage(image),
       Labels: parseKeyValuePairs(flags.list("container-label")),
       Command: entrypoint === null ? [] : splitShellWords(entrypoint),
       Args: [...args],
       Hostname: flags.text("hostname") ?? "",
-      Env: resolveEnvironment([...context.fileEnv, ...flags.list("env")], context.env),
+      Env: environment(flags, context),
       Dir: flags.text("workdir") ?? "",
       User: flags.text("user") ?? "",
       Groups: [...flags.list("group")],
@@ -240,17 +351,19 @@ function containerSpec(
       Hosts: flags.list("host").map(toHostsLine),
       Isolation: flags.text("isolation") ?? "",
       Sysctls: parseKeyValuePairs(flags.list("sysctl")),
-      CapabilityAdd: normalizeCapabilities(flags.list("cap-add")),
-      CapabilityDrop: normalizeCapabilities(flags.list("cap-drop")),
-      Ulimits: flags.list("ulimit").map(parseUlimit),
+      Secrets: secretReferences(flags.list("secret"), context.ids),
+      Configs: configReferences(flags.list("config"), context.ids),
+      CapabilityAdd: added,
+      CapabilityDrop: dropped.filter((name) => !added.includes(name)),
+      Ulimits: ulimitList(flags.list("ulimit").map(parseUlimit)),
       OomScoreAdj: flags.number("oom-score-adj") ?? 0,
     }),
     ...(gracePeriodNs === null ? {} : { StopGracePeriod: gracePeriodNs }),
     ...(health === undefined ? {} : { Healthcheck: health }),
     Init: flags.isEnabled("init"),
     DNSConfig: omitEmpty({
-      Nameservers: [...flags.list("dns")],
-      Search: [...flags.list("dns-search")],
+      Nameservers: flags.list("dns").map(parseNameServer),
+      Search: flags.list("dns-search").map(parseSearchDomain),
       Options: [...flags.list("dns-option")],
     }),
   };
@@ -266,28 +379,29 @@ function placement(flags: Flags): PlacementJson {
 
 function parseServiceMode(flags: Flags): ServiceModeJson {
   const name = flags.text("mode") ?? "replicated";
-  const replicas = flags.number("replicas");
-  switch (name) {
-    case "replicated":
-      return { Replicated: replicas === null ? {} : { Replicas: replicas } };
-    case "global":
-    case "global-job":
-      if (replicas !== null) {
-        throw failure(
-          "invalid",
-          "replicas can only be used with replicated or replicated-job mode",
-        );
-      }
-      if (flags.has("replicas-max-per-node")) {
-        throw failure(
-          "invalid",
-          "replicas-max-per-node can only be used with replicated or replicated-job mode",
-        );
-      }
-      return name === "global" ? { Global: {} } : { GlobalJob: {} };
-    case "replicated-job":
-      return { ReplicatedJob: { MaxConcurrent: replicas ?? 1, TotalCompletions: replicas ?? 1 } };
-    default:
-      throw failure("invalid", `Unknown mode: ${name}, only replicated and global supported`);
+  if (!["replicated", "global", "replicated-job", "global-job"].includes(name)) {
+    throw failure("invalid", `Unknown mode: ${name}, only replicated and global supported`);
   }
+  const replicas = flags.number("replicas");
+  const maxConcurrent = flags.number("max-concurrent");
+  const onlyWith = (flag: string, modes: string): Error =>
+    failure("invalid", `${flag} can only be used with ${modes} mode`);
+  if (name.startsWith("global")) {
+    if (replicas !== null) throw onlyWith("replicas", "replicated or replicated-job");
+    if (flags.number("replicas-max-per-node")) {
+      throw onlyWith("replicas-max-per-node", "replicated or replicated-job");
+    }
+  }
+  if (name === "replicated-job") {
+    const concurrent = maxConcurrent ?? replicas;
+    return {
+      ReplicatedJob: {
+        ...(concurrent === null ? {} : { MaxConcurrent: concurrent }),
+        ...(replicas === null ? {} : { TotalCompletions: replicas }),
+      },
+    };
+  }
+  if (maxConcurrent !== null) throw onlyWith("max-concurrent", "replicated-job");
+  if (name === "replicated") return { Replicated: replicas === null ? {} : { Replicas: replicas } };
+  return name === "global" ? { Global: {} } : { GlobalJob: {} };
 }

@@ -1,39 +1,46 @@
-/** Applies the flags of `service update` to a service's current spec. */
+/**
+ * Applies the flags of `service update` to a service's current spec, as the Docker CLI does. A field
+ * that no flag names is left as it is, because even a new order of its entries can replace tasks.
+ */
 import { failure } from "../lib/errors.ts";
 import type {
   ContainerSpecJson,
+  ServiceModeJson,
   ServiceSpecJson,
   TaskTemplateJson,
 } from "../specs/engine-types.ts";
-import {
-  normalizeCapabilities,
-  normalizeImageReference,
-  parseMount,
-  parsePort,
-  parsePreference,
-  parseUlimit,
-  portJson,
-  toHostsLine,
-} from "../specs/service-values.ts";
+import { normalizeCapabilities, omitEmpty } from "../specs/service-values.ts";
 import { parseKeyValuePairs, splitShellWords } from "../specs/values.ts";
 import type { Flags } from "./flag.ts";
+import { cut } from "./go-values.ts";
+import { parseMount } from "./service-mount.ts";
+import { parsePorts, updatePorts } from "./service-ports.ts";
 import {
+  capabilityList,
+  configReferences,
   healthcheck,
   logDriver,
-  readNanoCpus,
-  resolveEnvironment,
+  networkAttachment,
+  resources,
   restartPolicy,
+  type SpecContext,
+  secretReferences,
+  setOrDelete,
+  ulimitList,
   updateConfig,
+  withCallerValue,
 } from "./service-spec.ts";
-
-/** The inputs for an update that the caller must resolve first, such as network IDs. */
-export interface UpdateContext {
-  /** The --network-add values, resolved to network IDs. */
-  readonly networksAdded: NonNullable<TaskTemplateJson["Networks"]>;
-  /** The --network-rm values, resolved to network IDs. */
-  readonly networksRemoved: ReadonlySet<string>;
-  readonly env: Readonly<Record<string, string | undefined>>;
-}
+import {
+  familiarImage,
+  parseGenericResources,
+  parseNameServer,
+  parseNetwork,
+  parsePreference,
+  parseSearchDomain,
+  parseUlimit,
+  sortedBy,
+  toHostsLine,
+} from "./service-values.ts";
 
 /**
  * Returns a copy of `current` with the flags applied. Throws `invalid` if a flag conflicts with the
@@ -42,252 +49,288 @@ export interface UpdateContext {
 export function updateSpec(
   current: ServiceSpecJson,
   flags: Flags,
-  context: UpdateContext,
+  context: SpecContext,
 ): ServiceSpecJson {
   const spec = structuredClone(current);
   const task = spec.TaskTemplate;
-  // Move networks out of the deprecated Spec.Networks field, or they would reappear when the last
-  // task network is removed.
-  if (spec.Networks?.length) {
-    task.Networks ??= spec.Networks;
-    delete spec.Networks;
-  }
   const container = task.ContainerSpec ?? {};
   task.ContainerSpec = container;
 
-  updateContainer(container, flags, context);
-  updateLists(container, flags);
-  updateTask(task, flags, context);
+  updateContainerSettings(container, flags);
+  updateContainerLists(container, flags, context);
+  updateMounts(container, flags);
+  updateNameResolution(container, flags);
+  updateCapabilities(container, flags);
+  updateResources(task, flags);
+  updatePlacement(task, flags);
+  updateNetworks(spec, flags, context);
+  updateMode(spec.Mode, flags);
+  updateEndpoint(spec, flags);
 
-  const labels = applyMapFlags(spec.Labels ?? {}, flags, "label");
-  spec.Labels = labels;
+  if (isChanged(flags, "label")) spec.Labels = updateMap(spec.Labels, flags, "label");
+  const restart = restartPolicy(flags, task.RestartPolicy);
+  if (restart !== undefined) task.RestartPolicy = restart;
+  const logging = logDriver(flags, context.env);
+  if (logging !== undefined) task.LogDriver = logging;
   const update = updateConfig(flags, "update", spec.UpdateConfig);
   if (update !== undefined) spec.UpdateConfig = update;
   const rollback = updateConfig(flags, "rollback", spec.RollbackConfig);
   if (rollback !== undefined) spec.RollbackConfig = rollback;
-
-  const replicas = flags.number("replicas");
-  if (replicas !== null) {
-    if (spec.Mode.Replicated !== undefined) spec.Mode.Replicated.Replicas = replicas;
-    else if (spec.Mode.ReplicatedJob !== undefined)
-      spec.Mode.ReplicatedJob.TotalCompletions = replicas;
-    else
-      throw failure("invalid", "replicas can only be used with replicated or replicated-job mode");
-  }
-  const endpointMode = flags.text("endpoint-mode");
-  if (endpointMode !== null) spec.EndpointSpec = { ...spec.EndpointSpec, Mode: endpointMode };
-  updatePorts(spec, flags);
   if (flags.isEnabled("force")) task.ForceUpdate += 1;
   return spec;
 }
 
-function updateContainer(container: ContainerSpecJson, flags: Flags, context: UpdateContext): void {
-  const stringFields = {
-    image: "Image",
-    hostname: "Hostname",
-    workdir: "Dir",
-    user: "User",
-    "stop-signal": "StopSignal",
-    isolation: "Isolation",
-  } as const;
-  for (const [flag, field] of Object.entries(stringFields)) {
+function updateContainerSettings(container: ContainerSpecJson, flags: Flags): void {
+  const image = flags.text("image");
+  if (image !== null) setOrDelete(container, "Image", familiarImage(image));
+  for (const [flag, field] of [
+    ["hostname", "Hostname"],
+    ["workdir", "Dir"],
+    ["user", "User"],
+    ["stop-signal", "StopSignal"],
+    ["isolation", "Isolation"],
+  ] as const) {
     const text = flags.text(flag);
-    if (text !== null) container[field] = flag === "image" ? normalizeImageReference(text) : text;
+    if (text !== null) setOrDelete(container, field, text);
   }
   const args = flags.text("args");
   if (args !== null) setOrDelete(container, "Args", splitShellWords(args));
   const entrypoint = flags.text("entrypoint");
   if (entrypoint !== null) setOrDelete(container, "Command", splitShellWords(entrypoint));
   if (flags.has("init")) container.Init = flags.isEnabled("init");
-  if (flags.has("tty")) container.TTY = flags.isEnabled("tty");
-  if (flags.has("read-only")) container.ReadOnly = flags.isEnabled("read-only");
+  if (flags.has("tty")) setOrDelete(container, "TTY", flags.isEnabled("tty"));
+  if (flags.has("read-only")) setOrDelete(container, "ReadOnly", flags.isEnabled("read-only"));
   const gracePeriodNs = flags.durationNs("stop-grace-period");
   if (gracePeriodNs !== null) container.StopGracePeriod = gracePeriodNs;
   const oomScoreAdj = flags.number("oom-score-adj");
-  if (oomScoreAdj !== null) container.OomScoreAdj = oomScoreAdj;
+  if (oomScoreAdj !== null) setOrDelete(container, "OomScoreAdj", oomScoreAdj);
   const health = healthcheck(flags, container.Healthcheck);
   if (health !== undefined) container.Healthcheck = health;
+}
 
-  const removed = new Set(flags.list("env-rm"));
-  const added = flags.list("env-add");
-  if (removed.size > 0 || added.length > 0) {
-    const kept = (container.Env ?? []).filter((entry) => !removed.has(entry.split("=")[0] ?? ""));
-    setOrDelete(container, "Env", resolveEnvironment([...kept, ...added], context.env));
+function updateContainerLists(
+  container: ContainerSpecJson,
+  flags: Flags,
+  { env, ids }: SpecContext,
+): void {
+  const keyOf = (entry: string): string => cut(entry, "=")[0];
+  if (isChanged(flags, "env")) {
+    const kept = without(container.Env, flags.list("env-rm"), keyOf);
+    const added = flags.list("env-add").map((entry) => withCallerValue(entry, env));
+    const byName = new Map([...kept, ...added].map((entry) => [keyOf(entry), entry]));
+    setOrDelete(container, "Env", [...byName.values()]);
   }
-  for (const [flag, field] of [
-    ["container-label", "Labels"],
-    ["sysctl", "Sysctls"],
-  ] as const) {
-    if (!flags.has(`${flag}-add`) && !flags.has(`${flag}-rm`)) continue;
-    container[field] = applyMapFlags(container[field] ?? {}, flags, flag);
+  if (isChanged(flags, "container-label")) {
+    setOrDelete(container, "Labels", updateMap(container.Labels, flags, "container-label"));
+  }
+  if (isChanged(flags, "sysctl")) {
+    setOrDelete(container, "Sysctls", updateMap(container.Sysctls, flags, "sysctl", keyOf));
+  }
+  if (isChanged(flags, "group")) {
+    setOrDelete(container, "Groups", updateSet(container.Groups, flags, "group"));
+  }
+  if (isChanged(flags, "ulimit")) {
+    const kept = without(container.Ulimits, flags.list("ulimit-rm").map(keyOf), ({ Name }) => Name);
+    const added = flags.list("ulimit-add").map(parseUlimit);
+    setOrDelete(container, "Ulimits", ulimitList([...kept, ...added]));
+  }
+  if (isChanged(flags, "secret")) {
+    setOrDelete(container, "Secrets", [
+      ...without(container.Secrets, flags.list("secret-rm"), ({ SecretName }) => SecretName),
+      ...secretReferences(flags.list("secret-add"), ids),
+    ]);
+  }
+  if (isChanged(flags, "config")) {
+    setOrDelete(container, "Configs", [
+      ...without(container.Configs, flags.list("config-rm"), ({ ConfigName }) => ConfigName),
+      ...configReferences(flags.list("config-add"), ids),
+    ]);
   }
 }
 
-function updateLists(container: ContainerSpecJson, flags: Flags): void {
-  const applyListFlags = (
-    field: "Groups" | "Hosts",
-    flag: string,
-    parse: (text: string) => string,
-    matches: (entry: string, text: string) => boolean,
-  ): void => {
-    const added = flags.list(`${flag}-add`).map(parse);
-    const removed = flags.list(`${flag}-rm`);
-    if (added.length === 0 && removed.length === 0) return;
-    const kept = (container[field] ?? []).filter(
-      (entry) => !removed.some((text) => matches(entry, text)),
-    );
-    setOrDelete(container, field, [...new Set([...kept, ...added])]);
-  };
-  applyListFlags(
-    "Groups",
-    "group",
-    (text) => text,
-    (entry, text) => entry === text,
+function updateMounts(container: ContainerSpecJson, flags: Flags): void {
+  if (!isChanged(flags, "mount")) return;
+  const added = flags.list("mount-add").map(parseMount);
+  const targets = added.map(({ Target }) => Target ?? "");
+  if (new Set(targets).size < targets.length) throw failure("invalid", "duplicate mount target");
+  const removed = [...flags.list("mount-rm"), ...targets];
+  const kept = without(container.Mounts, removed, ({ Target }) => Target ?? "");
+  const mounts = sortedBy(
+    [...kept, ...added],
+    ({ Source, Target }) => `${Source ?? ""}\0${Target}`,
   );
-  applyListFlags("Hosts", "host", toHostsLine, (entry, text) => {
-    const [address = "", ...names] = entry.split(/\s+/);
-    const separatorIndex = text.indexOf(":");
-    const name = separatorIndex < 0 ? text : text.slice(0, separatorIndex);
-    return (
-      names.includes(name) && (separatorIndex < 0 || text.slice(separatorIndex + 1) === address)
-    );
-  });
+  setOrDelete(container, "Mounts", mounts);
+}
 
-  const dns = { ...container.DNSConfig };
-  for (const [flag, field] of [
-    ["dns", "Nameservers"],
-    ["dns-search", "Search"],
-    ["dns-option", "Options"],
-  ] as const) {
-    const removed = new Set(flags.list(`${flag}-rm`));
-    const list = [
-      ...(dns[field] ?? []).filter((entry) => !removed.has(entry)),
-      ...flags.list(`${flag}-add`),
-    ];
-    if (list.length > 0) dns[field] = [...new Set(list)];
-    else delete dns[field];
+function updateNameResolution(container: ContainerSpecJson, flags: Flags): void {
+  if (isChanged(flags, "host")) {
+    const removed = flags.list("host-rm").map((text) => cut(text, ":"));
+    // A line may have several names, of which only the named ones are removed.
+    const kept = (container.Hosts ?? []).flatMap((line) => {
+      const [address = "", ...names] = line.trim().split(/\s+/);
+      const remaining = names.filter(
+        (name) => !removed.some(([host, ip]) => host === name && (!ip || ip === address)),
+      );
+      return remaining.length === 0 ? [] : [[address, ...remaining].join(" ")];
+    });
+    const added = flags.list("host-add").map(toHostsLine);
+    setOrDelete(container, "Hosts", [...new Set([...kept, ...added])]);
   }
-  container.DNSConfig = dns;
-
-  const mountsRemoved = new Set(flags.list("mount-rm"));
-  const mountsAdded = flags.list("mount-add").map(parseMount);
-  if (mountsRemoved.size > 0 || mountsAdded.length > 0) {
-    const replaced = new Set(mountsAdded.map((mount) => mount.Target));
-    const kept = (container.Mounts ?? []).filter(
-      ({ Target }) => !mountsRemoved.has(Target ?? "") && !replaced.has(Target),
-    );
-    setOrDelete(container, "Mounts", [...kept, ...mountsAdded]);
-  }
-  const limitsRemoved = new Set(flags.list("ulimit-rm"));
-  const limitsAdded = flags.list("ulimit-add").map(parseUlimit);
-  if (limitsRemoved.size > 0 || limitsAdded.length > 0) {
-    const replaced = new Set(limitsAdded.map((limit) => limit.Name));
-    const kept = (container.Ulimits ?? []).filter(
-      ({ Name }) => !limitsRemoved.has(Name) && !replaced.has(Name),
-    );
-    setOrDelete(container, "Ulimits", [...kept, ...limitsAdded]);
-  }
-  const [capsToAdd, capsToDrop] = [
-    normalizeCapabilities(flags.list("cap-add")),
-    normalizeCapabilities(flags.list("cap-drop")),
-  ];
-  if (capsToAdd.length > 0 || capsToDrop.length > 0) {
-    // Adding a capability removes it from the drop list, and vice versa.
-    const added = new Set([
-      ...(container.CapabilityAdd ?? []).filter((name) => !capsToDrop.includes(name)),
-      ...capsToAdd,
-    ]);
-    const dropped = new Set([
-      ...(container.CapabilityDrop ?? []).filter((name) => !capsToAdd.includes(name)),
-      ...capsToDrop,
-    ]);
-    setOrDelete(container, "CapabilityAdd", [...added].sort());
-    setOrDelete(container, "CapabilityDrop", [...dropped].sort());
+  if (["dns", "dns-search", "dns-option"].some((flag) => isChanged(flags, flag))) {
+    const { Nameservers, Search, Options } = container.DNSConfig ?? {};
+    container.DNSConfig = omitEmpty({
+      Nameservers: [...new Set(updateSet(Nameservers, flags, "dns", parseNameServer))],
+      Search: [...new Set(updateSet(Search, flags, "dns-search", parseSearchDomain))],
+      Options: [...new Set(updateSet(Options, flags, "dns-option"))],
+    });
   }
 }
 
-function updateTask(task: TaskTemplateJson, flags: Flags, context: UpdateContext): void {
-  const limits = { ...task.Resources?.Limits };
+/**
+ * Adding a dropped capability only cancels the drop, and dropping an added one only cancels the
+ * addition. `RESET` empties the list of its flag.
+ */
+function updateCapabilities(container: ContainerSpecJson, flags: Flags): void {
+  if (!flags.has("cap-add") && !flags.has("cap-drop")) return;
+  const toAdd = new Set(normalizeCapabilities(flags.list("cap-add")));
+  const toDrop = new Set(normalizeCapabilities(flags.list("cap-drop")));
+  const start = (current: readonly string[] | undefined, changes: Set<string>): Set<string> =>
+    new Set(changes.delete("RESET") ? [] : normalizeCapabilities(current ?? []));
+  const added = start(container.CapabilityAdd, toAdd);
+  const dropped = start(container.CapabilityDrop, toDrop);
+  for (const name of toDrop) if (!toAdd.has(name) && !added.delete(name)) dropped.add(name);
+  for (const name of toAdd) if (!dropped.delete(name)) added.add(name);
+  setOrDelete(container, "CapabilityAdd", capabilityList([...added]));
+  setOrDelete(container, "CapabilityDrop", capabilityList([...dropped]));
+}
+
+function updateResources(task: TaskTemplateJson, flags: Flags): void {
+  const names = ["limit-cpu", "limit-memory", "limit-pids", "reserve-cpu", "reserve-memory"];
+  if (names.some((name) => flags.has(name))) task.Resources = resources(flags, task.Resources);
+  if (!isChanged(flags, "generic-resource")) return;
   const reservations = { ...task.Resources?.Reservations };
-  if (flags.has("limit-cpu")) limits.NanoCPUs = readNanoCpus(flags, "limit-cpu");
-  if (flags.has("limit-memory")) limits.MemoryBytes = flags.bytes("limit-memory") ?? 0;
-  if (flags.has("limit-pids")) limits.Pids = flags.number("limit-pids") ?? 0;
-  if (flags.has("reserve-cpu")) reservations.NanoCPUs = readNanoCpus(flags, "reserve-cpu");
-  if (flags.has("reserve-memory")) reservations.MemoryBytes = flags.bytes("reserve-memory") ?? 0;
-  if (
-    ["limit-cpu", "limit-memory", "limit-pids", "reserve-cpu", "reserve-memory"].some((name) =>
-      flags.has(name),
-    )
-  ) {
-    task.Resources = { ...task.Resources, Limits: limits, Reservations: reservations };
-  }
-  const restart = restartPolicy(flags, task.RestartPolicy);
-  if (restart !== undefined) task.RestartPolicy = restart;
-  const logging = logDriver(flags);
-  if (logging !== undefined) task.LogDriver = logging;
-
-  const placement = { ...task.Placement };
-  const constraintsRemoved = new Set(flags.list("constraint-rm"));
-  const constraints = [
-    ...(placement.Constraints ?? []).filter((entry) => !constraintsRemoved.has(entry)),
-    ...flags.list("constraint-add"),
+  const requested = [
+    ...(reservations.GenericResources ?? []),
+    ...parseGenericResources(flags.list("generic-resource-add")),
   ];
-  setOrDelete(placement, "Constraints", [...new Set(constraints)]);
-  const preferencesRemoved = new Set(
-    flags.list("placement-pref-rm").map((text) => parsePreference(text).Spread.SpreadDescriptor),
+  const byKind = new Map(
+    requested.map((resource, index) => [resource.DiscreteResourceSpec?.Kind ?? index, resource]),
   );
-  setOrDelete(placement, "Preferences", [
-    ...(placement.Preferences ?? []).filter(
-      ({ Spread }) => !preferencesRemoved.has(Spread?.SpreadDescriptor ?? ""),
-    ),
-    ...flags.list("placement-pref-add").map(parsePreference),
-  ]);
-  const maxReplicas = flags.number("replicas-max-per-node");
-  if (maxReplicas !== null) placement.MaxReplicas = maxReplicas;
-  if (task.Placement !== undefined || Object.keys(placement).length > 0) task.Placement = placement;
+  for (const kind of flags.list("generic-resource-rm")) {
+    if (byKind.delete(kind)) continue;
+    throw failure("invalid", `could not find generic-resource \`${kind}\` to remove it`);
+  }
+  setOrDelete(reservations, "GenericResources", [...byKind.values()]);
+  task.Resources = { ...task.Resources, Reservations: reservations };
+}
 
-  if (context.networksAdded.length > 0 || context.networksRemoved.size > 0) {
-    const kept = (task.Networks ?? []).filter(
-      ({ Target }) => !context.networksRemoved.has(Target ?? ""),
-    );
-    const attachedNetworkIds = new Set(kept.map(({ Target }) => Target));
-    for (const network of context.networksAdded) {
-      if (attachedNetworkIds.has(network.Target)) {
-        throw failure("invalid", `service is already attached to network ${network.Target}`);
-      }
-    }
-    setOrDelete(task, "Networks", [...kept, ...context.networksAdded]);
+function updatePlacement(task: TaskTemplateJson, flags: Flags): void {
+  const placement = task.Placement ?? {};
+  if (isChanged(flags, "constraint")) {
+    setOrDelete(placement, "Constraints", updateSet(placement.Constraints, flags, "constraint"));
+    task.Placement = placement;
+  }
+  if (isChanged(flags, "placement-pref")) {
+    const removed = flags
+      .list("placement-pref-rm")
+      .map((text) => parsePreference(text).Spread.SpreadDescriptor);
+    setOrDelete(placement, "Preferences", [
+      ...without(placement.Preferences, removed, ({ Spread }) => Spread?.SpreadDescriptor ?? ""),
+      ...flags.list("placement-pref-add").map(parsePreference),
+    ]);
+    task.Placement = placement;
+  }
+  const maxReplicas = flags.number("replicas-max-per-node");
+  if (maxReplicas !== null) {
+    setOrDelete(placement, "MaxReplicas", maxReplicas);
+    task.Placement = placement;
   }
 }
 
-function updatePorts(spec: ServiceSpecJson, flags: Flags): void {
-  const added = flags.list("publish-add").flatMap(parsePort).map(portJson);
-  const removed = flags
-    .list("publish-rm")
-    .map((text) => Number(/\d+/.exec(text)?.[0] ?? Number.NaN));
-  if (added.length === 0 && removed.length === 0) return;
-  const replaced = new Set(added.map((port) => `${port.Protocol} ${port.TargetPort}`));
-  const kept = (spec.EndpointSpec?.Ports ?? []).filter(
-    (port) =>
-      !removed.includes(port.TargetPort ?? 0) &&
-      !replaced.has(`${port.Protocol} ${port.TargetPort}`),
+function updateNetworks(spec: ServiceSpecJson, flags: Flags, { ids }: SpecContext): void {
+  if (!isChanged(flags, "network")) return;
+  const task = spec.TaskTemplate;
+  // Move networks out of the deprecated Spec.Networks field, or they would reappear when the last
+  // task network is removed.
+  const current = task.Networks?.length ? task.Networks : spec.Networks;
+  delete spec.Networks;
+  const removed = flags.list("network-rm").map((name) => ids.network.get(name) ?? name);
+  const networks = without(current, removed, ({ Target }) => Target ?? "");
+  for (const network of flags.list("network-add").map(parseNetwork)) {
+    const attachment = networkAttachment(network, ids);
+    if (networks.some(({ Target }) => Target === attachment.Target)) {
+      throw failure("invalid", `service is already attached to network ${network.name}`);
+    }
+    networks.push(attachment);
+  }
+  setOrDelete(
+    task,
+    "Networks",
+    sortedBy(networks, ({ Target }) => Target ?? ""),
   );
-  spec.EndpointSpec = { ...spec.EndpointSpec };
-  setOrDelete(spec.EndpointSpec, "Ports", [...kept, ...added]);
 }
 
-function applyMapFlags(
-  current: Readonly<Record<string, string>>,
+function updateMode({ Replicated, ReplicatedJob }: ServiceModeJson, flags: Flags): void {
+  const replicas = flags.number("replicas");
+  if (replicas !== null) {
+    if (Replicated !== undefined) Replicated.Replicas = replicas;
+    else if (ReplicatedJob !== undefined) ReplicatedJob.TotalCompletions = replicas;
+    else throw failure("invalid", "replicas can only be used with replicated mode");
+  }
+  const maxConcurrent = flags.number("max-concurrent");
+  if (maxConcurrent === null) return;
+  if (ReplicatedJob === undefined) {
+    throw failure("invalid", "max-concurrent can only be used with replicated-job mode");
+  }
+  ReplicatedJob.MaxConcurrent = maxConcurrent;
+}
+
+function updateEndpoint(spec: ServiceSpecJson, flags: Flags): void {
+  const mode = flags.text("endpoint-mode");
+  if (mode === null && !isChanged(flags, "publish")) return;
+  spec.EndpointSpec ??= {};
+  if (mode !== null) setOrDelete(spec.EndpointSpec, "Mode", mode);
+  if (!isChanged(flags, "publish")) return;
+  const ports = updatePorts(
+    spec.EndpointSpec.Ports ?? [],
+    flags.list("publish-rm").flatMap(parsePorts),
+    flags.list("publish-add").flatMap(parsePorts),
+  );
+  setOrDelete(spec.EndpointSpec, "Ports", ports);
+}
+
+/** Returns whether `--FLAG-add` or `--FLAG-rm` is set. */
+function isChanged(flags: Flags, flag: string): boolean {
+  return flags.has(`${flag}-add`) || flags.has(`${flag}-rm`);
+}
+
+/** Removes the keys of `--FLAG-rm`, and then sets the pairs of `--FLAG-add`. */
+function updateMap(
+  current: Readonly<Record<string, string>> | null | undefined,
   flags: Flags,
   flag: string,
+  parseKey: (text: string) => string = (text) => text,
 ): Record<string, string> {
-  const removed = new Set(flags.list(`${flag}-rm`));
-  const kept = Object.entries(current).filter(([key]) => !removed.has(key));
+  const removed = flags.list(`${flag}-rm`).map(parseKey);
+  const kept = without(Object.entries(current ?? {}), removed, ([key]) => key);
   return { ...Object.fromEntries(kept), ...parseKeyValuePairs(flags.list(`${flag}-add`)) };
 }
 
-/** Sets a field, or deletes it if the value is an empty list, like Go's omitempty. */
-function setOrDelete<T extends object, K extends keyof T>(target: T, key: K, value: T[K]): void {
-  if (Array.isArray(value) && value.length === 0) delete target[key];
-  else target[key] = value;
+/** Adds the values of `--FLAG-add`, removes those of `--FLAG-rm`, and sorts the result. */
+function updateSet(
+  current: readonly string[] | undefined,
+  flags: Flags,
+  flag: string,
+  parse: (text: string) => string = (text) => text,
+): string[] {
+  const values = [...(current ?? []), ...flags.list(`${flag}-add`).map(parse)];
+  return without(values, flags.list(`${flag}-rm`), (value) => value).sort();
+}
+
+function without<T>(
+  items: readonly T[] | undefined,
+  keys: readonly string[],
+  keyOf: (item: T) => string,
+): T[] {
+  return (items ?? []).filter((item) => !keys.includes(keyOf(item)));
 }

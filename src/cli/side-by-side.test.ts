@@ -2,8 +2,9 @@
  * Checks that output matches the Docker CLI. The real Docker CLI (28.2.2) and Shoal's CLI run the
  * same commands against the same fixture engine, and their output and exit codes are compared.
  */
-import { execFile, execFileSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { dockerMajorVersion } from "./testing/docker-command.ts";
 import { FixtureEngine } from "./testing/fixture-engine.ts";
 import { swarmRoutes } from "./testing/swarm-fixture.ts";
 
@@ -72,13 +73,7 @@ const cases: readonly string[] = [
   "inspect --type foo x",
 ];
 
-const hasDocker = (() => {
-  try {
-    return execFileSync("docker", ["--version"], { encoding: "utf8" }).includes("28.");
-  } catch {
-    return false;
-  }
-})();
+const hasDocker = dockerMajorVersion() === 28;
 
 let engine: FixtureEngine;
 beforeAll(async () => {

@@ -18,14 +18,18 @@ const termPattern = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/gy;
  * duration.
  */
 export function goDurationNs(text: string): number | null {
-  if (text === "0") return 0;
   const terms = text.replace(/^[+-]/, "");
+  if (terms === "0") return 0;
   let total = 0;
   let length = 0;
-  for (const [term, number, unit] of terms.matchAll(termPattern)) {
-    total += Number(number) * (unitNs[unit ?? ""] ?? 0);
+  for (const [term, number = "", unit = ""] of terms.matchAll(termPattern)) {
+    const [whole, fraction = ""] = number.split(".");
+    const ns = unitNs[unit] ?? 0;
+    // Like Go, drop the part of a fraction that is less than a nanosecond.
+    const digits = fraction.slice(0, 18);
+    total += Number(whole) * ns + Math.trunc(Number(digits) * (ns / 10 ** digits.length));
     length += term.length;
   }
   if (length === 0 || length < terms.length) return null;
-  return Math.round(text.startsWith("-") ? -total : total);
+  return text.startsWith("-") ? -total : total;
 }

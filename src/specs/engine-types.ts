@@ -27,7 +27,14 @@ export interface MountJson {
   Target?: string;
   ReadOnly?: boolean;
   Consistency?: string;
-  BindOptions?: { Propagation?: string; NonRecursive?: boolean };
+  BindOptions?: {
+    Propagation?: string;
+    NonRecursive?: boolean;
+    CreateMountpoint?: boolean;
+    ReadOnlyNonRecursive?: boolean;
+    ReadOnlyForceRecursive?: boolean;
+  };
+  ImageOptions?: { Subpath?: string };
   VolumeOptions?: {
     NoCopy?: boolean;
     Subpath?: string;
@@ -35,6 +42,16 @@ export interface MountJson {
     DriverConfig?: { Name?: string; Options?: Record<string, string> };
   };
   TmpfsOptions?: { SizeBytes?: number; Mode?: number };
+}
+/** Where a secret or a config appears in a container. */
+export interface FileTargetJson {
+  readonly Name: string;
+  readonly UID: string;
+  readonly GID: string;
+  readonly Mode: number;
+}
+export interface DiscreteResourceJson {
+  readonly DiscreteResourceSpec?: { readonly Kind?: string; readonly Value?: number };
 }
 export interface ContainerSpecJson {
   Image?: string;
@@ -83,7 +100,11 @@ export interface TaskTemplateJson {
   ContainerSpec?: ContainerSpecJson;
   Resources?: {
     Limits?: { NanoCPUs?: number; MemoryBytes?: number; Pids?: number };
-    Reservations?: { NanoCPUs?: number; MemoryBytes?: number; GenericResources?: unknown[] };
+    Reservations?: {
+      NanoCPUs?: number;
+      MemoryBytes?: number;
+      GenericResources?: DiscreteResourceJson[];
+    };
   };
   RestartPolicy?: { Condition?: string; Delay?: number; MaxAttempts?: number; Window?: number };
   Placement?: PlacementJson;

@@ -14,7 +14,7 @@ export { formatGoDuration, goDurationNs };
  * units.RAMInBytes. Returns null if it is malformed.
  */
 export function parseByteSize(text: string): number | null {
-  const match = /^(\d+(?:\.\d+)?|\.\d+) ?([kmgtp]?)(?:i?b)?$/i.exec(text);
+  const match = /^\+?((?:\d+\.?\d*|\.\d+)(?:e[+-]?\d{1,2})?) ?([kmgtp]?)(?:i?b)?$/i.exec(text);
   if (match === null) return null;
   const power = "kmgtp".indexOf((match[2] ?? "").toLowerCase()) + 1;
   return Math.trunc(Number(match[1]) * 1024 ** (match[2] === "" ? 0 : power));

@@ -11,9 +11,7 @@ import type {
   ServiceHealthJson,
   ServiceJson,
   TaskJson,
-  TaskTemplateJson,
 } from "../../specs/engine-types.ts";
-import { parseNetwork } from "../../specs/service-values.ts";
 import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
 import { type Cli, printLine, printLines, terminalWidth, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
@@ -31,7 +29,8 @@ import { formatImage, formatPorts, taskTable } from "../output/tasks.ts";
 import { goJson, parseTemplate } from "../output/template.ts";
 import { naturalOrder, shortId } from "../output/units.ts";
 import { registryAuthHeader } from "../registry-auth.ts";
-import { refuseUnsupported, serviceCreateFlags, serviceUpdateFlags } from "../service-flags.ts";
+import { serviceCreateFlags, serviceUpdateFlags } from "../service-flags.ts";
+import { lookUpIds, pinImage } from "../service-lookup.ts";
 import { createSpec } from "../service-spec.ts";
 import { updateSpec } from "../service-update.ts";
 import {
@@ -59,20 +58,21 @@ const create: CommandSpec = {
   flagsFirst: true,
   flags: [...serviceCreateFlags, dryRunFlag],
   run: async ({ cli, args, flags }) => {
-    refuseUnsupported("service create", flags);
     const [image = "", ...command] = args;
     const context = {
-      networks: await resolveNetworks(cli, flags.list("network")),
       fileEnv: flags.list("env-file").flatMap(readEnvFile),
+      ids: await lookUpIds(cli, flags),
       env: cli.env,
     };
     const spec = createSpec(image, command, flags, context);
+    const headers = authHeaders(cli, flags, spec);
+    if (!flags.isEnabled("no-resolve-image")) await pinImage(cli, spec, headers);
     if (flags.isEnabled("dry-run")) return await showDryRun(cli, spec);
     const created = await cli
       .engine()
       .json<{ ID: string; Warnings?: string[] | null }>("POST", "/services/create", {
         body: spec,
-        headers: authHeaders(cli, flags, spec),
+        headers,
       });
     printWarnings(cli, created.Warnings);
     printLine(cli, created.ID);
@@ -281,7 +281,6 @@ const update: CommandSpec = {
   arguments: [1, 1],
   flags: serviceUpdateFlags,
   run: async ({ cli, args, flags }) => {
-    refuseUnsupported("service update", flags);
     const reference = args[0] ?? "";
     const service = await getService(cli, reference);
     if (flags.isEnabled("rollback")) {
@@ -293,15 +292,14 @@ const update: CommandSpec = {
       if (conflictingFlags.length > 0)
         throw failure("invalid", "other flags may not be combined with --rollback");
     }
-    const added = await resolveNetworks(cli, flags.list("network-add"));
-    const removed = await resolveNetworks(cli, flags.list("network-rm"));
-    const spec = flags.isEnabled("rollback")
-      ? service.Spec
-      : updateSpec(service.Spec, flags, {
-          networksAdded: added,
-          networksRemoved: new Set(removed.map(({ Target }) => Target ?? "")),
-          env: cli.env,
-        });
+    const spec = updateSpec(service.Spec, flags, {
+      ids: await lookUpIds(cli, flags),
+      env: cli.env,
+    });
+    const headers = authHeaders(cli, flags, spec);
+    if (flags.has("image") && !flags.isEnabled("no-resolve-image")) {
+      await pinImage(cli, spec, headers);
+    }
     await postUpdate(
       cli,
       service,
@@ -310,7 +308,7 @@ const update: CommandSpec = {
         registryAuthFrom: flags.isEnabled("with-registry-auth") ? null : "spec",
         rollback: flags.isEnabled("rollback") ? "previous" : null,
       },
-      authHeaders(cli, flags, spec),
+      headers,
     );
     printLine(cli, reference);
     if (!flags.isEnabled("detach")) await waitForService(cli, service.ID, flags.isEnabled("quiet"));
@@ -445,27 +443,6 @@ async function listServices(
   return await cli
     .engine()
     .json<ServiceJson[]>("GET", "/services", { query: { filters: filterQuery(filters) } });
-}
-
-async function resolveNetworks(
-  cli: Cli,
-  flagValues: readonly string[],
-): Promise<NonNullable<TaskTemplateJson["Networks"]>> {
-  const attachments: NonNullable<TaskTemplateJson["Networks"]> = [];
-  for (const text of flagValues) {
-    const { name, aliases, driverOptions } = parseNetwork(text);
-    const network = await cli
-      .engine()
-      .json<NetworkJson>("GET", `/networks/${encodeURIComponent(name)}`, {
-        query: { scope: "swarm" },
-      });
-    attachments.push({
-      Target: network.Id,
-      ...(aliases.length > 0 ? { Aliases: [...aliases] } : {}),
-      ...(Object.keys(driverOptions).length > 0 ? { DriverOpts: { ...driverOptions } } : {}),
-    });
-  }
-  return attachments.sort((a, b) => ((a.Target ?? "") < (b.Target ?? "") ? -1 : 1));
 }
 
 async function scaleService(cli: Cli, reference: string, replicas: number): Promise<string> {

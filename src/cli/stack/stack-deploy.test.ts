@@ -2,12 +2,13 @@
  * Checks that Shoal interprets stack files like Docker. Both CLIs deploy the same file to the same
  * engine, and their requests are compared.
  */
-import { execFileSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { readStack } from "../../specs/stack/stack-file.ts";
+import { dockerMajorVersion } from "../testing/docker-command.ts";
 import { FixtureEngine, type Routes } from "../testing/fixture-engine.ts";
 import { recordedWrites } from "../testing/stack-writes.ts";
 import { swarmRoutes } from "../testing/swarm-fixture.ts";
@@ -108,13 +109,7 @@ services:
     hostname: later
 `;
 
-const hasDocker = (() => {
-  try {
-    return execFileSync("docker", ["--version"], { encoding: "utf8" }).includes("28.");
-  } catch {
-    return false;
-  }
-})();
+const hasDocker = dockerMajorVersion() === 28;
 
 let directory: string;
 let engine: FixtureEngine;

@@ -2,13 +2,14 @@
  * Checks that `shoal stack deploy` accepts and rejects the same stack files as the Docker CLI. Each
  * case states the expected result. If Docker CLI 28 is on the PATH, each case also runs against it.
  */
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { afterAll, afterEach, beforeEach, describe, expect, test } from "vitest";
 import { registryAuthHeader } from "../registry-auth.ts";
+import { dockerMajorVersion } from "../testing/docker-command.ts";
 import { FixtureEngine, type Routes, runCli } from "../testing/fixture-engine.ts";
 import { recordedWrites } from "../testing/stack-writes.ts";
 import { swarmRoutes } from "../testing/swarm-fixture.ts";
@@ -33,9 +34,7 @@ const routes: Routes = {
   "POST /services/create": { status: 201, json: { ID: "x1" } },
   "POST /services/x0/update": { json: {} },
 };
-const hasDocker = / 28\./.test(
-  spawnSync("docker", ["--version"], { encoding: "utf8" }).stdout ?? "",
-);
+const hasDocker = dockerMajorVersion() === 28;
 const directory = mkdtempSync(join(tmpdir(), "shoal-stack-"));
 afterAll(() => rmSync(directory, { recursive: true }));
 let engine: FixtureEngine;
@@ -359,6 +358,7 @@ describe("--with-registry-auth", () => {
     expect(engine.registryAuth).toEqual([
       ["/distribution/reg.test/a:latest/json", sent],
       ["/services/create", sent],
+      ["/distribution/reg.test/a:latest/json", sent],
       ["/services/create", sent],
     ]);
   });
