@@ -3,7 +3,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { PlanJson } from "../src/model/stack-plan.ts";
-import { run, until } from "./lib/command.ts";
+import { isLong, run, until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
 let node: LoneNode;
@@ -127,3 +127,51 @@ test("a plan exits with 1 for a task that would not fit, and for an invalid serv
     err: expect.stringMatching(/stack.yml:2: services.other: .*duplicate published ports/),
   });
 });
+
+test.runIf(isLong)(
+  "a stack with canaries is aborted, promoted and rolled back",
+  async () => {
+    const expectSuccess = async (...args: string[]) => {
+      const { code, out, err } = await shoal("stack", ...args, "pay");
+      expect(code, out + err).toBe(0);
+      return out;
+    };
+    const deploy = (version: number) => {
+      const service = `image: busybox, command: [busybox, sleep, 1d], stop_grace_period: 0s, environment: [V=${version}]`;
+      const path = writeStack(`services:
+  web: {${service}, deploy: {replicas: 2, labels: [shoal.canary=1], update_config: {monitor: 1s}}}
+  db: {${service}, deploy: {update_config: {monitor: 1s}}}
+  idle: {image: busybox, deploy: {replicas: 0}}`);
+      return expectSuccess("deploy", "--wait", "-c", path);
+    };
+    const versions = async () => {
+      const tasks = await node.get<{ Status: { State: string } }[]>("/tasks");
+      const running = tasks.filter(({ Status }) => Status.State === "running");
+      return running.flatMap((task) => /"V=(\d)"/.exec(JSON.stringify(task))?.[1] ?? []).join("");
+    };
+    await deploy(1);
+    const output = await deploy(2);
+    expect(output).toContain("Service pay_idle is unchanged");
+    expect(output).toContain("pay_web: 0 of 2 updated, 2 running the previous version");
+    await expectSuccess("abort", "--wait");
+    expect(await versions()).toBe("111");
+    await deploy(3);
+    await shoal("service", "abort", "pay_web");
+    expect(await expectSuccess("history")).toMatch(
+      /partly rolled back .* deployed: pay_db; rolled back: pay_web/,
+    );
+    await deploy(4);
+    await expectSuccess("promote", "--wait");
+    expect(await versions()).toBe("444");
+    expect(await expectSuccess("rollback", "--wait")).toContain("restores revision 3");
+    expect(await versions()).toBe("111");
+    const plan = await shoal("stack", "rollback", "--dry-run", "--show-values", "--to", "5", "pay");
+    expect(plan.out).toContain("Env.V: 1 -> 4");
+
+    const replaced = shoal("stack", "rollback", "--wait", "--to", "5", "pay");
+    await until("the rollback", async () => ((await versions()).includes("4") ? true : null));
+    await node.docker("service", "update", "-d", "--env-add", "V=5", "pay_db");
+    expect(await replaced).toMatchObject({ code: 1, err: expect.stringContaining("has replaced") });
+  },
+  180_000,
+);

@@ -2,7 +2,13 @@
 import type { NetworkSpec } from "../model/network.ts";
 import type { SecretSpec } from "../model/secret.ts";
 import type { ServiceSpec } from "../model/service.ts";
-import type { DeploymentJson, PlanJson, RevisionJson, StackFileJson } from "../model/stack-plan.ts";
+import type {
+  DeploymentJson,
+  PlanJson,
+  PromotionJson,
+  RevisionJson,
+  StackFileJson,
+} from "../model/stack-plan.ts";
 
 /** The objects that a stack file defines. Services refer to the others by name. */
 export interface StackDefinition {
@@ -29,7 +35,7 @@ export interface DeploymentOptions {
   readonly file: string | null;
 }
 
-/** A revision of null selects the one before the current revision. */
+/** A revision of null selects the last one that succeeded. */
 export interface StackBackend {
   /** Throws the same errors as `deploy`, and changes nothing. */
   plan(stack: StackDefinition, options: PlanOptions): Promise<PlanJson>;
@@ -41,6 +47,10 @@ export interface StackBackend {
     revision: number | null,
     options: DeploymentOptions,
   ): Promise<DeploymentJson>;
+  /** Undoes a deployment that has not succeeded, in all services that it changed. */
+  abort(name: string, options: DeploymentOptions): Promise<DeploymentJson>;
+  /** Promotes the canaries of all services, or of none. */
+  promote(name: string): Promise<PromotionJson>;
   history(name: string): Promise<readonly RevisionJson[]>;
   /** Returns the file of the last deployment, or an export if there is none or `isExport` is true. */
   file(name: string, isExport: boolean): Promise<StackFileJson>;

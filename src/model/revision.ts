@@ -44,13 +44,24 @@ export interface StackRevision extends Stored, RevisionSource {
   /** The text of the stack file, if the client sent it. */
   readonly file: string | null;
   readonly previousOutcome: RevisionOutcome | null;
+  /** The services that explain `previousOutcome`, if it is not `deployed`. */
+  readonly previousServices?: ServiceOutcomes;
+  /** True if the revision undoes a deployment that had not succeeded. */
+  readonly isAbort?: true;
 }
+
+export type ServiceOutcomes = readonly {
+  readonly name: string;
+  readonly outcome: RevisionOutcome;
+}[];
 
 export type RevisionOutcome =
   | "deployed"
   | "updating"
   | "paused"
   | "rolled back"
+  /** Some services of a stack were rolled back, and others keep their changes. */
+  | "partly rolled back"
   /** The next revision began before the update had finished. */
   | "superseded"
   | "incomplete"

@@ -73,6 +73,8 @@ export interface UpdateStatus {
   readonly startedVersion?: number;
   readonly completedAt: InstantMs | null;
   readonly message: string;
+  /** True if the rollback restores a revision. Without rollback settings, it follows those of an update. */
+  readonly restoresRevision?: true;
 }
 
 export type RolloutOperation = "pause" | "resume" | "promote" | "abort";

@@ -50,6 +50,8 @@ export interface ObjectPlanJson {
 export interface PlanJson {
   /** The value for `IfUnchanged`. */
   readonly Token: string;
+  /** The revision that a rollback would restore. It is absent from other plans. */
+  readonly RollbackTo?: number;
   readonly HasChanges: boolean;
   /** False if a new task would fit on no node. */
   readonly Fits: boolean;
@@ -68,8 +70,15 @@ export interface DeploymentJson {
     readonly Name: string;
     readonly ID: string;
     readonly Action: PlanAction;
+    /** True for a job that starts a new run although its settings are unchanged. */
+    readonly RunsAgain?: true;
   }[];
   readonly Warnings: readonly string[];
+}
+
+export interface PromotionJson {
+  /** The names of the services whose canaries were promoted. */
+  readonly Services: readonly string[];
 }
 
 export interface RevisionJson {
@@ -78,6 +87,10 @@ export interface RevisionJson {
   readonly User: string;
   readonly Message: string;
   readonly Outcome: string;
+  /** The services of a stack by their outcome, such as `rolled back: web; deployed: db`. It can be empty. */
+  readonly Details: string;
+  /** True if this is the latest revision of a stack, and a service has other settings, apart from its scale. */
+  readonly Edited: boolean;
   readonly RollbackTo: number | null;
   readonly Services: readonly { readonly Name: string; readonly Image: string }[];
 }

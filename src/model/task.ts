@@ -196,6 +196,8 @@ export interface TaskSpec {
   } | null;
   readonly forceUpdate: number;
 }
+/** The error of a task that fails its readiness check begins with this text. */
+export const notReadyPrefix = "not ready: ";
 export interface TaskStatus {
   readonly state: TaskState;
   /** The current activity, e.g. "preparing"; shown to the user. */

@@ -13,7 +13,7 @@ import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { readReadinessProbe } from "../model/probes.ts";
-import { type TaskStatus, taskName } from "../model/task.ts";
+import { notReadyPrefix, type TaskStatus, taskName } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
@@ -238,7 +238,7 @@ export class TaskRunner {
     const probe = readReadinessProbe(serviceLabels);
     if (probe === null) return null;
     const onChange = (reason: string | null) => {
-      if (reason !== null) this.#report("starting", "starting", { error: `not ready: ${reason}` });
+      if (reason !== null) this.#report("starting", "starting", { error: notReadyPrefix + reason });
       return reason === null;
     };
     return await this.#runAbortable((signal) =>
@@ -252,7 +252,7 @@ export class TaskRunner {
     const { id, serviceLabels } = this.#task;
     const probe = readReadinessProbe(serviceLabels);
     const onChange = (reason: string | null) => {
-      const error = reason === null ? null : `not ready: ${reason}`;
+      const error = reason === null ? null : notReadyPrefix + reason;
       this.#report("running", "started", { error, isUnready: error !== null });
       return false;
     };

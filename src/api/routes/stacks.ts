@@ -48,11 +48,17 @@ export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
   );
   routes.post(`${path}/rollback`, { ...update, role: "deployer" }, async (request, reply) => {
     const [name, revision] = [readStackName(request), readRevision(request)];
-    const fields = GoJsonReader.root(await readJson(request), "stack rollback", "StackRollback");
-    const options = { ...readDeploymentOptions(fields), file: null };
-    fields.rejectUnknownFields();
+    const options = await readRollbackOptions(request, "stack rollback");
     return sendJson(reply, await getBackend(request).stacks.rollBack(name, revision, options));
   });
+  routes.post(`${path}/abort`, { ...update, role: "deployer" }, async (request, reply) => {
+    const name = readStackName(request);
+    const options = await readRollbackOptions(request, "stack abort");
+    return sendJson(reply, await getBackend(request).stacks.abort(name, options));
+  });
+  routes.post(`${path}/promote`, { ...update, role: "operator" }, async (request, reply) =>
+    sendJson(reply, await getBackend(request).stacks.promote(readStackName(request))),
+  );
   routes.get(`${path}/history`, { ...inspect, role: "viewer" }, async (request, reply) =>
     sendJson(reply, await getBackend(request).stacks.history(readStackName(request))),
   );
@@ -127,6 +133,16 @@ function readDeploymentOptions(fields: GoJsonReader): Omit<DeploymentOptions, "f
     throw failure("invalid", `the message is longer than ${revisionMessageLengthMax} characters`);
   }
   return { ifUnchanged: fields.textOrNull("IfUnchanged"), message };
+}
+
+async function readRollbackOptions(
+  request: FastifyRequest,
+  operation: string,
+): Promise<DeploymentOptions> {
+  const fields = GoJsonReader.root(await readJson(request), operation, "StackRollback");
+  const options = { ...readDeploymentOptions(fields), file: null };
+  fields.rejectUnknownFields();
+  return options;
 }
 
 async function readStackRequest(

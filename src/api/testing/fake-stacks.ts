@@ -11,6 +11,8 @@ export const fakeStacks: StackBackend = {
   deploy: notFound,
   planRollback: notFound,
   rollBack: notFound,
+  abort: notFound,
+  promote: notFound,
   history: notFound,
   file: notFound,
   planService: notFound,

@@ -1,8 +1,9 @@
-/** The commands for revisions: `stack history`, `stack rollback`, `stack export` and `service history`. */
+/** The commands for revisions: `stack history`, `rollback`, `promote`, `abort` and `export`, and `service history`. */
 import { failure } from "../../lib/errors.ts";
 import type {
   DeploymentJson,
   PlanJson,
+  PromotionJson,
   RevisionJson,
   StackFileJson,
 } from "../../model/stack-plan.ts";
@@ -14,7 +15,7 @@ import { type ListLayout, renderList } from "../output/list.ts";
 import { formatPlan, planExitCode } from "../output/plan.ts";
 import { timeAgo } from "../output/units.ts";
 import { printDeployment, stackPath } from "../stack/deploy.ts";
-import { messageFlag, parseWaitFlags, waitFlags } from "../stack/flags.ts";
+import { messageFlag, parseWaitFlags, showValuesFlag, waitFlags } from "../stack/flags.ts";
 import { listFormatFlag } from "./common-flags.ts";
 
 const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
@@ -47,7 +48,8 @@ export const stackRollback: CommandSpec = {
   flags: [
     { name: "dry-run", kind: "bool", help: "Show the plan of the rollback, and change nothing" },
     messageFlag,
-    { name: "to", kind: "string", help: "Revision to restore (default: the previous one)" },
+    showValuesFlag,
+    { name: "to", kind: "string", help: "Revision to restore (default: the last that succeeded)" },
     ...waitFlags,
   ],
   run: async ({ cli, args, flags }) => {
@@ -63,11 +65,15 @@ export const stackRollback: CommandSpec = {
       const plan = await engine.unversionedJson<PlanJson>(
         "POST",
         stackPath(name, "rollback/plan"),
-        { query },
+        { query: { ...query, values: flags.isEnabled("show-values") ? "1" : null } },
       );
+      if (plan.RollbackTo !== undefined) {
+        printLine(cli, `The rollback would restore revision ${plan.RollbackTo}.`);
+      }
       cli.out.write(formatPlan(plan));
       return planExitCode(plan);
     }
+    if (flags.has("show-values")) throw failure("invalid", "--show-values requires --dry-run");
     const result = await engine.unversionedJson<DeploymentJson>(
       "POST",
       stackPath(name, "rollback"),
@@ -76,19 +82,52 @@ export const stackRollback: CommandSpec = {
         body: { Message: flags.text("message") },
       },
     );
-    printDeployment(cli, {
-      ...result,
-      Steps: result.Steps.filter(({ Action }) => Action !== "none"),
-    });
-    printLine(
-      cli,
-      `Revision ${result.Revision} of stack ${name} restores revision ${result.RollbackTo}`,
-    );
-    printLine(cli, dataNotice);
-    await wait(cli, name);
+    printRollback(cli, name, result);
+    await wait(cli, name, { kind: "rollback", result });
     return 0;
   },
 };
+
+export const stackAbort: CommandSpec = {
+  name: "abort",
+  usage: "[OPTIONS] STACK",
+  summary: "Undo an unfinished deployment in all services of a stack",
+  arguments: [1, 1],
+  flags: [messageFlag, ...waitFlags],
+  run: async ({ cli, args: [name = ""], flags }) => {
+    const wait = parseWaitFlags(flags);
+    const body = { Message: flags.text("message") };
+    const path = stackPath(name, "abort");
+    const result = await cli.engine().unversionedJson<DeploymentJson>("POST", path, { body });
+    printRollback(cli, name, result);
+    await wait(cli, name, { kind: "rollback", result });
+    return 0;
+  },
+};
+
+export const stackPromote: CommandSpec = {
+  name: "promote",
+  usage: "[OPTIONS] STACK",
+  summary: "Accept the canaries of all services of a stack",
+  arguments: [1, 1],
+  flags: waitFlags,
+  run: async ({ cli, args: [name = ""], flags }) => {
+    const wait = parseWaitFlags(flags);
+    const path = stackPath(name, "promote");
+    const { Services } = await cli.engine().unversionedJson<PromotionJson>("POST", path);
+    for (const service of Services) printLine(cli, `Promoting service ${service}`);
+    await wait(cli, name, { kind: "promote", promoted: Services });
+    return 0;
+  },
+};
+
+function printRollback(cli: Cli, name: string, result: DeploymentJson): void {
+  const { Steps, Revision, RollbackTo } = result;
+  printDeployment(cli, { ...result, Steps: Steps.filter(({ Action }) => Action !== "none") });
+  const target = RollbackTo === null ? "the earlier services" : `revision ${RollbackTo}`;
+  printLine(cli, `Revision ${Revision} of stack ${name} restores ${target}`);
+  printLine(cli, dataNotice);
+}
 
 export const stackExport: CommandSpec = {
   name: "export",
@@ -143,6 +182,7 @@ async function printHistory(cli: Cli, path: string, flags: Flags, detail: "Servi
       value: ({ Services }: RevisionJson) => formatImage(Services[0]?.Image ?? ""),
     },
   };
+  const details = revisions.some(({ Details }) => Details) ? ["Details"] : [];
   const layout: ListLayout<RevisionJson> = {
     columns: {
       Revision: { header: "REVISION", value: ({ Revision }) => String(Revision) },
@@ -150,10 +190,11 @@ async function printHistory(cli: Cli, path: string, flags: Flags, detail: "Servi
       Created: { header: "CREATED", value: ({ CreatedAt }) => timeAgo(CreatedAt, cli.now()) },
       User: { header: "USER", value: ({ User }) => User },
       Outcome: { header: "OUTCOME", value: ({ Outcome }) => Outcome },
+      Details: { header: "DETAILS", value: ({ Details = "" }) => Details },
       [detail]: detailColumns[detail],
       Message: { header: "MESSAGE", value: describeRevision },
     },
-    table: ["Revision", "Created", "User", "Outcome", detail, "Message"],
+    table: ["Revision", "Created", "User", "Outcome", detail, "Message", ...details],
     quiet: "Revision",
   };
   cli.out.write(renderList(layout, revisions, { format: flags.text("format"), quiet: false }));

@@ -11,12 +11,13 @@ import {
   messageFlag,
   parseStackOptions,
   parseWaitFlags,
+  showValuesFlag,
   stackFileFlags,
   waitFlags,
 } from "../stack/flags.ts";
 import { loadStack } from "../stack/load.ts";
 import { forEach } from "./each.ts";
-import { stackExport, stackHistory, stackRollback } from "./revisions.ts";
+import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
 
 const deploy: CommandSpec = {
@@ -46,7 +47,7 @@ const deploy: CommandSpec = {
     await deployStack(cli, stack, { ...options, ifUnchanged, message, file }).catch((error) => {
       throw locate(error);
     });
-    await wait(cli, stack.name);
+    await wait(cli, stack.name, { kind: "deploy" });
     return 0;
   },
 };
@@ -59,11 +60,7 @@ const plan: CommandSpec = {
   flags: [
     ...stackFileFlags,
     { name: "format", kind: "string", help: "Format output as 'json'" },
-    {
-      name: "show-values",
-      kind: "bool",
-      help: "Show the values of environment variables and driver options",
-    },
+    showValuesFlag,
   ],
   run: async ({ cli, args, flags }) => {
     const format = flags.text("format") ?? "text";
@@ -117,11 +114,13 @@ interface StackObjectJson {
 }
 
 export const stackCommands: readonly CommandSpec[] = [
+  stackAbort,
   deploy,
   stackExport,
   stackHistory,
   stackLs,
   plan,
+  stackPromote,
   stackPs,
   rm,
   stackRollback,

@@ -66,10 +66,12 @@ export async function deployStack(
 }
 
 export function printDeployment(cli: Cli, { Steps, Warnings }: DeploymentJson): void {
-  for (const { Kind, Name, ID, Action } of Steps) {
+  for (const { Kind, Name, ID, Action, RunsAgain } of Steps) {
     if (Action === "create") printLine(cli, `Creating ${Kind} ${Name}`);
     else if (Action === "remove") printLine(cli, `Removing ${Kind} ${Name}`);
-    else if (Kind === "service") printLine(cli, `Updating service ${Name} (id: ${ID})`);
+    else if (Kind !== "service") continue;
+    else if (Action === "update") printLine(cli, `Updating service ${Name} (id: ${ID})`);
+    else printLine(cli, `Service ${Name} is unchanged${RunsAgain ? ", and runs again" : ""}`);
   }
   for (const warning of Warnings) warn(cli, escapeLine(warning));
 }

@@ -6,7 +6,7 @@ import type { Cli } from "../cli.ts";
 import { quietFlag } from "../commands/common-flags.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import type { StackOptions } from "./deploy.ts";
-import { waitForStack } from "./wait.ts";
+import { type StackGoal, waitForStack } from "./wait.ts";
 
 /** The default timeout of `--wait`. */
 const defaultWaitMs = 600_000;
@@ -43,6 +43,12 @@ export const messageFlag: FlagSpec = {
   help: "Description of the change for the history",
 };
 
+export const showValuesFlag: FlagSpec = {
+  name: "show-values",
+  kind: "bool",
+  help: "Show the values of environment variables and driver options",
+};
+
 export const waitFlags: readonly FlagSpec[] = [
   {
     name: "detach",
@@ -75,7 +81,9 @@ export function parseStackOptions(flags: Flags): StackOptions {
 }
 
 /** Returns a function that waits for the stack if the flags request it. */
-export function parseWaitFlags(flags: Flags): (cli: Cli, stack: string) => Promise<void> {
+export function parseWaitFlags(
+  flags: Flags,
+): (cli: Cli, stack: string, goal: StackGoal) => Promise<void> {
   const timeoutNs = flags.durationNs("timeout");
   const shouldWait = flags.isEnabled("wait") || timeoutNs !== null;
   if (shouldWait && flags.isEnabled("detach")) {
@@ -83,5 +91,5 @@ export function parseWaitFlags(flags: Flags): (cli: Cli, stack: string) => Promi
   }
   if (!shouldWait && (!flags.has("detach") || flags.isEnabled("detach"))) return async () => {};
   const timeoutMs = timeoutNs === null ? defaultWaitMs : timeoutNs / nsPerMs;
-  return (cli, stack) => waitForStack(cli, stack, timeoutMs, flags.isEnabled("quiet"));
+  return (cli, stack, goal) => waitForStack(cli, stack, goal, timeoutMs, flags.isEnabled("quiet"));
 }

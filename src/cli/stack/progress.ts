@@ -1,5 +1,7 @@
 /** Computes the progress of a stack's services for `stack deploy --wait`. */
 import { heldMessagePrefix } from "../../model/canary.ts";
+import { scheduleLabel } from "../../model/schedule.ts";
+import { notReadyPrefix } from "../../model/task.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 
 export interface ServiceProgress {
@@ -13,36 +15,61 @@ export interface ServiceProgress {
   readonly text: string;
 }
 
+/** What a wait accepts as the end of a service's update. */
+export interface ProgressGoal {
+  /** True if a rollback of the service is expected, and is therefore no failure. */
+  readonly acceptsRollback: boolean;
+  /** True if an update that waits for an operator ends the wait. */
+  readonly acceptsHold: boolean;
+}
+
 /**
- * Computes a service's progress. `tasks` must be the tasks that were created from its current spec.
+ * Computes a service's progress. `tasks` are those with its current spec, and `outdated` are those
+ * with an earlier spec that should still run.
  */
-export function computeProgress(service: ServiceJson, tasks: readonly TaskJson[]): ServiceProgress {
+export function computeProgress(
+  service: ServiceJson,
+  tasks: readonly TaskJson[],
+  outdated: readonly TaskJson[],
+  { acceptsRollback, acceptsHold }: ProgressGoal,
+): ServiceProgress {
   const name = service.Spec.Name ?? service.ID;
   const { State: updateState = "", Message: message = "" } = service.UpdateStatus ?? {};
-  if (updateState === "paused" || updateState.startsWith("rollback_")) {
+  if (updateState.endsWith("paused") || (updateState.startsWith("rollback_") && !acceptsRollback)) {
     return { name, state: "failed", text: message || updateState };
   }
-  // Only an operator can continue a held update, so there is nothing to wait for.
-  if (message.startsWith(heldMessagePrefix)) return { name, state: "done", text: message };
+  if (message.startsWith(heldMessagePrefix)) {
+    return { name, state: acceptsHold ? "done" : "open", text: message };
+  }
+  if (service.Spec.Labels?.[scheduleLabel] !== undefined) {
+    return { name, state: "done", text: "scheduled" };
+  }
   const { Mode: mode, TaskTemplate: template } = service.Spec;
   const isJob = service.JobStatus !== undefined;
   const mayComplete =
     isJob || ["none", "on-failure"].includes(template.RestartPolicy?.Condition ?? "");
   const newest = newestTasks(service, tasks);
   const isConverged = ({
-    Status: { State: state },
+    Status: { State: state, Err: error = "" },
     DesiredState: desiredState,
   }: TaskJson): boolean =>
     (state === "complete" && mayComplete) ||
-    (state === "running" && desiredState === "running" && !isJob);
+    (state === "running" &&
+      desiredState === "running" &&
+      !isJob &&
+      !error.startsWith(notReadyPrefix));
   const converged = newest.filter(isConverged);
   const desiredCount =
     mode.Replicated === undefined && mode.ReplicatedJob === undefined
-      ? newest.length
+      ? new Set([...newest, ...outdated].map(({ NodeID }) => NodeID)).size
       : (mode.Replicated?.Replicas ?? mode.ReplicatedJob?.TotalCompletions ?? 1);
   const unconverged = newest.filter((task) => !isConverged(task));
   const reason = unconverged.find(({ Status: { Err: error } }) => error)?.Status.Err ?? "";
-  const count = `${converged.length} of ${desiredCount} ${isJob ? "completed" : "running"}`;
+  const oldCount = outdated.filter(({ Status }) => Status.State === "running").length;
+  const count =
+    oldCount === 0
+      ? `${converged.length} of ${desiredCount} ${isJob ? "completed" : "running"}`
+      : `${converged.length} of ${desiredCount} updated, ${oldCount} running the previous version`;
   const text = reason === "" ? count : `${count}: ${reason}`;
   // If a task will be restarted, its replacement is created as soon as it is marked for shutdown.
   // So if the newest task is marked for shutdown, the restart policy has given up.
@@ -50,8 +77,10 @@ export function computeProgress(service: ServiceJson, tasks: readonly TaskJson[]
     ({ Status: { State: state }, DesiredState: desiredState }) =>
       ["failed", "rejected", "complete"].includes(state) && desiredState === "shutdown",
   );
-  if (hasGivenUp) return { name, state: "failed", text };
-  const isDone = converged.length >= desiredCount && updateState !== "updating";
+  // Before a rollback reaches a slot, its newest task with the restored spec is one that has ended.
+  if (hasGivenUp && outdated.length === 0) return { name, state: "failed", text };
+  const isActive = updateState === "updating" || updateState === "rollback_started";
+  const isDone = converged.length >= desiredCount && oldCount === 0 && !isActive;
   return { name, state: isDone ? "done" : "open", text };
 }
 

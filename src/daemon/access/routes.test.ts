@@ -25,7 +25,7 @@ const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).rou
 const auditedReads = /\/(logs|export)$|^GET .*\/archive$/;
 const unauditedPosts = /\/(wait|resize|plan)$|\/exec\/:id\//;
 /** These pass the access check and then fail, because the fixture has no update in progress. */
-const needsUpdate = /services\/:id\/(resume|promote|abort)$/;
+const needsUpdate = /(services\/:id|stacks\/:name)\/(resume|promote|abort)$/;
 /** These do the same, because no volume of the fixture is backed up. */
 const needsBackups = /volumes\/:name\/(backup|snapshots|restore|verify)$/;
 /** These do the same, because no volume of the fixture has a restore in progress or a kept copy. */
@@ -75,7 +75,7 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     secret: { ...named, Data: btoa(marker) },
     config: { ...named, Data: btoa(marker) },
     volume: named,
-    stack: path.includes("/rollback") ? {} : stackBody,
+    stack: /\/(rollback|abort)/.test(path) ? {} : stackBody,
     container: exec,
     exec: { Detach: true },
     registry: { username: "a", password: marker, serveraddress: "registry.example" },
@@ -123,7 +123,7 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
         expect([fixture.store.digest(), fixture.state.calls.length], name).toEqual([rows, calls]);
         if (route.method !== "HEAD") expect(text, name).toMatch(/the role \w+|stacks/);
       } else if (needsUpdate.test(name)) {
-        expect(text, name).toMatch(/cannot \w+ the update of service shop_a/);
+        expect(text, name).toMatch(/cannot \w+ the (update of service shop_a|deployment)/);
         expect(results, name).toEqual([`${role} failed`]);
       } else if (needsRestore.test(name)) {
         expect(text, name).toMatch(/none is in progress|is not a kept copy/);

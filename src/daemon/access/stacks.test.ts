@@ -74,3 +74,15 @@ test("revisions and the audit log record the user", async () => {
     expect(JSON.parse(text)).toMatchObject([{ Revision: 1, User: "deployer", Message: "first" }]);
   }
 });
+
+test.each([
+  ["viewer", "shop/promote", "requires the role operator"],
+  ["operator", "shop/promote", "none of its services has canaries"],
+  ["operator", "shop/abort", "requires the role deployer"],
+  ["deployer", "shop/abort", "it has no history"],
+  ["deployer", "blog/promote", "stack blog not found"],
+  ["deployer", "blog/abort", "stack blog not found"],
+])("a %s's request for %s is answered with: %s", async (user, path, message) => {
+  const { text } = await fixture.call(user, "POST", `/shoal/v1/stacks/${path}`, {});
+  expect(text).toContain(message);
+});

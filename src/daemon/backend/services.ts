@@ -90,7 +90,10 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       return { warnings };
     },
     async controlRollout(reference, operation) {
-      await change(reference, (view) => controlRollout(view, reference, operation, clock.now()));
+      await change(reference, (view) => {
+        const acceptsUpdates = swarm.manager().raft.diskStatus().mode === "open";
+        return controlRollout(view, reference, operation, clock.now(), acceptsUpdates);
+      });
     },
     async remove(reference) {
       await change(reference, (view) => removeService(view, reference));

@@ -14,6 +14,7 @@ import {
   type DeploymentStep,
   decideStep,
   findStackService,
+  isUnscheduledJob,
   type StepContext,
 } from "../../manager/stacks/deployment-steps.ts";
 import { collectWarnings, computePlan } from "../../manager/stacks/plan.ts";
@@ -54,6 +55,8 @@ interface Selection {
   readonly steps: readonly DeploymentStep[];
   readonly rollbackTo: number | null;
   readonly file: string | null;
+  readonly isAbort?: true;
+  readonly warnings?: readonly string[];
 }
 
 interface PreparedDeployment extends Selection {
@@ -111,17 +114,17 @@ export class StackDeployer {
     const prepared = await rehearsals.run(() =>
       store.readAll((view) => this.#prepare(view, stack, select(view), options)),
     );
-    const { message, rollbackTo, latestRevision, file } = prepared;
+    const { message, rollbackTo, latestRevision, file, isAbort } = prepared;
     const result = { RollbackTo: rollbackTo, Warnings: prepared.warnings };
     if (!prepared.recordsRevision) {
       return { ...result, Revision: latestRevision, Steps: await this.#execute(prepared) };
     }
     const number = (latestRevision ?? 0) + 1;
-    const source = { user: store.userName, message, rollbackTo };
+    const source = { user: store.userName, message, rollbackTo, ...(isAbort && { isAbort }) };
     const record = (written: Parameters<typeof finishStackRevision>[3]) =>
       store.change(stack, (view) => finishStackRevision(view, stack, number, written));
     await store.change(stack, (view) => ({
-      group: beginStackRevision(view, stack, number, source),
+      group: beginStackRevision(view, stack, number, source, this.#options.clock.now()),
     }));
     const Steps = await this.#execute(prepared).catch(async (error: unknown) => {
       // If this write fails too, the revision stays incomplete, and the first error matters more.
@@ -161,6 +164,7 @@ export class StackDeployer {
       latest.file === file &&
       message === "" &&
       rollbackTo === null &&
+      selection.isAbort !== true &&
       rehearsed.every(({ action }) => action === "none") &&
       !hasDrifted(view, latest);
     return {
@@ -173,7 +177,7 @@ export class StackDeployer {
       latestRevision: latest?.number ?? null,
       recordsRevision:
         managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && !repeatsLatest,
-      warnings: yield* collectWarnings(view, rehearsed),
+      warnings: [...(selection.warnings ?? []), ...(yield* collectWarnings(view, rehearsed))],
     };
   }
 
@@ -184,7 +188,14 @@ export class StackDeployer {
       const Kind = step.kind === "remove-service" ? "service" : step.kind;
       try {
         const ID = group.length === 0 ? id : await this.#write(step, deployment);
-        results.push({ Kind, Name: step.name, ID, Action: action });
+        const runsAgain = action === "none" && group.length > 0 && isUnscheduledJob(step);
+        results.push({
+          Kind,
+          Name: step.name,
+          ID,
+          Action: action,
+          ...(runsAgain && { RunsAgain: true }),
+        });
         if (group.length > 0) writeCount += 1;
       } catch (error) {
         throw await this.#describeFailure(error, step, deployment.stack, writeCount);

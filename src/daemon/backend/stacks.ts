@@ -1,9 +1,11 @@
 /** The backend operations for plans, deployments and revisions, based on this manager's store. */
 import { formatTime } from "../../api/convert/time.ts";
 import type { StackBackend } from "../../backend/stacks.ts";
+import { present } from "../../lib/assert.ts";
 import { failure } from "../../lib/errors.ts";
 import { restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
+import { requireLevel } from "../../manager/feature-levels.ts";
 import { decideStep, listSteps } from "../../manager/stacks/deployment-steps.ts";
 import { describeStepError } from "../../manager/stacks/rehearsal.ts";
 import {
@@ -12,12 +14,15 @@ import {
   requireRevision,
   restoreSpec,
 } from "../../manager/stacks/service-revisions.ts";
+import { describeServices, listStackOutcomes } from "../../manager/stacks/stack-outcome.ts";
+import { promoteStack } from "../../manager/stacks/stack-promotion.ts";
+import { hasDrifted, listStackRevisions } from "../../manager/stacks/stack-revisions.ts";
 import {
-  computeStackOutcome,
-  hasDrifted,
-  listStackRevisions,
+  planStackAbort,
   planStackRollback,
-} from "../../manager/stacks/stack-revisions.ts";
+  wasEdited,
+} from "../../manager/stacks/stack-rollback.ts";
+import { featureLevels } from "../../model/feature-level.ts";
 import type { RevisionOutcome, ServiceRevision, StackRevision } from "../../model/revision.ts";
 import { withScale } from "../../model/spec-comparison.ts";
 import type { RevisionJson } from "../../model/stack-plan.ts";
@@ -27,7 +32,7 @@ import { exportStack } from "../stack-export.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";
 
 export function createStackBackend(options: StackDeployerOptions): StackBackend {
-  const { store } = options;
+  const { store, clock } = options;
   const user = store.restrictedUser;
   const deployer = new StackDeployer(options);
   const requireOwnStack = (name: string): void => {
@@ -37,8 +42,8 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
   const findService = (view: View, reference: string) =>
     lookUp(user === null ? view : restrictView(view, user), "services", reference);
   const selectRollback = (name: string, revision: number | null) => (view: View) => {
-    const { target, steps } = planStackRollback(view, name, revision);
-    return { steps, rollbackTo: target.number, file: target.file };
+    const { target, ...rest } = planStackRollback(view, name, revision, clock.now());
+    return { ...rest, rollbackTo: target?.number ?? null, file: target?.file ?? null };
   };
 
   return {
@@ -53,19 +58,51 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
     },
     async planRollback(name, revision, planOptions) {
       requireOwnStack(name);
-      const select = selectRollback(name, revision);
-      return await deployer.plan(name, (view) => select(view).steps, planOptions);
+      let selection: ReturnType<ReturnType<typeof selectRollback>> | undefined;
+      const select = (view: View) => {
+        selection = selectRollback(name, revision)(view);
+        return selection.steps;
+      };
+      const plan = await deployer.plan(name, select, planOptions);
+      const { rollbackTo = null, warnings = [] } = selection ?? {};
+      const Warnings = [...warnings, ...plan.Warnings];
+      return { ...plan, ...(rollbackTo !== null && { RollbackTo: rollbackTo }), Warnings };
     },
     async rollBack(name, revision, deploymentOptions) {
       requireOwnStack(name);
       return await deployer.deploy(name, selectRollback(name, revision), deploymentOptions);
+    },
+    async abort(name, deploymentOptions) {
+      requireOwnStack(name);
+      const select = (view: View) => {
+        if (listStackRevisions(view, name).length === 0) requireServices(view, name);
+        requireLevel(view, featureLevels.teams, "shoal stack abort");
+        const { target, steps } = planStackAbort(view, name, clock.now());
+        const [rollbackTo, file] = [target?.number ?? null, target?.file ?? null];
+        return { steps, rollbackTo, file, isAbort: true } as const;
+      };
+      return await deployer.deploy(name, select, deploymentOptions);
+    },
+    async promote(name) {
+      requireOwnStack(name);
+      const { services } = await store.change(name, (view) => {
+        requireServices(view, name);
+        return promoteStack(view, name, clock.now());
+      });
+      return { Services: services.map(({ spec }) => spec.name) };
     },
     async history(name) {
       requireOwnStack(name);
       const { view } = await store.linearizedState();
       const revisions = listStackRevisions(view, name);
       if (revisions.length === 0) requireServices(view, name);
-      return writeRevisions(revisions, (latest) => computeStackOutcome(view, latest));
+      const outcomes = listStackOutcomes(view, revisions, clock.now());
+      return revisions.map((revision, index) => {
+        const judged = present(outcomes[index], "the outcome of each revision");
+        const Edited = revision === revisions.at(-1) && wasEdited(view, revision);
+        const Details = describeServices(judged);
+        return { ...writeRevision(revision, judged.outcome), Details, Edited };
+      });
     },
     async file(name, isExport) {
       requireOwnStack(name);
@@ -107,7 +144,14 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
       const { view } = await store.linearizedState();
       const service = findService(view, reference);
       const revisions = listServiceRevisions(view, service.id);
-      return writeRevisions(revisions, ({ spec }) => computeOutcome(view, service, spec));
+      // Each revision stores the outcome of the one before it.
+      return revisions.map((revision, index) =>
+        writeRevision(
+          revision,
+          revisions[index + 1]?.previousOutcome ??
+            computeOutcome(view, service, revision.spec, clock.now()),
+        ),
+      );
     },
     async rollBackService(reference, number) {
       const { warnings } = await store.change(reference, (view) => {
@@ -136,21 +180,20 @@ function requireServices(view: View, stack: string): void {
   throw failure("not-found", `nothing found in stack: ${stack}`);
 }
 
-/** Each revision stores the outcome of the one before it. The latest outcome is computed. */
-function writeRevisions<R extends ServiceRevision | StackRevision>(
-  revisions: readonly R[],
-  computeLatestOutcome: (latest: R) => RevisionOutcome,
-): readonly RevisionJson[] {
-  return revisions.map((revision, index) => {
-    const specs = "spec" in revision ? [revision.spec] : (revision.services ?? []);
-    return {
-      Revision: revision.number,
-      CreatedAt: formatTime(revision.meta.createdAt),
-      User: revision.user,
-      Message: revision.message,
-      Outcome: revisions[index + 1]?.previousOutcome ?? computeLatestOutcome(revision),
-      RollbackTo: revision.rollbackTo,
-      Services: specs.map(({ name, task }) => ({ Name: name, Image: task.container.image })),
-    };
-  });
+function writeRevision(
+  revision: ServiceRevision | StackRevision,
+  outcome: RevisionOutcome,
+): RevisionJson {
+  const specs = "spec" in revision ? [revision.spec] : (revision.services ?? []);
+  return {
+    Revision: revision.number,
+    CreatedAt: formatTime(revision.meta.createdAt),
+    User: revision.user,
+    Message: revision.message,
+    Outcome: outcome,
+    Details: "",
+    Edited: false,
+    RollbackTo: revision.rollbackTo,
+    Services: specs.map(({ name, task }) => ({ Name: name, Image: task.container.image })),
+  };
 }

@@ -1,5 +1,6 @@
 /** The backend's reads and writes of this manager's store. Every change to a row passes through here. */
 import type { RowChange } from "../../backend/access.ts";
+import type { Clock, InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { commit } from "../../manager/control/commit.ts";
@@ -60,6 +61,7 @@ export interface StoreAccess {
 
 export function createStoreAccess(
   swarm: Pick<SwarmNode, "manager">,
+  clock: Clock,
   { user, isSynchronized = false, restrict = (view) => view, review, onCommit }: RequestHooks,
 ): StoreAccess {
   const linearize = async (): Promise<Manager> => {
@@ -92,7 +94,7 @@ export function createStoreAccess(
           // The stack backend has checked that the user owns the stack of a revision.
           const reviewed = group.filter(({ table }) => table !== "stackRevisions");
           const checks = review?.(view, reviewed) ?? [];
-          const history = updateHistory(view, decision, userName);
+          const history = updateHistory(view, decision, userName, clock.now());
           const actions = [...checks, ...group, ...enforceQuotas(view, group), ...history];
           return { decision, actions };
         },
@@ -107,11 +109,16 @@ export function createStoreAccess(
   };
 }
 
-function updateHistory(view: View, { group, revisionSource }: Decision, user: string): ActionGroup {
+function updateHistory(
+  view: View,
+  { group, revisionSource }: Decision,
+  user: string,
+  now: InstantMs,
+): ActionGroup {
   const source = { user, message: "", rollbackTo: null, ...revisionSource };
   // A deployment may prune all services of a stack before it creates the new ones.
   const removals = revisionSource === undefined ? removeEmptyStackHistory(view, group) : [];
-  return [...recordRevisions(view, group, source), ...removals];
+  return [...recordRevisions(view, group, source, now), ...removals];
 }
 
 /** Returns the change to the row that a request is about, which is the first row of its group. */

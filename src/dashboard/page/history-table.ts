@@ -10,7 +10,7 @@ export function historyTable(
   rollBack: ((revision: number) => void) | null,
 ): ComponentChild {
   const rows = revisions.toReversed().map((revision, index) => {
-    const { Revision, CreatedAt, User, Message, Outcome, RollbackTo, Services } = revision;
+    const { Revision, CreatedAt, User, Message, Outcome, Details, RollbackTo, Services } = revision;
     const notes = [RollbackTo === null ? "" : `Rollback to revision ${RollbackTo}`, Message];
     const images = new Set(Services.map(({ Image }) => withoutDigest(Image)));
     return {
@@ -19,7 +19,7 @@ export function historyTable(
         `Revision ${Revision}`,
         h("span", { class: "when", title: CreatedAt }, `${formatAge(CreatedAt)} ago`),
         User,
-        Outcome,
+        Details ? `${Outcome} (${Details})` : Outcome,
         notes.filter((note) => note !== "").join(": "),
         h("code", null, [...images].join(", ")),
         rollBack !== null &&

@@ -60,23 +60,52 @@ export function proposeDeployment(input: DeploymentInput): Proposal {
   };
 }
 
-export function proposeStackRollback(name: string, revision: number): Proposal {
+/** Without a revision, the manager selects the last one that succeeded. */
+export function proposeStackRollback(name: string, revision: number | null): Proposal {
   const path = `${stackApiPath(name)}/rollback`;
   return {
-    title: `Roll back ${name} to revision ${revision}`,
+    title: `Roll back ${name}${revision === null ? "" : ` to revision ${revision}`}`,
     async prepare() {
-      const plan = await apiRequest<PlanJson>("POST", `${path}/plan?to=${revision}&values=1`);
+      const plan = await apiRequest<PlanJson>("POST", `${path}/plan?to=${revision ?? ""}&values=1`);
+      const target = plan.RollbackTo ?? revision;
+      const notice = `The stack returns to revision ${target}. ${dataRollbackNotice}`;
       return {
-        preview: [planView(plan), h("p", { class: "why" }, dataRollbackNotice)],
+        preview: [planView(plan), h("p", { class: "why" }, notice)],
         action: "Roll back",
         isDangerous: isDangerous(plan),
         async run() {
           const body = { IfUnchanged: plan.Token };
-          const result = await apiRequest<DeploymentJson>("POST", `${path}?to=${revision}`, body);
+          const result = await apiRequest<DeploymentJson>("POST", `${path}?to=${target}`, body);
           return findNewWarnings(plan, result.Warnings);
         },
       };
     },
+  };
+}
+
+export function proposeStackPromotion(name: string): Proposal {
+  return {
+    title: `Promote the deployment of ${name}`,
+    prepare: async () => ({
+      preview: "In each service with canaries, their version replaces the remaining tasks.",
+      action: "Promote",
+      async run() {
+        await apiRequest("POST", `${stackApiPath(name)}/promote`);
+      },
+    }),
+  };
+}
+
+export function proposeStackAbort(name: string): Proposal {
+  return {
+    title: `Abort the deployment of ${name}`,
+    prepare: async () => ({
+      preview: `All services return to their settings before the deployment, and those that it added are removed. ${dataRollbackNotice}`,
+      action: "Abort",
+      isDangerous: true,
+      run: async () =>
+        (await apiRequest<DeploymentJson>("POST", `${stackApiPath(name)}/abort`, {})).Warnings,
+    }),
   };
 }
 

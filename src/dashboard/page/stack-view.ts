@@ -12,7 +12,13 @@ import { loader } from "./loader.ts";
 import type { HealthRow, Overview, ServiceRow } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
 import { StackForm } from "./stack-form.ts";
-import { proposeStackRollback, stackApiPath, stackLink } from "./stack-proposals.ts";
+import {
+  proposeStackAbort,
+  proposeStackPromotion,
+  proposeStackRollback,
+  stackApiPath,
+  stackLink,
+} from "./stack-proposals.ts";
 import { SearchableTable } from "./table.ts";
 import { sectionTabs } from "./tabs.ts";
 
@@ -82,7 +88,22 @@ export function StackView(props: Props): ComponentChild {
       ? fileSection(props)
       : section === "history"
         ? historySection(props)
-        : servicesTable(services, overview, "This stack has no services."),
+        : [
+            rolloutControls(props, services),
+            servicesTable(services, overview, "This stack has no services."),
+          ],
+  ]);
+}
+
+/** Renders the buttons for a deployment whose canaries wait for a decision. */
+function rolloutControls({ name, propose }: Props, services: readonly ServiceRow[]) {
+  const operations = services.flatMap(({ rolloutOperations }) => rolloutOperations);
+  if (!operations.includes("abort") || !hasRole("operator")) return null;
+  return h("p", { class: "controls rollout" }, [
+    operations.includes("promote") &&
+      h("button", { onClick: () => propose(proposeStackPromotion(name)) }, "Promote"),
+    hasRole("deployer") &&
+      h("button", { class: "bad", onClick: () => propose(proposeStackAbort(name)) }, "Abort"),
   ]);
 }
 
@@ -112,7 +133,7 @@ function fileSection({ name, section, propose }: Props): ComponentChild {
 }
 
 function historySection({ name, overview, propose }: Props): ComponentChild {
-  const rollBack = (revision: number) => propose(proposeStackRollback(name, revision));
+  const rollBack = (revision: number | null) => propose(proposeStackRollback(name, revision));
   return loader("history", {
     load: () => apiRequest<RevisionJson[]>("GET", `${stackApiPath(name)}/history`),
     dependencies: [overview.services],
@@ -124,6 +145,14 @@ function historySection({ name, overview, propose }: Props): ComponentChild {
             h("code", null, "shoal stack deploy"),
             " are recorded.",
           ])
-        : historyTable(revisions, hasRole("deployer") ? rollBack : null),
+        : [
+            hasRole("deployer") &&
+              h(
+                "p",
+                { class: "controls" },
+                h("button", { onClick: () => rollBack(null) }, "Restore the last good revision"),
+              ),
+            historyTable(revisions, hasRole("deployer") ? rollBack : null),
+          ],
   });
 }

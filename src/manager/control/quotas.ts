@@ -145,6 +145,8 @@ function toCountedService(view: View, service: Omit<Service, "meta">): CountedSe
     .map((task) => task.spec);
   if (canary !== null) heldTasks.push(canary.stableSpec.task);
   // The leader has not begun the update yet, and the rehearsal of a deployment has no tasks.
-  else if (updateStatus === null && previousSpec !== null) heldTasks.push(previousSpec.task);
+  else if (updateStatus === null && previousSpec !== null) {
+    heldTasks.push(previousSpec.task, (view.table("services").get(id) ?? service).spec.task);
+  }
   return { spec, heldTasks };
 }

@@ -10,6 +10,7 @@ import type { FileReference, TaskSpec } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
+import { selectRollbackSpec } from "./rollback-target.ts";
 
 /** The two tables, whose rows have the same shape. */
 export type FileTable = "secrets" | "configs";
@@ -49,7 +50,7 @@ export function renewFile(
     updateRow(table, row, { spec: { ...row.spec, name: retiredName }, contentOf: name }),
     insertRow(table, { id, spec }),
     ...affectedServices.map((service) =>
-      updateServiceFiles(service, table, toNewReference, toRetiredReference, now),
+      updateServiceFiles(view, service, table, toNewReference, toRetiredReference, now),
     ),
     ...retiredRows
       .filter((retiredRow) => !isStillNeeded(view, table, retiredRow.id, affectedServices))
@@ -58,6 +59,7 @@ export function renewFile(
 }
 
 function updateServiceFiles(
+  view: View,
   service: Service,
   table: FileTable,
   toNewReference: (reference: FileReference) => FileReference,
@@ -66,10 +68,14 @@ function updateServiceFiles(
 ): Action {
   const { spec } = service;
   const nextSpec = { ...spec, task: mapFileReferences(spec.task, table, toNewReference) };
+  const previous = selectRollbackSpec(view, service, nextSpec);
   return updateRow("services", service, {
     spec: nextSpec,
     specVersion: specVersionOfThisWrite,
-    previousSpec: { ...spec, task: mapFileReferences(spec.task, table, toRetiredReference) },
+    previousSpec: {
+      ...previous,
+      task: mapFileReferences(previous.task, table, toRetiredReference),
+    },
     previousSpecVersion: service.specVersion,
     updateStatus: null,
     renewedAt: now,
@@ -95,8 +101,9 @@ function isStillNeeded(
   const usesFile = (task: TaskSpec | undefined): boolean =>
     task?.container[table].some((reference) => reference.id === id) ?? false;
   for (const service of view.table("services").all()) {
-    // For a service that is being updated, the current spec becomes the previous one.
-    const previous = affectedServices.includes(service) ? service.spec : service.previousSpec;
+    const previous = affectedServices.includes(service)
+      ? selectRollbackSpec(view, service, service.spec)
+      : service.previousSpec;
     if (usesFile(previous?.task)) return true;
   }
   for (const { status, spec } of view.table("tasks").all()) {

@@ -9,15 +9,17 @@ import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../feature-levels.ts";
 import { enterPhase, promote } from "../orchestrator/canary-hold.ts";
-import { isDirty } from "../orchestrator/dirty.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { lookUp } from "./lookup.ts";
+import { hasOutdatedTasks } from "./rollback-target.ts";
 
+/** `acceptsUpdates` is false while the swarm's state is restricted. */
 export function controlRollout(
   view: View,
   reference: string,
   operation: RolloutOperation,
   now: InstantMs,
+  acceptsUpdates = true,
 ): { readonly group: ActionGroup } {
   const service = lookUp(view, "services", reference);
   requireLevel(view, featureLevels.delivery, `shoal service ${operation}`);
@@ -27,7 +29,8 @@ export function controlRollout(
       "failed-precondition",
       `cannot ${operation} the update of service ${service.spec.name}: ${reason}`,
     );
-  return { group: [updateRow("services", service, decide({ service, view, now, refuse }))] };
+  const changes = decide({ service, view, now, acceptsUpdates, refuse });
+  return { group: [updateRow("services", service, changes)] };
 }
 
 /** Refuses canaries while a node would treat them as ordinary tasks. */
@@ -46,6 +49,7 @@ interface Request {
   readonly service: Service;
   readonly view: View;
   readonly now: InstantMs;
+  readonly acceptsUpdates: boolean;
   readonly refuse: (reason: string) => ShoalError;
 }
 
@@ -53,11 +57,7 @@ function pause({ service, view, refuse }: Request): Partial<Service> {
   const { updateStatus } = service;
   const isActive = updateStatus?.state === "updating" || updateStatus?.state === "rollback_started";
   // The leader may not have begun an update that was just requested.
-  const isAboutToBegin = () =>
-    updateStatus === null &&
-    [...view.table("tasks").by("service", service.id)].some(
-      (task) => isLive(task) && isDirty(task, service, view),
-    );
+  const isAboutToBegin = () => updateStatus === null && hasOutdatedTasks(view, service);
   if (service.job !== undefined || !(isActive || isAboutToBegin())) {
     throw refuse("no update is in progress");
   }
@@ -92,8 +92,9 @@ function promoteCanaries({ service, now, refuse }: Request): Partial<Service> {
   };
 }
 
-function abortCanaries({ service, view, now, refuse }: Request): Partial<Service> {
-  const { canary = null, updateStatus, spec } = service;
+function abortCanaries(request: Request): Partial<Service> {
+  const { service, view, now, refuse } = request;
+  const { canary = null, updateStatus } = service;
   const hasOldTasks = () =>
     [...view.table("tasks").by("service", service.id)].some(
       (task) => isLive(task) && task.isCanary !== true,
@@ -103,11 +104,21 @@ function abortCanaries({ service, view, now, refuse }: Request): Partial<Service
     canary?.phase === "holding" ||
     (canary?.phase === "switched" && hasOldTasks());
   if (canary === null || !canAbort) {
-    throw refuse(`it has no canaries that are held; run "docker service rollback ${spec.name}"`);
+    throw refuse(`it has no canaries that are held${adviseRollback(request)}`);
   }
   const status = { startedAt: now, startedVersion: view.index, completedAt: null, ...updateStatus };
   return {
     canary: enterPhase(canary, "aborting", now, "a user requested it"),
     updateStatus: { ...status, state: "updating", message: "aborting the canaries" },
   };
+}
+
+/** Advises a rollback only if it would be accepted, and would not undo another rollback. */
+function adviseRollback({ service, acceptsUpdates }: Request): string {
+  const { spec, previousSpec, updateStatus, canary } = service;
+  const isRolledBack = updateStatus?.state.startsWith("rollback") || canary?.phase === "aborting";
+  if (previousSpec === null || isRolledBack) return "";
+  return acceptsUpdates
+    ? `; run "docker service rollback ${spec.name}"`
+    : `, and no spec can change while the swarm's state is restricted; "docker info" names the disk that needs free space`;
 }

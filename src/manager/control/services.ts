@@ -6,6 +6,7 @@
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { usesCanaryLabels } from "../../model/canary.ts";
 import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
@@ -22,9 +23,11 @@ import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.t
 import type { ActionGroup, View } from "../../store/types.ts";
 import { checkServicePolicy } from "../network-policy/checks.ts";
 import { isSameTaskSpec } from "../orchestrator/dirty.ts";
+import { updateInProgress } from "../orchestrator/update.ts";
 import { rpcError } from "./commit.ts";
 import { checkJobLabels } from "./job-labels.ts";
 import { lookUp } from "./lookup.ts";
+import { differsOnlyInScale, isUnaccepted, selectRollbackSpec } from "./rollback-target.ts";
 import { checkCanarySupport } from "./rollouts.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
@@ -79,7 +82,7 @@ export function createService(
 
 /**
  * Returns the actions that update a service. The old spec is kept for one rollback, and a job is
- * run again.
+ * run again. If `restoresRevision` is true, the update is a rollback, which has no canaries.
  */
 export function updateService(
   view: View,
@@ -88,6 +91,7 @@ export function updateService(
   requestedSpec: ServiceSpec,
   now: InstantMs,
   registryAuthFrom: "spec" | "previous-spec" = "spec",
+  restoresRevision = false,
 ): { readonly service: Service; readonly group: ActionGroup } {
   const service = lookUp(view, "services", reference);
   requireVersion(service, version);
@@ -112,13 +116,33 @@ export function updateService(
     spec: resolved,
     endpoint: planEndpoint(view, { ...service, spec: resolved }),
     specVersion: specVersionOfThisWrite,
-    ...rollbackTarget(service, now),
-    updateStatus: null,
-    ...keepPause(service, resolved),
+    ...(restoresRevision
+      ? beginRollback(view, service, now, { message: "rollback to a revision", restoresRevision })
+      : beginUpdate(view, service, resolved, now)),
     renewedAt: null,
     ...nextJobStatus(spec, service, now),
   };
   return { service, group: [updateRow("services", service, changes), ...checks, ...fileChecks] };
+}
+
+function beginUpdate(
+  view: View,
+  service: Service,
+  spec: ServiceSpec,
+  now: InstantMs,
+): Partial<Service> {
+  // Without a status, the rest of a rollback would start canaries and wait for their promotion.
+  const continuesRollback =
+    service.updateStatus?.state === "rollback_started" &&
+    usesCanaryLabels(spec.labels) &&
+    differsOnlyInScale(spec, service.spec);
+  return {
+    ...rollbackTarget(view, service, spec, now),
+    updateStatus: continuesRollback
+      ? { ...service.updateStatus, ...updateInProgress({ view, now }, "update in progress") }
+      : null,
+    ...keepPause(service, spec),
+  };
 }
 
 /**
@@ -126,13 +150,18 @@ export function updateService(
  * and then updates the service, a rollback undoes both.
  */
 function rollbackTarget(
-  { spec, specVersion, previousSpec, previousSpecVersion, renewedAt = null }: Service,
+  view: View,
+  service: Service,
+  next: ServiceSpec,
   now: InstantMs,
 ): Pick<Service, "previousSpec" | "previousSpecVersion"> {
+  const { spec, specVersion, previousSpec, previousSpecVersion, renewedAt = null } = service;
   const isSameDeployment = renewedAt !== null && after(renewedAt, sameDeploymentMsMax) > now;
-  return isSameDeployment && previousSpec !== null
-    ? { previousSpec, previousSpecVersion }
-    : { previousSpec: spec, previousSpecVersion: specVersion };
+  const target = (isSameDeployment && previousSpec) || selectRollbackSpec(view, service, next);
+  return {
+    previousSpec: target,
+    previousSpecVersion: target === spec ? specVersion : previousSpecVersion,
+  };
 }
 
 /** Scaling leaves an update paused, but a new task spec starts an update of its own. */
@@ -195,23 +224,27 @@ export function rollBackService(
     spec: service.previousSpec,
     endpoint: planEndpoint(view, { ...service, spec: service.previousSpec }),
     specVersion: specVersionOfThisWrite,
-    previousSpec: service.spec,
-    previousSpecVersion: service.specVersion,
-    updateStatus: isJob(service.spec) ? null : rollbackStarted(view, now),
-    ...(service.isUpdatePaused === true && { isUpdatePaused: false }),
+    ...beginRollback(view, service, now, { message: "manually requested rollback" }),
     renewedAt: null,
     ...nextJobStatus(service.previousSpec, service, now),
   };
   return { service, group: [updateRow("services", service, changes), ...checks, ...fileChecks] };
 }
 
-function rollbackStarted(view: View, now: InstantMs): UpdateStatus {
+/** A spec that has failed or was never promoted is dropped, so that a second rollback cannot release it. */
+function beginRollback(
+  view: View,
+  service: Service,
+  now: InstantMs,
+  details: Pick<UpdateStatus, "message" | "restoresRevision">,
+): Partial<Service> {
+  const isKept = !isUnaccepted(view, service);
+  const status = updateInProgress({ view, now }, details.message);
   return {
-    state: "rollback_started",
-    startedAt: now,
-    startedVersion: view.index,
-    completedAt: null,
-    message: "manually requested rollback",
+    previousSpec: isKept ? service.spec : null,
+    previousSpecVersion: isKept ? service.specVersion : null,
+    updateStatus: isJob(service.spec) ? null : { ...status, ...details, state: "rollback_started" },
+    ...(service.isUpdatePaused === true && { isUpdatePaused: false }),
   };
 }
 

@@ -270,3 +270,15 @@ describe("the labels are refused", () => {
     expect(() => validateServiceSpec({ ...base, ...changes })).toThrow(reason);
   });
 });
+
+test("a refused abort advises a rollback only if the swarm accepts one", async () => {
+  const { fixture, clock, control, rollBack, serving } = await startUpdate({}, 60_000);
+  const abortWhileRestricted = () =>
+    controlRollout(fixture.store.view(), "web", "abort", clock.now(), false);
+  expect(abortWhileRestricted).toThrow(/are held, and no spec can change while .* restricted/);
+  expect(() => control("abort")).toThrow('run "docker service rollback web"');
+  rollBack();
+  await clock.advance(60_000);
+  expect(serving()).toBe("v1 v1 v1");
+  expect(() => control("abort")).toThrow(/it has no canaries that are held$/);
+});

@@ -14,6 +14,7 @@ import {
 import type { Task } from "../../model/task.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
+import { withCurrentFileNames } from "../file-names.ts";
 import { decideHold, enterPhase } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
 import { isSameTaskSpec } from "./dirty.ts";
@@ -62,9 +63,15 @@ export function stepCanaries(context: ReconcileContext, slots: CanarySlots): Oth
   if (state.phase === "promoted") return followPromotion(context, state, slots);
   const oldTasks = slots.others.flatMap(({ live }) => live);
   const isRolledBack = service.updateStatus?.state.startsWith("rollback") === true;
-  const isReverted = oldTasks.length > 0 && (isRolledBack || !oldTasks.some(context.isDirty));
+  const isSwitched = state.phase === "switched";
+  // After a switch, the canaries stay if they are the only tasks, or if the rollback restores their spec.
+  const isServing = () =>
+    oldTasks.length === 0 || !slots.canaries.some(({ live }) => live.some(context.isDirty));
+  const isReverted =
+    (oldTasks.length > 0 && !oldTasks.some(context.isDirty)) ||
+    (isRolledBack && !(isSwitched && isServing()));
   if (isReverted) return write(context, { canary: enterPhase(state, "aborting", now) });
-  if (state.phase === "switched") return followSwitch(context, state, slots);
+  if (isSwitched) return followSwitch(context, state, slots);
   // Without the label, the update continues as an ordinary one.
   if (policy === null) return write(context, { canary: enterPhase(state, "promoted", now) });
   return hold(context, state, policy, slots);
@@ -206,7 +213,7 @@ function finishAbort(
   return write(context, {
     canary: null,
     isUpdatePaused: false,
-    spec: { ...stableSpec, mode: service.spec.mode },
+    spec: { ...withCurrentFileNames(context.view, stableSpec), mode: service.spec.mode },
     specVersion: specVersionOfThisWrite,
     previousSpec: null,
     previousSpecVersion: null,

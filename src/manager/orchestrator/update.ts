@@ -5,7 +5,7 @@
 
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
-import { heldMessagePrefix } from "../../model/canary.ts";
+import { heldMessagePrefix, readCanaryPolicy } from "../../model/canary.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
@@ -205,8 +205,13 @@ function pickServingTask(serving: readonly Task[]): Task | null {
 }
 
 function activeUpdateConfig({ spec, updateStatus }: Service): UpdateConfig {
-  const rollback = updateStatus?.state === "rollback_started";
-  return (rollback ? spec.rollback : spec.update) ?? defaultUpdate;
+  const update = spec.update ?? defaultUpdate;
+  if (updateStatus?.restoresRevision !== true) {
+    return updateStatus?.state === "rollback_started" ? (spec.rollback ?? defaultUpdate) : update;
+  }
+  if (spec.rollback !== null) return spec.rollback;
+  // The updates of a service with canaries never reduce its capacity, so its rollback must not either.
+  return readCanaryPolicy(spec) === null ? update : { ...update, order: "start-first" };
 }
 
 /** Returns how long a new task is monitored. */
@@ -399,7 +404,10 @@ function startUpdate(context: ReconcileContext): Action {
   return updateRow("services", context.service, { updateStatus });
 }
 
-export function updateInProgress({ view, now }: ReconcileContext, message: string): UpdateStatus {
+export function updateInProgress(
+  { view, now }: Pick<ReconcileContext, "view" | "now">,
+  message: string,
+): UpdateStatus {
   return {
     state: "updating",
     startedAt: now,

@@ -9,7 +9,7 @@ import type { Random } from "../../lib/random.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
-import type { SecretSpec } from "../../model/secret.ts";
+import type { Secret, SecretSpec } from "../../model/secret.ts";
 import {
   isJob,
   type Service,
@@ -18,6 +18,7 @@ import {
 } from "../../model/service.ts";
 import { isEquivalentSpec, keepEquivalentParts } from "../../model/spec-comparison.ts";
 import type { PlanAction } from "../../model/stack-plan.ts";
+import type { FileReference } from "../../model/task.ts";
 import { getStack, stackLabel, type UserSpec } from "../../model/user.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
@@ -25,6 +26,7 @@ import { checkFile, checkNetwork, checkService, prepareServiceSpec } from "../ac
 import { restrictView } from "../access/visibility.ts";
 import { lookUp } from "../control/lookup.ts";
 import { createNetwork } from "../control/networks.ts";
+import { isOnTrial, isUnaccepted } from "../control/rollback-target.ts";
 import { createFile, updateFile } from "../control/secrets.ts";
 import { createService, removeService, updateService } from "../control/services.ts";
 import { isDeepEqual } from "../orchestrator/dirty.ts";
@@ -42,8 +44,8 @@ export type DeploymentStep = { readonly name: string } & (
       readonly kind: "service";
       readonly spec: ServiceSpec;
       /**
-       * A `file` names its secrets and configs without IDs. A `revision` does not run an unchanged
-       * job again. An `update` is written literally, as by `docker service update`.
+       * A `file` names its secrets and configs without IDs. A `revision` is written as a rollback,
+       * and does not run an unchanged job again. An `update` is written literally, as by `docker service update`.
        */
       readonly origin: "file" | "revision" | "update";
     }
@@ -155,9 +157,11 @@ function decideFile(
   if (user !== null) checkFile(user, view, noun, existing?.spec ?? null, spec);
   if (existing === undefined) return { ...createFile(view, table, spec, random), action: "create" };
   const { id, meta } = existing;
-  const group = updateFile(view, table, id, meta.version, spec, random, now).group.map((action) =>
-    postponeRenewal(view, action, laterServices),
+  const { group: actions } = updateFile(view, table, id, meta.version, spec, random, now);
+  const [retired = existing] = actions.flatMap((action) =>
+    action.kind === "put" && action.table === table && action.row.id === id ? [action.row] : [],
   );
+  const group = actions.map((action) => postponeRenewal(view, action, retired, laterServices));
   const isUnchanged = listFileChanges(existing.spec, spec).length === 0;
   return isUnchanged ? { id, action: "none", group: [] } : { id, action: "update", group };
 }
@@ -166,12 +170,21 @@ function decideFile(
  * Leaves a service with the old content under its new name until the service's own step. Otherwise
  * its tasks would be replaced twice, and the first ones would run the old spec with the new content.
  */
-function postponeRenewal(view: View, action: Action, laterServices: ReadonlySet<string>): Action {
+function postponeRenewal(
+  view: View,
+  action: Action,
+  retired: Pick<Secret, "id" | "spec">,
+  laterServices: ReadonlySet<string>,
+): Action {
   if (action.table !== "services" || action.kind !== "put") return action;
   const service = view.table("services").get(action.row.id);
-  // The renewal's previous spec is the current one, with the new name of the old content.
-  const { previousSpec: spec } = action.row;
-  if (service === undefined || spec === null || !laterServices.has(spec.name)) return action;
+  if (service === undefined || !laterServices.has(service.spec.name)) return action;
+  const { task } = service.spec;
+  const rename = (references: readonly FileReference[]) =>
+    references.map((one) => (one.id === retired.id ? { ...one, name: retired.spec.name } : one));
+  const { secrets, configs } = task.container;
+  const container = { ...task.container, secrets: rename(secrets), configs: rename(configs) };
+  const spec = { ...service.spec, task: { ...task, container } };
   return updateRow("services", service, { spec, specVersion: specVersionOfThisWrite });
 }
 
@@ -184,24 +197,33 @@ export function listFileChanges(before: SecretSpec, after: SecretSpec): ("Labels
 
 function decideService(
   view: View,
-  { spec: requested, origin }: Extract<DeploymentStep, { kind: "service" }>,
+  step: Extract<DeploymentStep, { kind: "service" }>,
   { stack, user, random, now, checkNetworks }: StepContext,
 ): StepDecision {
+  const { spec: requested, origin } = step;
   const before = findStackService(view, stack, requested.name) ?? null;
   let spec = origin === "file" ? withFileIds(visibleRows(view, user), requested) : requested;
-  if (before !== null && origin !== "update") spec = withStoredValues(spec, before.spec);
+  // A rollback keeps the tasks that run beside canaries, so it continues from their spec.
+  const stable =
+    origin === "revision" && before !== null && isOnTrial(before) ? before.canary : null;
+  const stored = origin === "update" ? undefined : (stable?.stableSpec ?? before?.spec);
+  if (stored !== undefined) spec = withStoredValues(spec, stored);
   if (user !== null) spec = prepareServiceSpec(user, view, before, spec);
   checkNetworks(view, spec);
-  if (before !== null && origin !== "update") {
-    spec = keepEquivalentParts(withNetworkIds(view, spec), before.spec);
-  }
+  if (stored !== undefined) spec = keepEquivalentParts(withNetworkIds(view, spec), stored);
   if (user !== null) checkService(user, view, before, spec);
   if (before === null) return { ...createService(view, spec, random, now), action: "create" };
 
   const { id, meta, updateStatus } = before;
-  const { group } = updateService(view, id, meta.version, spec, now);
+  const { group } = updateService(view, id, meta.version, spec, now, "spec", origin === "revision");
   if (!isEquivalentSpec(withNetworkIds(view, spec), before.spec)) {
     return { id, action: "update", group };
+  }
+  if (origin === "revision") {
+    // The rollback takes over an update to the same spec that is held or paused.
+    const isStopped = isUnaccepted(view, before) || before.isUpdatePaused === true;
+    const needsWrite = isStopped || updateStatus?.state === "rollback_paused";
+    return { id, action: needsWrite ? "update" : "none", group: needsWrite ? group : [] };
   }
   const { registryAuth } = spec.task.container;
   const needsWrite =
@@ -210,8 +232,12 @@ function decideService(
     (registryAuth !== null && registryAuth !== before.spec.task.container.registryAuth) ||
     // The write resumes a paused update, and clears the status of an earlier rollback.
     !["updating", "completed"].includes(updateStatus?.state ?? "completed") ||
-    (origin === "file" && isJob(spec) && spec.labels[scheduleLabel] === undefined);
+    isUnscheduledJob(step);
   return { id, action: "none", group: needsWrite ? group : [] };
+}
+
+export function isUnscheduledJob(step: DeploymentStep): boolean {
+  return step.kind === "service" && isJob(step.spec) && !(scheduleLabel in step.spec.labels);
 }
 
 function visibleRows(view: View, user: UserSpec | null): View {

@@ -185,7 +185,7 @@ function* describeService(change: ServiceChange, rehearsal: Rehearsal): Steps<Se
     } else warnings.push({ Kind: "other", Message: `a new task would wait: ${reason}` });
   });
   const replacesTasks = tasks.some(({ Action }) => Action === "replace");
-  if (replacesTasks && after !== null && readCanaryPolicy(after.spec) !== null) {
+  if (replacesTasks && after?.updateStatus === null && readCanaryPolicy(after.spec) !== null) {
     const Message =
       "the update starts additional canary tasks first, and replaces these tasks only after the promotion; the room for the canaries is not checked";
     warnings.push({ Kind: "other", Message });

@@ -1,4 +1,5 @@
 /** Records a revision for each change of a service's spec, and restores specs from revisions. */
+import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import {
@@ -11,11 +12,12 @@ import {
 } from "../../model/revision.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
-import type { FileReference } from "../../model/task.ts";
 import { getStack } from "../../model/user.ts";
 import { insertRow, removeRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { managersHaveLevel } from "../feature-levels.ts";
+import { withCurrentFileNames } from "../file-names.ts";
+import { judgeCurrentSpec } from "./service-outcome.ts";
 
 /** The maximum total size of the revisions in one group, which must fit into one log entry. */
 const groupRevisionBytesMax = revisionSpecBytesMax * 2;
@@ -31,6 +33,7 @@ export function recordRevisions(
   view: View,
   group: ActionGroup,
   source: RevisionSource,
+  now: InstantMs,
 ): ActionGroup {
   if (!group.some(({ table }) => table === "services")) return [];
   if (!managersHaveLevel(view, featureLevels.delivery)) return [];
@@ -50,7 +53,7 @@ export function recordRevisions(
       return [];
     }
     bytesLeft -= bytes;
-    return appendRevision(view, id, spec, source);
+    return appendRevision(view, action.row, source, now);
   });
 }
 
@@ -69,9 +72,9 @@ export function removeEmptyStackHistory(view: View, group: ActionGroup): ActionG
 
 function appendRevision(
   view: View,
-  serviceId: string,
-  spec: ServiceSpec,
+  { id: serviceId, spec, updateStatus }: Omit<Service, "meta">,
   source: RevisionSource,
+  now: InstantMs,
 ): readonly Action[] {
   const before = view.table("services").get(serviceId);
   const revisions = listServiceRevisions(view, serviceId);
@@ -88,13 +91,17 @@ function appendRevision(
     const unknownSource = { user: "", message: "", rollbackTo: null };
     actions.push(insert(1, { ...unknownSource, spec: previous, previousOutcome: null }));
   }
-  const outcome = before && previous ? computeOutcome(view, before, previous) : null;
+  const isRollback = updateStatus?.state === "rollback_started";
+  const outcome =
+    before &&
+    previous &&
+    (isRollback ? "rolled back" : computeOutcome(view, before, previous, now));
   return [
     ...actions,
     insert((latest?.number ?? actions.length) + 1, {
       ...source,
       spec: archiveSpec(view, spec),
-      previousOutcome: outcome === "updating" ? "superseded" : outcome,
+      previousOutcome: outcome === "updating" ? "superseded" : (outcome ?? null),
     }),
     ...revisions.slice(0, 1 - revisionsMax).map((row) => removeRow("serviceRevisions", row)),
   ];
@@ -105,12 +112,11 @@ export function computeOutcome(
   view: View,
   service: Service,
   archived: ArchivedSpec,
+  now: InstantMs,
 ): RevisionOutcome {
   // The orchestrator's automatic rollback changes the spec without a revision.
   if (!matchesRevision(view, service, archived)) return "rolled back";
-  const state = service.updateStatus?.state;
-  if (state === "updating" || state === "rollback_started") return "updating";
-  return state === "paused" || state === "rollback_paused" ? "paused" : "deployed";
+  return judgeCurrentSpec(view, service, now);
 }
 
 /** Returns whether the service has the archived spec, apart from its scale. */
@@ -134,20 +140,21 @@ export function archiveSpec(view: View, spec: ServiceSpec): ArchivedSpec {
  * Returns the spec to write for a revision. Throws if one of its secrets or configs was removed,
  * because a new one with the same name may have different content.
  */
-export function restoreSpec(view: View, archived: ArchivedSpec, revision: number): ServiceSpec {
-  const { task } = archived;
-  const restore = (noun: "secret" | "config") =>
-    task.container[`${noun}s`].map((reference): FileReference => {
-      // A renewal renames the row that has the old content.
-      const name = view.table(`${noun}s`).get(reference.id)?.spec.name;
-      if (name !== undefined) return { ...reference, name };
+export function restoreSpec(
+  view: View,
+  archived: ArchivedSpec,
+  revision: number | null,
+): ServiceSpec {
+  for (const noun of ["secret", "config"] as const) {
+    for (const { id, name } of archived.task.container[`${noun}s`]) {
+      if (view.table(`${noun}s`).get(id) !== undefined) continue;
       throw failure(
         "failed-precondition",
-        `cannot roll back to revision ${revision}: service ${archived.name} used ${noun} ${reference.name}, which was removed; create the ${noun} and deploy the earlier settings again`,
+        `cannot roll back${revision === null ? "" : ` to revision ${revision}`}: service ${archived.name} used ${noun} ${name}, which was removed; create the ${noun} and deploy the earlier settings again`,
       );
-    });
-  const container = { ...task.container, secrets: restore("secret"), configs: restore("config") };
-  return { ...archived, task: { ...task, container } };
+    }
+  }
+  return withCurrentFileNames(view, archived);
 }
 
 /** Returns the revision with this number. `owner` names the service or the stack in the error. */
