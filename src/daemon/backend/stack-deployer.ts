@@ -183,11 +183,12 @@ export class StackDeployer {
 
   async #execute(deployment: PreparedDeployment): Promise<DeploymentJson["Steps"]> {
     const results: DeploymentJson["Steps"][number][] = [];
+    const serviceIds = new Map<string, string>();
     let writeCount = 0;
     for (const { step, id, action, group } of deployment.rehearsed) {
       const Kind = step.kind === "remove-service" ? "service" : step.kind;
       try {
-        const ID = group.length === 0 ? id : await this.#write(step, deployment);
+        const ID = group.length === 0 ? id : await this.#write(step, deployment, serviceIds);
         const runsAgain = action === "none" && group.length > 0 && isUnscheduledJob(step);
         results.push({
           Kind,
@@ -201,24 +202,39 @@ export class StackDeployer {
         throw await this.#describeFailure(error, step, deployment.stack, writeCount);
       }
     }
-    return results;
+    return results.map((result) =>
+      result.Kind === "service"
+        ? { ...result, ID: serviceIds.get(result.Name) ?? result.ID }
+        : result,
+    );
   }
 
-  /** Commits one step, and returns the ID of its object. */
-  async #write(step: DeploymentStep, deployment: PreparedDeployment): Promise<string> {
+  /** Commits one step, and returns the ID of its object. `serviceIds` receives those of all written services. */
+  async #write(
+    step: DeploymentStep,
+    deployment: PreparedDeployment,
+    serviceIds: Map<string, string>,
+  ): Promise<string> {
     const { store, networks } = this.#options;
     // The network backend waits until a removed network has released the subnet.
     if (step.kind === "network") return (await networks.create(step.spec)).id;
     const { stack, message, specVersions } = deployment;
-    const { id } = await store.change(step.name, (view) => {
-      const isGuarded = step.kind.endsWith("service") && specVersions.has(step.name);
-      const current = findStackService(view, stack, step.name)?.specVersion;
-      if (isGuarded && current !== specVersions.get(step.name)) {
-        throw failure("conflict", "the service has changed since the plan");
+    const { id, group } = await store.change(step.name, (view) => {
+      const together = step.kind === "service" ? (step.together ?? []) : [];
+      for (const { kind, name } of [step, ...together]) {
+        const isGuarded = kind.endsWith("service") && specVersions.has(name);
+        const current = findStackService(view, stack, name)?.specVersion;
+        if (!isGuarded || current === specVersions.get(name)) continue;
+        const subject = name === step.name ? "the service" : `service ${name}`;
+        throw failure("conflict", `${subject} has changed since the plan`);
       }
       const decision = decideStep(view, step, this.createContext(stack));
       return { ...decision, revisionSource: { message, rollbackTo: null } };
     });
+    for (const action of group) {
+      if (action.table !== "services" || action.kind !== "put") continue;
+      serviceIds.set(action.row.spec.name, action.row.id);
+    }
     return id;
   }
 

@@ -62,7 +62,7 @@ function isFileVisible(user: UserSpec, kind: "secret" | "config", row: Secret): 
   return ownsLabels(user, row.spec.labels) || isShared(user, kind, row.contentOf ?? row.spec.name);
 }
 
-function filterTable<T extends TableName>(
+export function filterTable<T extends TableName>(
   table: TableView<T>,
   keep: (row: Tables[T]) => boolean,
 ): TableView<T> {

@@ -8,7 +8,7 @@ import type { View } from "../../store/types.ts";
  * The range from which ports are chosen if a service does not specify one (swarmkit
  * allocator/portallocator.go).
  */
-const dynamicPortMin = 30_000;
+export const dynamicPortMin = 30_000;
 const dynamicPortMax = 32_767;
 
 export type PortsResult =

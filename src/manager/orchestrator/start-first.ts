@@ -13,8 +13,9 @@ import { findVolumeNodeId } from "../volumes/lookup.ts";
 import { slotHasOneWriter } from "../volumes/writers.ts";
 import { meetsConstraints } from "./constraints.ts";
 import { dataLocation } from "./data-location.ts";
+import { isDirty } from "./dirty.ts";
 import { homeNodeId } from "./homes.ts";
-import type { Slot } from "./slots.ts";
+import { isLive, type Slot } from "./slots.ts";
 
 /**
  * Returns false if the service's own tasks block the slot's next task on every node, through a
@@ -46,10 +47,24 @@ export function canStartFirst(service: Service, slot: Slot, view: View, now: Ins
       nodesWithPortConflict.add(nodeId);
     replicasByNode.set(nodeId, (replicasByNode.get(nodeId) ?? 0) + 1);
   }
+  // Services that swap their host ports would each wait for the other's old task.
+  const releasesPort = slot.live.some(({ hostPorts }) =>
+    hostPorts.some((port) => !hostPortKeys.has(portKey(port))),
+  );
   const hasRoom = ({ id }: Node): boolean =>
     !nodesWithPortConflict.has(id) &&
+    !(releasesPort && isPortTaken(id, hostPortKeys, view)) &&
     (maxReplicas === 0 || (replicasByNode.get(id) ?? 0) < maxReplicas);
   return candidateNodes(service, slot, view).some(hasRoom);
+}
+
+/** Returns whether a task on the node has one of the ports, although its service has changed since. */
+function isPortTaken(nodeId: string, keys: ReadonlySet<string>, view: View): boolean {
+  return [...view.table("tasks").by("node", nodeId)].some((task) => {
+    if (!isLive(task) || !task.hostPorts.some((port) => keys.has(portKey(port)))) return false;
+    const owner = view.table("services").get(task.serviceId);
+    return owner !== undefined && isDirty(task, owner, view);
+  });
 }
 
 /**

@@ -30,6 +30,7 @@ import { isOnTrial, isUnaccepted } from "../control/rollback-target.ts";
 import { createFile, updateFile } from "../control/secrets.ts";
 import { createService, removeService, updateService } from "../control/services.ts";
 import { isDeepEqual } from "../orchestrator/dirty.ts";
+import { hideServices, joinGroups } from "./joint-write.ts";
 
 export type DeploymentStep = { readonly name: string } & (
   | { readonly kind: "remove-service" }
@@ -48,6 +49,8 @@ export type DeploymentStep = { readonly name: string } & (
        * and does not run an unchanged job again. An `update` is written literally, as by `docker service update`.
        */
       readonly origin: "file" | "revision" | "update";
+      /** The steps of other services that are written in the same group. */
+      readonly together?: readonly DeploymentStep[];
     }
 );
 
@@ -133,8 +136,33 @@ export function decideStep(view: View, step: DeploymentStep, context: StepContex
     case "config":
       return decideFile(view, step, context);
     case "service":
-      return decideService(view, step, context);
+      return decideServices(view, step, context);
   }
+}
+
+function decideServices(
+  view: View,
+  step: Extract<DeploymentStep, { kind: "service" }>,
+  context: StepContext,
+): StepDecision {
+  const { together = [], ...alone } = step;
+  if (together.length === 0) return decideService(view, step, context);
+  const steps = [...together, alone];
+  const decideAmong = (one: DeploymentStep) => decideWithout(view, one, steps, context);
+  const own = decideAmong(alone);
+  const groups = [...together.map((one) => decideAmong(one).group), own.group];
+  return { ...own, group: joinGroups(view, groups) };
+}
+
+/** Decides a step as if the other services of `steps` did not exist. */
+export function decideWithout(
+  view: View,
+  step: DeploymentStep,
+  steps: readonly DeploymentStep[],
+  context: StepContext,
+): StepDecision {
+  const others = steps.flatMap(({ name }) => (name === step.name ? [] : name));
+  return decideStep(hideServices(view, others), step, context);
 }
 
 function decideNetwork(view: View, spec: NetworkSpec, context: StepContext): StepDecision {

@@ -11,11 +11,13 @@ import { encodeBody } from "../../wire/codec.ts";
 import { checkActions } from "../access/check.ts";
 import { redactText } from "../access/redact.ts";
 import { findBlockingRemovedNetwork } from "../allocator/plan-network.ts";
+import { dynamicPortMin } from "../allocator/published-ports.ts";
 import { enforceQuotas } from "../control/quotas.ts";
 import { entryBytesMax } from "../limits.ts";
 import {
   type DeploymentStep,
   decideStep,
+  decideWithout,
   findStackService,
   type StepContext,
   type StepDecision,
@@ -65,8 +67,9 @@ export class ScratchStore {
 }
 
 /**
- * Applies the steps, and returns them in an order in which they succeed. A service that fails is
- * tried again after the others, which may release the port or the quota that it needs.
+ * Applies the steps, and returns them in an order in which they succeed. Only the end state has to
+ * be valid: a service that fails is tried again after the others, which may release the port or the
+ * quota that it needs, and the services that still fail are written together.
  */
 export function* rehearseSteps(
   scratch: ScratchStore,
@@ -74,21 +77,63 @@ export function* rehearseSteps(
   context: StepContext,
 ): Steps<readonly RehearsedStep[]> {
   const rehearsed: RehearsedStep[] = [];
-  const deferred: DeploymentStep[] = [];
-  for (const step of steps) {
-    try {
-      rehearsed.push(rehearseStep(scratch, step, context));
-    } catch (error) {
-      if (step.kind !== "service" || !(error instanceof ShoalError)) throw error;
-      deferred.push(step);
+  let pending = withAutomaticPortsLast(steps);
+  for (let pass = 0; pass < 2; pass += 1) {
+    const failed: DeploymentStep[] = [];
+    for (const step of pending) {
+      try {
+        rehearsed.push(rehearseStep(scratch, step, context));
+      } catch (error) {
+        if (step.kind !== "service" || !(error instanceof ShoalError)) throw error;
+        failed.push(step);
+      }
+      yield;
     }
-    yield;
+    pending = failed;
   }
-  for (const step of deferred) {
-    rehearsed.push(rehearseStep(scratch, step, context));
-    yield;
-  }
+  rehearsed.push(...(yield* rehearseTogether(scratch, pending, context)));
   return rehearsed;
+}
+
+/** Keeps a service from being given a port number that a later service of the stack asks for. */
+function withAutomaticPortsLast(steps: readonly DeploymentStep[]): readonly DeploymentStep[] {
+  const hasPort = (step: DeploymentStep, test: (published: number) => boolean) =>
+    step.kind === "service" && step.spec.ports.some(({ published }) => test(published));
+  const isContested = (step: DeploymentStep) => hasPort(step, (port) => port >= dynamicPortMin);
+  if (!steps.some(isContested)) return steps;
+  const rank = (step: DeploymentStep) =>
+    hasPort(step, (port) => port === 0) ? (isContested(step) ? 1 : 2) : 0;
+  return steps.toSorted((a, b) => rank(a) - rank(b));
+}
+
+/** Writes the services in one group, which belongs to the last of the returned steps. */
+function* rehearseTogether(
+  scratch: ScratchStore,
+  steps: readonly DeploymentStep[],
+  context: StepContext,
+): Steps<readonly RehearsedStep[]> {
+  const last = steps.at(-1);
+  if (last?.kind !== "service") return [];
+  const decideEach = function* (hidden: readonly DeploymentStep[]) {
+    const decided: RehearsedStep[] = [];
+    for (const step of steps) {
+      try {
+        decided.push({ ...decideWithout(scratch.view(), step, hidden, context), step });
+      } catch (error) {
+        throw describeStepError(error, scratch.view(), step, context);
+      }
+      yield;
+    }
+    return decided;
+  };
+  const planned = yield* decideEach(steps);
+  const joint = rehearseStep(scratch, { ...last, together: steps.slice(0, -1) }, context);
+  // Each service was checked without the others, so they may still conflict with each other.
+  const written = yield* decideEach([]);
+  const others = written
+    .slice(0, -1)
+    .map((one, index) => ({ ...one, action: planned[index]?.action ?? one.action, group: [] }));
+  return [...others, joint];
 }
 
 function rehearseStep(
