@@ -13,7 +13,7 @@ export interface ManagerStatus {
 export interface LossForecast {
   /** False if the managers would lose quorum, in which case no task is rescheduled. */
   readonly keepsMajority: boolean;
-  /** The tasks on the lost nodes. */
+  /** The tasks on the lost nodes, and the tasks on other nodes that their replacements evict. */
   readonly tasks: readonly {
     /** The task name as `SERVICE.SLOT`. */
     readonly name: string;
@@ -22,7 +22,7 @@ export interface LossForecast {
     readonly toNodeId: string | null;
     /** The time from the loss until the replacement runs. */
     readonly afterMs: number | null;
-    /** The reason why the task cannot be placed, or "". */
+    /** The reason why the task is evicted or cannot be placed, or "". */
     readonly reason: string;
     /** The task's volumes on the lost node. The replacement starts without their data. */
     readonly volumes: readonly string[];

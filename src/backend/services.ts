@@ -104,6 +104,8 @@ export interface TrialView {
   readonly nodes: readonly { readonly name: string; readonly tasks: number }[];
   /** The number of tasks that would remain pending, grouped by reason. */
   readonly waiting: readonly { readonly tasks: number; readonly reason: string }[];
+  /** The warnings of creating the service, and the tasks that it would evict. */
+  readonly warnings: readonly string[];
 }
 export interface PlacementBackend {
   /**

@@ -54,7 +54,12 @@ export interface StackBackend {
   history(name: string): Promise<readonly RevisionJson[]>;
   /** Returns the file of the last deployment, or an export if there is none or `isExport` is true. */
   file(name: string, isExport: boolean): Promise<StackFileJson>;
-  planService(reference: string, spec: ServiceSpec, options: PlanOptions): Promise<PlanJson>;
+  /** Plans an update to `spec`, or a rollback to the previous spec. */
+  planService(
+    reference: string,
+    spec: ServiceSpec | "previous",
+    options: PlanOptions,
+  ): Promise<PlanJson>;
   serviceHistory(reference: string): Promise<readonly RevisionJson[]>;
   /** Restores a revision of a service, and returns warnings. The service keeps its scale. */
   rollBackService(reference: string, revision: number): Promise<readonly string[]>;

@@ -11,7 +11,7 @@ export type InstantMs = number & { readonly __brand: "InstantMs" };
 
 /**
  * The only source of time. It is implemented in io/host/system-clock.ts, in the simulator, and in
- * manager/node-loss-simulation.ts.
+ * manager/rehearsal.
  */
 export interface Clock {
   /** Wall-clock time. */

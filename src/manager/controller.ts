@@ -10,6 +10,8 @@ import type { ActionGroup, Change, View } from "../store/types.ts";
 
 export interface Controller {
   readonly name: string;
+  /** True if the controller only does work that a schedule makes due. A rehearsal leaves it out. */
+  readonly followsCalendar?: true;
   /** Returns the keys that must be reconciled after a change. */
   keysForChange(change: Change, view: View): Iterable<string>;
   /** Returns the keys to reconcile when this manager becomes the leader. */
@@ -28,6 +30,8 @@ export interface Controller {
 export interface Decision {
   readonly groups: readonly ActionGroup[];
   readonly requeueAt: InstantMs | null;
+  /** The reasons for the decision, by the ID of the task that each concerns. Predictions show them. */
+  readonly explanations?: ReadonlyMap<string, string>;
 }
 export const noChange: Decision = { groups: [], requeueAt: null };
 

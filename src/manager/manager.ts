@@ -22,32 +22,17 @@ import {
   type ManagerContext,
   renewCertificate,
 } from "./admission.ts";
-import { allocatorController } from "./allocator/allocator.ts";
-import { networkRemovalController } from "./allocator/network-removal.ts";
-import { nodeAddressController } from "./allocator/node-addresses.ts";
 import { handleAttachmentRequest } from "./attachments.ts";
-import { backupController } from "./backups/controller.ts";
 import type { CertificateAuthority, Identity } from "./ca/authority.ts";
-import { rootRotationController } from "./ca/root-rotation.ts";
 import type { Controller } from "./controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
+import { createControllers } from "./controllers.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";
 import { membershipCheckMs } from "./limits.ts";
-import { networkMtuController } from "./network-mtu.ts";
-import { networkSecretsController } from "./network-secrets.ts";
-import { orchestratorControllers } from "./orchestrator/controllers.ts";
-import { placementController } from "./placement/placement.ts";
-import { rebalanceController } from "./placement/rebalance.ts";
 import { nextMembershipStep } from "./raft-membership.ts";
 import type { RaftNode } from "./raft-node.ts";
 import { ManagerSessions } from "./relay/manager-sessions.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
-import { createRolesController } from "./roles.ts";
-import { createSilenceController } from "./silence-controller.ts";
-import { volumeController } from "./volumes/controller.ts";
-import { volumeDeclarationController } from "./volumes/declare.ts";
-import { createFallbackController } from "./volumes/fallback.ts";
-import { nodeListController } from "./volumes/node-lists.ts";
 
 export interface Manager {
   readonly store: Store;
@@ -100,24 +85,7 @@ class ClusterManager implements Manager {
     this.authority = options.authority;
     this.#options = options;
     this.#sessions = new ManagerSessions({ ...options, leaderAddress: () => this.leaderAddress() });
-    this.#controllers = [
-      createSilenceController(options.clock),
-      ...orchestratorControllers,
-      allocatorController,
-      nodeAddressController,
-      networkRemovalController,
-      volumeDeclarationController,
-      volumeController,
-      createFallbackController(options.clock),
-      nodeListController,
-      backupController,
-      placementController,
-      rebalanceController,
-      createRolesController(() => raftMembers(this.raft)),
-      rootRotationController,
-      networkSecretsController,
-      networkMtuController,
-    ];
+    this.#controllers = createControllers(options.clock, () => raftMembers(this.raft));
   }
 
   start(): void {

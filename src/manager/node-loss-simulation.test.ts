@@ -2,10 +2,15 @@
  * Checks that a simulated node loss predicts the real outcome. For each seed, the loss is simulated
  * on a copy and then applied to a test cluster.
  */
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
+import { runToCompletion } from "../lib/steps.ts";
 import type { ServiceSpec } from "../model/service.ts";
 import { allocatorController } from "./allocator/allocator.ts";
-import { keepsMajority, simulateNodeLoss } from "./node-loss-simulation.ts";
+import {
+  keepsMajority,
+  type NodeLossSimulationOptions,
+  simulateNodeLoss,
+} from "./node-loss-simulation.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";
 import { placementController } from "./placement/placement.ts";
 import { type ClusterFixture, createClusterFixture } from "./testing/cluster-fixture.ts";
@@ -26,14 +31,15 @@ async function worldWith(seed: number, specs: readonly ServiceSpec[]): Promise<C
   return world;
 }
 const tried = (world: ClusterFixture, ...lost: readonly string[]) =>
-  simulateNodeLoss({
-    rows: world.store.save(),
-    lostNodeIds: new Set(lost),
-    losesLeader: false,
-    now: world.clock.now(),
-    random: createTestRandom(99),
-    yieldToEventLoop: () => new Promise((resolve) => setImmediate(resolve)),
-  });
+  simulate(world, { lostNodeIds: new Set(lost), losesLeader: false });
+const simulate = (world: ClusterFixture, loss: Omit<NodeLossSimulationOptions, "now" | "random">) =>
+  runToCompletion(
+    simulateNodeLoss(world.store.view(), {
+      ...loss,
+      now: world.clock.now(),
+      random: createTestRandom(99),
+    }),
+  );
 const replicated = (name: string, replicas: number, memoryBytes = 0) =>
   testServiceSpec({
     name,
@@ -43,14 +49,10 @@ const replicated = (name: string, replicas: number, memoryBytes = 0) =>
 
 test("a drain moves the tasks without waiting for missed heartbeats", async () => {
   const world = await worldWith(1, [replicated("web", 5)]);
-  const outcomes = await simulateNodeLoss({
-    rows: world.store.save(),
+  const outcomes = simulate(world, {
     lostNodeIds: new Set(["n1"]),
     losesLeader: true,
     isDrain: true,
-    now: world.clock.now(),
-    random: createTestRandom(99),
-    yieldToEventLoop: () => new Promise((resolve) => setImmediate(resolve)),
   });
   expect(outcomes).toMatchObject([{ fromNodeId: "n1", toNodeId: expect.stringMatching(/n[2-5]/) }]);
   expect(outcomes[0]?.afterMs).toBeLessThan(10_000);
@@ -61,18 +63,15 @@ test.each([
   ["wait", { afterMs: null, reason: expect.stringContaining("shoal node fence") }],
 ])("the forecast for shoal.exclusive=%s includes its wait", async (mode, expected) => {
   const cluster = await upgradedSwarmWith(testServiceSpec({ labels: { "shoal.exclusive": mode } }));
-  expect(await tried(cluster, firstServingTask(cluster).nodeId ?? "")).toMatchObject([expected]);
+  expect(tried(cluster, firstServingTask(cluster).nodeId ?? "")).toMatchObject([expected]);
 });
 
 describe.each([1, 2, 3, 4])("seed %i", (seed) => {
   test("tasks move to the predicted nodes", async () => {
-    // The simulation batches its work by elapsed time, which changes the order of placements.
-    const stopwatch = vi.spyOn(performance, "now").mockReturnValue(0);
-    onTestFinished(() => stopwatch.mockRestore());
     const world = await worldWith(seed, [replicated("web", 7 + seed), replicated("big", 3, 3e9)]);
     const index = world.store.view().index;
     const before = world.running("web").filter(({ nodeId }) => nodeId === "n2");
-    const foretold = await tried(world, "n2");
+    const foretold = tried(world, "n2");
     expect(world.store.view().index, "nothing is written").toBe(index);
     expect(foretold.length).toBeGreaterThanOrEqual(before.length);
     world.offlineNodes.add("n2");
@@ -99,7 +98,7 @@ test("tasks that no longer fit are reported with the reason, and a global task i
     replicated("big", 5, 5e9),
     testServiceSpec({ name: "agent", mode: { kind: "global" } }),
   ]);
-  const foretold = await tried(world, "n1", "n2");
+  const foretold = tried(world, "n1", "n2");
   const big = foretold.filter(({ name }) => name.startsWith("big."));
   expect(big).toHaveLength(2);
   for (const task of big) {
@@ -125,5 +124,5 @@ test("only voting managers count toward the quorum", () => {
 test("a cluster with more keys than fit in one pass is simulated to the end", async () => {
   const world = await worldWith(1, [replicated("web", 5)]);
   world.addNodes(...Array.from({ length: 2_100 }, (_, at) => `more${at}`));
-  expect(await tried(world, "n2")).toHaveLength(1);
+  expect(tried(world, "n2")).toHaveLength(1);
 });

@@ -1,6 +1,7 @@
 /**
  * Plans moves of running tasks to even out their distribution after nodes have joined or returned.
  */
+import type { Steps } from "../lib/steps.ts";
 import type { Task } from "../model/task.ts";
 import { type Candidate, createCandidate, withTask } from "./candidate.ts";
 import { labelValue } from "./constraint.ts";
@@ -27,16 +28,17 @@ export interface MovableTasks {
  * across nodes, and then balances the nodes' total task counts. Each move reduces the first of
  * these differences that is at least 2, so rebalancing terminates.
  */
-export function planMoves(
+export function* planMoves(
   services: readonly MovableTasks[],
   nodes: readonly NodeView[],
   max: number,
-): readonly PlannedMove[] {
+): Steps<readonly PlannedMove[]> {
   const views = new Map(nodes.map((view) => [view.node.id, view]));
   const moves: PlannedMove[] = [];
   for (const { tasks, max: serviceMax } of services) {
     const remaining = new Set(tasks);
     while (moves.length < max && tasks.length - remaining.size < serviceMax) {
+      yield;
       const move = bestMove([...remaining], views);
       if (move === null) break;
       moves.push(move.planned);

@@ -334,6 +334,8 @@ export interface RecoveryJson {
 export interface PlacementPreviewJson {
   readonly Nodes: readonly { readonly Name: string; readonly Tasks: number }[];
   readonly Waiting: readonly { readonly Tasks: number; readonly Reason: string }[];
+  /** Absent if there are none. */
+  readonly Warnings?: readonly string[];
 }
 export interface RebalanceJson {
   readonly Moves: readonly {

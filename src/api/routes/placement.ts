@@ -18,10 +18,11 @@ export function placementRoutes(routes: RouteTable): void {
     async (request, reply) => {
       const spec = readServiceSpec(await readJson(request), "service create");
       await checkLogPatterns(spec.task.logDriver);
-      const { nodes, waiting } = await getBackend(request).placement.tryService(spec);
+      const { nodes, waiting, warnings } = await getBackend(request).placement.tryService(spec);
       return sendJson(reply, {
         Nodes: nodes.map(({ name, tasks }) => ({ Name: name, Tasks: tasks })),
         Waiting: waiting.map(({ tasks, reason }) => ({ Tasks: tasks, Reason: reason })),
+        ...(warnings.length > 0 && { Warnings: warnings }),
       });
     },
   );

@@ -186,7 +186,7 @@ function readAuthFrom(text: string): "spec" | "previous-spec" {
   throw failure("invalid", `unsupported registryAuthFrom value: "${text}"`);
 }
 
-function readRollback(text: string): boolean {
+export function readRollback(text: string): boolean {
   if (text === "" || text === "none") return false;
   if (text === "previous") return true;
   throw failure("invalid", `unrecognized rollback option ${text}`);

@@ -18,6 +18,7 @@ import { clientSignal, sendJson } from "../reply.ts";
 import { bodyStream, getQuery, pathParameter, readJson, readJsonBody } from "../request.ts";
 import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
+import { readRollback } from "./services.ts";
 
 export function stackRoutes(routes: RouteTable, { closing }: ApiContext): void {
   const path = "/shoal/v1/stacks/:name";
@@ -78,7 +79,11 @@ export function serviceRevisionRoutes(routes: RouteTable, { closing }: ApiContex
       await checkLogPatterns(spec.task.logDriver);
       const options = readPlanOptions(request, reply, closing);
       const { stacks } = getBackend(request);
-      return sendJson(reply, await stacks.planService(pathParameter(request, "id"), spec, options));
+      const target = readRollback(getQuery(request).get("rollback")) ? "previous" : spec;
+      return sendJson(
+        reply,
+        await stacks.planService(pathParameter(request, "id"), target, options),
+      );
     },
   );
   routes.get(

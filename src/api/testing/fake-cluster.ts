@@ -95,6 +95,7 @@ export function fakeCluster(
     placement: {
       rebalancePlan: async () => samplePlan,
       tryService: async ({ name }) => ({
+        warnings: [],
         nodes: [{ name: "m1", tasks: 2 }],
         waiting: [{ tasks: 1, reason: `no node fits ${name}` }],
       }),

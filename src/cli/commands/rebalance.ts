@@ -58,6 +58,7 @@ async function waitUntilMoved(
 ): Promise<void> {
   let lastReported = planned;
   for (;;) {
+    const startedAt = cli.now();
     const {
       Moves: moves,
       Moving: moving,
@@ -71,6 +72,8 @@ async function waitUntilMoved(
       );
     lastReported = remaining;
     if (!isRequested && moving === 0) return;
-    if (await pauseOrAbort(pollIntervalMs, cli.signal)) return;
+    // Each request rehearses the remaining moves, which takes seconds in a large swarm.
+    const pauseMs = Math.max(pollIntervalMs, 4 * (cli.now() - startedAt));
+    if (await pauseOrAbort(pauseMs, cli.signal)) return;
   }
 }

@@ -48,7 +48,7 @@ import { forEach } from "./each.ts";
 import { rebalance } from "./rebalance.ts";
 import { parseRevisionFlag, restoreServiceRevision, serviceHistory } from "./revisions.ts";
 import { rolloutCommands } from "./rollout.ts";
-import { dryRunFlag, showDryRun } from "./trial.ts";
+import { dryRunFlag, showDryRun, showUpdatePlan, updateDryRunFlag } from "./trial.ts";
 
 const create: CommandSpec = {
   name: "create",
@@ -279,7 +279,7 @@ const update: CommandSpec = {
   usage: "[OPTIONS] SERVICE",
   summary: "Update a service",
   arguments: [1, 1],
-  flags: serviceUpdateFlags,
+  flags: [...serviceUpdateFlags, updateDryRunFlag],
   run: async ({ cli, args, flags }) => {
     const reference = args[0] ?? "";
     const service = await getService(cli, reference);
@@ -299,6 +299,9 @@ const update: CommandSpec = {
     const headers = authHeaders(cli, flags, spec);
     if (flags.has("image") && !flags.isEnabled("no-resolve-image")) {
       await pinImage(cli, spec, headers);
+    }
+    if (flags.isEnabled("dry-run")) {
+      return await showUpdatePlan(cli, service, spec, flags.isEnabled("rollback"));
     }
     await postUpdate(
       cli,

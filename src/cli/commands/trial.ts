@@ -1,12 +1,11 @@
-/**
- * `shoal service create --dry-run` shows where the tasks would be placed and which tasks would not
- * fit.
- */
+/** The flag `--dry-run` of `shoal service create` and `shoal service update`. */
 
+import type { PlanJson } from "../../model/stack-plan.ts";
 import type { PlacementPreviewJson, ServiceJson } from "../../specs/engine-types.ts";
 import { bodyLabelWarnings } from "../../specs/stack/label-warnings.ts";
 import { type Cli, warn } from "../cli.ts";
 import type { FlagSpec } from "../flag.ts";
+import { formatPlan } from "../output/plan.ts";
 import { renderTable } from "../output/table.ts";
 
 export const dryRunFlag: FlagSpec = {
@@ -15,13 +14,38 @@ export const dryRunFlag: FlagSpec = {
   help: "Show where the tasks would be placed, without creating the service",
 };
 
+export const updateDryRunFlag: FlagSpec = {
+  ...dryRunFlag,
+  help: "Show which tasks would change, without updating the service",
+};
+
+/** Prints the plan of an update. Returns exit code 1 if any new task would fit on no node. */
+export async function showUpdatePlan(
+  cli: Cli,
+  { ID, PreviousSpec }: ServiceJson,
+  spec: ServiceJson["Spec"],
+  isRollback: boolean,
+): Promise<number> {
+  const path = `/shoal/v1/services/${ID}/plan${isRollback ? "?rollback=previous" : ""}`;
+  // A manager of an earlier release ignores the parameter, and plans an update to the body.
+  const body = isRollback ? (PreviousSpec ?? spec) : spec;
+  const plan = await cli.engine().unversionedJson<PlanJson>("POST", path, { body });
+  cli.out.write(formatPlan(plan, false));
+  return plan.Fits ? 0 : 1;
+}
+
 /** Prints the predicted placement. Returns exit code 1 if any task would stay pending. */
 export async function showDryRun(cli: Cli, spec: ServiceJson["Spec"]): Promise<number> {
-  const { Nodes: nodes, Waiting: waiting } = await cli
+  const {
+    Nodes: nodes,
+    Waiting: waiting,
+    Warnings: warnings,
+  } = await cli
     .engine()
     .unversionedJson<PlacementPreviewJson>("POST", "/shoal/v1/placement/trial", { body: spec });
   const name = spec.Name || "dry run";
-  for (const warning of [
+  // A manager of an earlier release returns no warnings.
+  for (const warning of warnings ?? [
     ...bodyLabelWarnings("service", name, spec),
     ...bodyLabelWarnings("container", name, spec.TaskTemplate.ContainerSpec ?? {}),
   ]) {

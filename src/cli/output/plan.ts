@@ -22,7 +22,7 @@ export function planExitCode({ Fits, HasChanges }: PlanJson): number {
   return HasChanges ? 2 : 0;
 }
 
-export function formatPlan(plan: PlanJson): string {
+export function formatPlan(plan: PlanJson, showsToken = true): string {
   const objects = plan.Objects.filter(({ Action }) => Action !== "none").map(
     ({ Kind, Name, Action, Changes }) => {
       const parts = Changes.map((part) => (part === "Data" ? "content" : "labels")).join(" and ");
@@ -38,7 +38,7 @@ export function formatPlan(plan: PlanJson): string {
     ...details,
     ...(details.length > 0 ? [""] : []),
     ...summarize(plan),
-    `Token: ${plan.Token}`,
+    ...(showsToken ? [`Token: ${plan.Token}`] : []),
   ];
   return lines.map((line) => `${escapeLine(line)}\n`).join("");
 }

@@ -6,7 +6,6 @@ import type { TaskBackend } from "../../backend/services.ts";
 import type { SwarmBackend } from "../../backend/swarm.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import { Semaphore } from "../../lib/semaphore.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { planRootChange } from "../../manager/ca/root-rotation.ts";
 import { fenceNode } from "../../manager/control/fence.ts";
@@ -117,8 +116,6 @@ export function createClusterBackend(
     unlock: (key) => swarm.unlock(key),
   };
 
-  // Run one forecast at a time, because each holds a copy of the store.
-  const forecasts = new Semaphore(1);
   const nodes: NodeBackend = {
     list: async () => [...(await linearizedState()).view.table("nodes").all()],
     get: async (reference) => lookUp((await linearizedState()).view, "nodes", reference),
@@ -128,15 +125,7 @@ export function createClusterBackend(
     },
     loads: () => nodeLoads(swarm),
     forecast: (references, signal, isDrain = false) =>
-      forecasts.run(async () => {
-        signal.throwIfAborted();
-        return await simulateLoss((await linearizedState()).manager, references, {
-          clock,
-          random,
-          signal,
-          isDrain,
-        });
-      }),
+      simulateLoss(store, references, { clock, random, signal, isDrain }),
     async update(reference, version, spec) {
       if (spec.role === "manager") {
         // Otherwise the promotion would cancel the demotion, and the node would keep its Raft log.
@@ -190,7 +179,7 @@ export function createClusterBackend(
     view,
     read,
   });
-  const placement = createPlacementBackend({ clock, random, change, read });
+  const placement = createPlacementBackend({ store, clock, random, localNetworks });
   const networks = createNetworkBackend({ swarm, clock, random, localNetworks, change, view });
   const secretAndConfigBackends = createSecretAndConfigBackends({ clock, random, change, view });
   return {

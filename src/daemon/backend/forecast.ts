@@ -4,15 +4,14 @@
 import type { LossForecast } from "../../backend/nodes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import { runInSlices, TimeSlices } from "../../lib/time-slices.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
-import type { Manager } from "../../manager/manager.ts";
 import { keepsMajority, simulateNodeLoss } from "../../manager/node-loss-simulation.ts";
-import { snapshotInSteps } from "../../store/pinned-reads.ts";
+import { predict } from "./predictions.ts";
+import type { StoreAccess } from "./store-access.ts";
 
 /** Runs the simulation. It stops early if `signal` is aborted. */
 export async function simulateLoss(
-  { store, raft }: Manager,
+  store: StoreAccess,
   references: readonly string[],
   options: {
     readonly clock: Clock;
@@ -21,22 +20,17 @@ export async function simulateLoss(
     readonly isDrain: boolean;
   },
 ): Promise<LossForecast> {
-  const view = store.view();
+  const { clock, random, signal, isDrain } = options;
+  const { manager, view } = await store.linearizedState();
   const lostNodeIds = new Set(references.map((reference) => lookUp(view, "nodes", reference).id));
   const nodes = [...view.table("nodes").all()];
-  const { membership, leader } = raft.status();
-  const { isDrain } = options;
+  const { membership, leader } = manager.raft.status();
   if (!isDrain && !keepsMajority(nodes, membership.voters, lostNodeIds))
     return { keepsMajority: false, tasks: [] };
-  const slices = new TimeSlices(options.signal);
-  const tasks = await simulateNodeLoss({
-    rows: await runInSlices(snapshotInSteps(store)),
-    lostNodeIds,
-    isDrain,
-    losesLeader: nodes.some(({ id, manager }) => lostNodeIds.has(id) && manager?.raftId === leader),
-    now: options.clock.now(),
-    random: options.random,
-    yieldToEventLoop: () => slices.next(),
-  });
-  return { keepsMajority: true, tasks };
+  const losesLeader = nodes.some(
+    (node) => lostNodeIds.has(node.id) && node.manager?.raftId === leader,
+  );
+  const loss = { lostNodeIds, isDrain, losesLeader, random };
+  const simulate = (rows: typeof view) => simulateNodeLoss(rows, { ...loss, now: clock.now() });
+  return { keepsMajority: true, tasks: await predict(store, simulate, signal) };
 }

@@ -18,14 +18,17 @@ import { nodeName, requireVolume, serviceVolumes } from "../../manager/volumes/l
 import { displayState, listKeptCopies, volumeNotice } from "../../manager/volumes/status.ts";
 import { involvedNodeIds, type ManagedVolume } from "../../model/managed-volume.ts";
 import type { View } from "../../store/types.ts";
-import type { PlacementBackendOptions } from "./placement.ts";
+import type { ServiceBackendOptions } from "./services.ts";
 
 export function createManagedVolumeBackend({
   clock,
   random,
   change,
   read,
-}: PlacementBackendOptions): Omit<ManagedVolumeBackend, "adopt" | "adoptCopy" | "remove"> {
+}: Pick<ServiceBackendOptions, "clock" | "random" | "change" | "read">): Omit<
+  ManagedVolumeBackend,
+  "adopt" | "adoptCopy" | "remove"
+> {
   return {
     list: () => read((view) => describeVolumes([...view.table("volumes").all()], view)),
     async get(name) {

@@ -7,75 +7,71 @@ import type { PlacementBackend, RebalanceView } from "../../backend/services.ts"
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { Semaphore } from "../../lib/semaphore.ts";
-import type { Steps } from "../../lib/steps.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
-import { withName } from "../../manager/control/service-name.ts";
-import { countMoves, planRebalance, type ServiceMove } from "../../manager/placement/rebalance.ts";
+import { countMoves, planRebalance, requestRebalance } from "../../manager/placement/rebalance.ts";
 import { predictPlacement } from "../../manager/placement/trial.ts";
+import { slotName } from "../../manager/rehearsal/outcomes.ts";
+import { predictMoves } from "../../manager/rehearsal/rebalance-preview.ts";
+import { checkWrite } from "../../manager/stacks/rehearsal.ts";
 import { isExclusive } from "../../model/exclusive.ts";
 import type { Service } from "../../model/service.ts";
-import { formatSlot } from "../../model/task.ts";
-import { updateRow } from "../../store/actions.ts";
-import type { ActionGroup, View } from "../../store/types.ts";
+import type { PlannedMove } from "../../scheduler/rebalance.ts";
+import type { View } from "../../store/types.ts";
+import type { LocalNetworks } from "./local-networks.ts";
+import { predict } from "./predictions.ts";
+import { decideCreation } from "./services.ts";
+import type { StoreAccess } from "./store-access.ts";
 
 /** The maximum number of moves in a response. */
 const movesShownMax = 1_000;
-/** The limit on concurrent dry runs, each of which holds all tasks of its service in memory. */
-const concurrentTrialsMax = 2;
 
 export interface PlacementBackendOptions {
+  readonly store: StoreAccess;
   readonly clock: Clock;
   readonly random: Random;
-  /** Runs a long read of the committed state in time slices. */
-  readonly read: <T>(steps: (view: View) => Steps<T>) => Promise<T>;
-  readonly change: <T extends { readonly group: ActionGroup }>(
-    name: string,
-    decide: (view: View) => T,
-  ) => Promise<T>;
+  readonly localNetworks: LocalNetworks;
 }
 
+/** These operations concern the tasks of all stacks, so their routes are for admins only. */
 export function createPlacementBackend(options: PlacementBackendOptions): PlacementBackend {
-  const { clock, random, change, read } = options;
+  const { store, clock, random } = options;
   const plan = (references: readonly string[]) =>
-    read(function* (view) {
+    predict(store, function* (view) {
       const services = resolveServices(view, references);
-      const moves = yield* planRebalance(view, services, clock.now(), movesShownMax);
-      return { moves, shown: yield* toRebalanceView(view, { services, moves }) };
+      const unbalanced = yield* planRebalance(view, services, clock.now(), movesShownMax);
+      const serviceIds = new Set(unbalanced.map(({ service }) => service.id));
+      const moves = yield* predictMoves(view, serviceIds, movesShownMax, random, clock.now());
+      const shown: RebalanceView = {
+        moves: moves.map((move) => toMoveView(view, move)),
+        moving: yield* countMoves(view, services),
+        isRequested: services.some(({ isRebalancing }) => isRebalancing === true),
+      };
+      return { serviceIds, shown };
     });
-  const trials = new Semaphore(concurrentTrialsMax);
   return {
     tryService: (spec) =>
-      trials.run(() =>
-        read(function* (view) {
-          const namedSpec = withName(view, spec, random);
-          const { placed, waiting } = yield* predictPlacement(view, namedSpec, random, clock.now());
-          return {
-            nodes: [...placed].map(([nodeId, tasks]) => ({
-              name: getNodeName(view, nodeId),
-              tasks,
-            })),
-            waiting: [...waiting].map(([reason, tasks]) => ({ tasks, reason })),
-          };
-        }),
-      ),
+      predict(store, function* (view) {
+        const creation = decideCreation(view, spec, options);
+        checkWrite(view, creation.group, store.restrictedUser, clock.now());
+        const { placed, waiting, warnings } = yield* predictPlacement(
+          view,
+          creation,
+          random,
+          clock.now(),
+        );
+        return {
+          nodes: [...placed].map(([id, tasks]) => ({ name: getNodeName(view, id), tasks })),
+          waiting: [...waiting].map(([reason, tasks]) => ({ tasks, reason })),
+          warnings: [...creation.warnings, ...warnings],
+        };
+      }),
     rebalancePlan: async (references) => (await plan(references)).shown,
     async rebalance(references) {
-      const { moves, shown } = await plan(references);
-      const movingServiceIds = [...new Set(moves.map(({ service }) => service.id))];
-      await change("rebalance", (view) => ({
-        group: movingServiceIds
-          .flatMap((id) => view.table("services").get(id) ?? [])
-          .map((service) => updateRow("services", service, { isRebalancing: true })),
-      }));
+      const { serviceIds, shown } = await plan(references);
+      await store.change("rebalance", (view) => ({ group: requestRebalance(view, serviceIds) }));
       return shown;
     },
   };
-}
-
-interface Plan {
-  readonly services: readonly Service[];
-  readonly moves: readonly ServiceMove[];
 }
 
 /** Resolves service references. An empty list selects all services. Throws for an exclusive service. */
@@ -94,16 +90,7 @@ function getNodeName(view: View, nodeId: string): string {
   return view.table("nodes").get(nodeId)?.description?.hostname ?? nodeId;
 }
 
-function* toRebalanceView(view: View, { services, moves }: Plan): Steps<RebalanceView> {
-  return {
-    moves: moves.map(({ service, task, from, to, reason }) => ({
-      taskId: task.id,
-      taskName: `${service.spec.name}.${formatSlot(task)}`,
-      from: getNodeName(view, from),
-      to: getNodeName(view, to),
-      reason,
-    })),
-    moving: yield* countMoves(view, services),
-    isRequested: services.some(({ isRebalancing }) => isRebalancing === true),
-  };
+function toMoveView(view: View, { task, from, to, reason }: PlannedMove) {
+  const nodes = { from: getNodeName(view, from), to: getNodeName(view, to) };
+  return { taskId: task.id, taskName: slotName(task), ...nodes, reason };
 }

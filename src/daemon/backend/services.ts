@@ -52,7 +52,7 @@ export interface ServiceBackendOptions {
 }
 
 export function createServiceBackend(options: ServiceBackendOptions): ServiceBackend {
-  const { swarm, clock, random, logs, change, read, view: getView } = options;
+  const { swarm, clock, logs, change, read, view: getView } = options;
 
   return {
     list: async () => [...(await getView()).table("services").all()],
@@ -71,11 +71,9 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       return new Map([...verdicts].map(([id, verdict]) => [id, { ...verdict, warning }]));
     },
     async create(spec) {
-      const { id, warnings } = await change(spec.name, (view) => {
-        refuseLocalNetworks(options.localNetworks, view, spec);
-        const created = createService(view, withName(view, spec, random), random, clock.now());
-        return { ...created, warnings: collectWarnings(view, spec) };
-      });
+      const { id, warnings } = await change(spec.name, (view) =>
+        decideCreation(view, spec, options),
+      );
       return { id, warnings };
     },
     async update(reference, version, spec, { rollback, registryAuthFrom }) {
@@ -120,6 +118,21 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       })();
     },
   };
+}
+
+/** Returns the actions and the warnings of `service create`. Its dry run uses them too. */
+export function decideCreation(
+  view: View,
+  spec: ServiceSpec,
+  {
+    localNetworks,
+    random,
+    clock,
+  }: Pick<ServiceBackendOptions, "localNetworks" | "random" | "clock">,
+): { readonly id: string; readonly group: ActionGroup; readonly warnings: string[] } {
+  refuseLocalNetworks(localNetworks, view, spec);
+  const created = createService(view, withName(view, spec, random), random, clock.now());
+  return { ...created, warnings: collectWarnings(view, spec) };
 }
 
 function buildExplanation(view: View, task: Task, now: InstantMs): TaskExplanation {

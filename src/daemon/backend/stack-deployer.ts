@@ -36,6 +36,7 @@ import type { DeploymentJson, PlanJson } from "../../model/stack-plan.ts";
 import { AccessDenied } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
 import { type LocalNetworks, refuseLocalNetworks } from "./local-networks.ts";
+import { predict } from "./predictions.ts";
 import type { StoreAccess } from "./store-access.ts";
 
 const tokenLength = 32;
@@ -102,7 +103,7 @@ export class StackDeployer {
       });
       return { Token: yield* computeToken(view, stack, steps), ...plan };
     }
-    return await rehearsals.run(() => this.#options.store.readAll(planSteps, signal));
+    return await predict(this.#options.store, planSteps, signal);
   }
 
   async deploy(

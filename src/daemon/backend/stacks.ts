@@ -133,10 +133,15 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
       deployer.plan(
         null,
         (view) => {
-          if (spec.name !== findService(view, reference).spec.name) {
+          const { spec: current, previousSpec } = findService(view, reference);
+          const { name } = current;
+          if (spec === "previous") {
+            return [{ kind: "service", name, spec: previousSpec ?? current, origin: "previous" }];
+          }
+          if (spec.name !== name) {
             throw failure("not-implemented", "renaming services is not supported");
           }
-          return [{ kind: "service", name: spec.name, spec, origin: "update" }];
+          return [{ kind: "service", name, spec, origin: "update" }];
         },
         planOptions,
       ),

@@ -10,6 +10,7 @@ export type Availability = "active" | "pause" | "drain";
 
 interface TaskForecastJson {
   readonly Name: string;
+  readonly From: string;
   readonly To: string | null;
   readonly Reason: string;
   readonly Volumes: readonly string[];
@@ -41,14 +42,10 @@ export function proposeAvailability(
   };
 }
 
-async function previewDrain(node: NodeRow, { nodes, volumes }: Overview): Promise<ComponentChild> {
+async function previewDrain(node: NodeRow, { nodes }: Overview): Promise<ComponentChild> {
   const path = `/shoal/v1/nodes/forecast?drain=${node.id}`;
   const { Tasks: tasks } = await apiRequest<{ Tasks: TaskForecastJson[] }>("GET", path);
   if (tasks.length === 0) return "There are no tasks on this node.";
-  const isManaged = (source: string, taskName: string) =>
-    Object.values(volumes).some(({ name, services }) =>
-      source.includes("{{") ? services.includes(taskName.replace(/\.\d+$/, "")) : name === source,
-    );
   const rows = tasks
     .sort((a, b) => compareNames(a.Name, b.Name))
     .map(({ Name, To, Reason, Volumes }) => ({
@@ -58,15 +55,18 @@ async function previewDrain(node: NodeRow, { nodes, volumes }: Overview): Promis
         To === null
           ? h("span", { class: "short" }, `none: ${Reason}`)
           : `on ${nodes[To]?.name ?? To}`,
-        Volumes.filter((source) => !isManaged(source, Name)).join(", "),
+        Volumes.join(", "),
       ],
     }));
-  const replaced = tasks.filter(({ To }) => To !== null).length;
+  const own = tasks.filter(({ From }) => From === node.id);
+  const replaced = own.filter(({ To }) => To !== null).length;
+  const evicted = tasks.length - own.length;
+  const evictions = evicted === 0 ? "" : ` It would evict ${plural(evicted, "task")} for them.`;
   return [
     h(
       "p",
       null,
-      `This node has ${plural(tasks.length, "task")}. The scheduler would replace ${replaced} on other nodes.`,
+      `This node has ${plural(own.length, "task")}. The scheduler would replace ${replaced} on other nodes.${evictions}`,
     ),
     table(["Task", "Replacement", "Volumes left behind"], rows),
   ];

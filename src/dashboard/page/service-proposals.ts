@@ -11,8 +11,8 @@ import { findNewWarnings, planView } from "./plan-view.ts";
 
 export const dataRollbackNotice = "Data in volumes and databases is not rolled back.";
 
-function requestPlan(service: ServiceJson, spec: unknown): Promise<PlanJson> {
-  return apiRequest("POST", `/shoal/v1/services/${service.ID}/plan?values=1`, spec);
+function requestPlan(service: ServiceJson, spec: unknown, query = ""): Promise<PlanJson> {
+  return apiRequest("POST", `/shoal/v1/services/${service.ID}/plan?values=1${query}`, spec);
 }
 
 /** The update names the version of `service`, so it fails if the service has changed since. */
@@ -90,7 +90,8 @@ export function proposeRollback({ id, name }: ServiceRow): Proposal {
     async prepare() {
       const service = await getService(id);
       // An operator may roll back to a spec that the same operator may not submit for a plan.
-      const preview = await requestPlan(service, service.PreviousSpec).then(planView, (error) => {
+      const plan = requestPlan(service, service.PreviousSpec, "&rollback=previous");
+      const preview = await plan.then(planView, (error) => {
         if (!(error instanceof ApiError && error.status === 403)) throw error;
         return h("p", { class: "warning" }, `No plan is available: ${error.message}`);
       });

@@ -29,6 +29,7 @@ const controllerKey = "backups";
 
 export const backupController: Controller = {
   name: "backups",
+  followsCalendar: true,
   keysForChange: (change, view) =>
     view.table("volumes").size > 0 && isRelevantChange(change) ? [controllerKey] : [],
   keysAtStart: (view) => (view.table("volumes").size > 0 ? [controllerKey] : []),

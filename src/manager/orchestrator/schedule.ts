@@ -10,6 +10,7 @@ import { clockCorrectionMsMin, lateRunMsMax, scheduleAheadMs, scheduleCheckMs } 
 /** The controller's keys are service IDs. */
 export const scheduleController: Controller = {
   name: "schedule",
+  followsCalendar: true,
   *keysForChange(change) {
     if (change.table === "services" && change.after?.job?.scheduledAt !== undefined) {
       yield change.after.id;

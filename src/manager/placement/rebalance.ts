@@ -64,9 +64,17 @@ export const rebalanceController: Controller = {
         createTask(service, { ...target, ...start }, now, random),
       ];
     });
-    return { groups, requeueAt: nextCheck };
+    const explanations = new Map(moves.map(({ task, reason }) => [task.id, reason]));
+    return { groups, requeueAt: nextCheck, explanations };
   }),
 };
+
+/** Returns the actions that start a rebalance of these services. */
+export function requestRebalance(view: View, serviceIds: Iterable<string>): ActionGroup {
+  return [...serviceIds]
+    .flatMap((id) => view.table("services").get(id) ?? [])
+    .map((service) => updateRow("services", service, { isRebalancing: true }));
+}
 
 export type ServiceMove = PlannedMove & { readonly service: Service };
 
@@ -92,7 +100,8 @@ export function* planRebalance(
     });
     movable.push({ tasks, max: getServiceMax(service) });
   }
-  return planMoves(movable, yield* nodeViewsInSteps(view, now), movesMax).flatMap((move) => {
+  const moves = yield* planMoves(movable, yield* nodeViewsInSteps(view, now), movesMax);
+  return moves.flatMap((move) => {
     const row = rows.get(move.task.id);
     return row === undefined ? [] : [{ ...move, ...row }];
   });

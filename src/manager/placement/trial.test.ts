@@ -8,6 +8,7 @@ import { runToCompletion } from "../../lib/steps.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aNode, aServiceSpec, aTaskSpec, instant } from "../../model/testing/rows.ts";
 import { createStore } from "../../store/store.ts";
+import { createService } from "../control/services.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { predictPlacement } from "./trial.ts";
 
@@ -24,9 +25,21 @@ test.each<[string, Partial<ServiceSpec>, Record<string, number>, Record<string, 
   ],
   ["on every node", { mode: { kind: "global" } }, { a: 1, b: 1 }, {}],
   [
-    "of a job, those that run at first",
-    { mode: { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 9 } },
-    { a: 1 },
+    "of a job, which take turns in the same room",
+    { mode: { kind: "replicated-job", maxConcurrent: 3, totalCompletions: 6 }, task: cpus(3) },
+    { a: 3, b: 3 },
+    {},
+  ],
+  [
+    "of a scheduled job, in its first run",
+    { mode: { kind: "global-job" }, labels: { "shoal.schedule": "* * * * *" } },
+    { a: 1, b: 1 },
+    {},
+  ],
+  [
+    "of a long job, as far as it is rehearsed",
+    { mode: { kind: "replicated-job", maxConcurrent: 1, totalCompletions: 100_000 } },
+    { a: 100 },
     {},
   ],
 ])("tasks %s", (_name, over, placed, waiting) => {
@@ -35,9 +48,9 @@ test.each<[string, Partial<ServiceSpec>, Record<string, number>, Record<string, 
     { table: "nodes", kind: "put", row: aNode(id), expect: null } as const,
   ]);
   store.apply(1, { proposalId: "p", at: now, groups: nodes });
-  const trial = runToCompletion(
-    predictPlacement(store.view(), aServiceSpec("web", over), createTestRandom(), now),
-  );
+  const random = createTestRandom();
+  const creation = createService(store.view(), aServiceSpec("web", over), random, now);
+  const trial = runToCompletion(predictPlacement(store.view(), creation, random, now));
   expect(Object.fromEntries(trial.placed)).toEqual(placed);
   expect(Object.fromEntries(trial.waiting)).toEqual(waiting);
   expect(store.view().table("services").size).toBe(0);

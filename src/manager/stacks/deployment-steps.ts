@@ -28,7 +28,12 @@ import { lookUp } from "../control/lookup.ts";
 import { createNetwork } from "../control/networks.ts";
 import { isOnTrial, isUnaccepted } from "../control/rollback-target.ts";
 import { createFile, updateFile } from "../control/secrets.ts";
-import { createService, removeService, updateService } from "../control/services.ts";
+import {
+  createService,
+  removeService,
+  rollBackService,
+  updateService,
+} from "../control/services.ts";
 import { isDeepEqual } from "../orchestrator/dirty.ts";
 import { hideServices, joinGroups } from "./joint-write.ts";
 
@@ -47,8 +52,9 @@ export type DeploymentStep = { readonly name: string } & (
       /**
        * A `file` names its secrets and configs without IDs. A `revision` is written as a rollback,
        * and does not run an unchanged job again. An `update` is written literally, as by `docker service update`.
+       * `previous` restores the previous spec, as `docker service rollback` does.
        */
-      readonly origin: "file" | "revision" | "update";
+      readonly origin: "file" | "revision" | "update" | "previous";
       /** The steps of other services that are written in the same group. */
       readonly together?: readonly DeploymentStep[];
     }
@@ -230,6 +236,11 @@ function decideService(
 ): StepDecision {
   const { spec: requested, origin } = step;
   const before = findStackService(view, stack, requested.name) ?? null;
+  if (origin === "previous" && before !== null) {
+    if (user !== null) checkService(user, view, before, requested);
+    const { group } = rollBackService(view, before.id, before.meta.version, now);
+    return { id: before.id, action: "update", group };
+  }
   let spec = origin === "file" ? withFileIds(visibleRows(view, user), requested) : requested;
   // A rollback keeps the tasks that run beside canaries, so it continues from their spec.
   const stable =

@@ -1,7 +1,5 @@
 /** Describes what a deployment would change, from a rehearsal on a copy of the store. */
-import { failure } from "../../lib/errors.ts";
-import { eachInSteps, type Steps } from "../../lib/steps.ts";
-import { readCanaryPolicy } from "../../model/canary.ts";
+import type { Steps } from "../../lib/steps.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
@@ -10,53 +8,49 @@ import type {
   FieldChangeJson,
   ObjectPlanJson,
   PlanJson,
-  PlannedTaskJson,
   PlanWarningJson,
   ServicePlanJson,
 } from "../../model/stack-plan.ts";
-import { formatSlot, type Task } from "../../model/task.ts";
+import type { UserSpec } from "../../model/user.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { View } from "../../store/types.ts";
 import { redactText } from "../access/redact.ts";
 import { serviceLabelWarnings } from "../label-warnings.ts";
-import { findHold } from "../placement/holds.ts";
-import { nodeName } from "../volumes/lookup.ts";
-import { planVolumePlacement } from "../volumes/placement.ts";
+import { describeEvictions } from "../rehearsal/outcomes.ts";
 import { labelChangeWarnings } from "../volumes/protection-warnings.ts";
 import { writerWarnings } from "../volumes/writer-warnings.ts";
 import { type DeploymentStep, listFileChanges, type StepContext } from "./deployment-steps.ts";
 import {
-  findAbandonedData,
   findIgnoredNetworkChanges,
   findMovedTag,
   findReplacedVolumes,
   findUndoneScaling,
 } from "./plan-warnings.ts";
-import { type RehearsedStep, rehearseSteps, ScratchStore } from "./rehearsal.ts";
-import { archiveSpec } from "./service-revisions.ts";
 import {
-  findSlotChanges,
-  rehearsedTasksMax,
-  rehearsePlacement,
-  type ServiceChange,
-  type SlotChange,
-} from "./task-changes.ts";
-
-/** The maximum number of tasks that one plan creates, replaces or removes. */
-export const plannedTasksMax = 200_000;
+  type RehearsedStep,
+  rehearseDeployment,
+  rehearseSteps,
+  ScratchStore,
+} from "./rehearsal.ts";
+import { archiveSpec } from "./service-revisions.ts";
+import { compareTasks, noTaskChanges, type TaskChanges } from "./task-changes.ts";
 
 export interface PlanContext extends StepContext {
   /** Compares two normalized specs. `before` is null for a new service. */
   readonly listChanges: (before: ServiceSpec | null, after: ServiceSpec) => FieldChangeJson[];
 }
 
-interface Rehearsal {
-  readonly before: View;
-  readonly after: View;
-  readonly newTaskIds: ReadonlyMap<SlotChange, string>;
-  readonly context: PlanContext;
-  /** True if the steps come from a stack, whose number of replicas overrides the current one. */
-  readonly isStack: boolean;
+/** A service that the deployment writes. A side is null if the service does not exist there. */
+interface ServiceChange {
+  readonly before: Service | null;
+  readonly after: Service | null;
+  readonly tasks: TaskChanges;
+}
+
+/** The rows before the deployment, and once its steps are written. */
+interface Views {
+  readonly current: View;
+  readonly written: View;
 }
 
 export function* computePlan(
@@ -66,27 +60,21 @@ export function* computePlan(
 ): Steps<Omit<PlanJson, "Token">> {
   const scratch = yield* ScratchStore.copy(view, context.now, true);
   const rehearsed = yield* rehearseSteps(scratch, steps, context);
-  const changes: ServiceChange[] = [];
-  let taskCount = 0;
-  for (const id of listServiceIds(rehearsed)) {
+  const written = scratch.view();
+  const changes = [...listServiceIds(rehearsed)].map((id) => {
     const before = view.table("services").get(id) ?? null;
-    const after = scratch.view().table("services").get(id) ?? null;
-    const slots = affectsTasks(before, after)
-      ? yield* findSlotChanges(scratch.view(), before, after)
-      : [];
-    taskCount += slots.length;
-    if (taskCount > plannedTasksMax) {
-      throw failure("invalid", `cannot plan changes to more than ${plannedTasksMax} tasks`);
-    }
-    changes.push({ before, after, slots });
-    yield;
-  }
-  const newTaskIds = yield* rehearsePlacement(scratch, changes, context.random, context.now);
-  const after = scratch.view();
-  const rehearsal = { before: view, after, newTaskIds, context, isStack: context.stack !== null };
+    const after = written.table("services").get(id) ?? null;
+    const name = (after ?? before)?.spec.name ?? "";
+    return { before, after, name, isAffected: affectsTasks(before, after) };
+  });
+  const affected = new Set(changes.flatMap(({ name, isAffected }) => (isAffected ? name : [])));
+  const outcome = yield* rehearseDeployment(view, rehearsed, affected, context);
+  const findTaskChanges = yield* compareTasks(view, outcome);
   const services: ServicePlanJson[] = [];
-  for (const change of changes) {
-    services.push(yield* describeService(change, rehearsal));
+  for (const { before, after, name, isAffected } of changes) {
+    const tasks = isAffected ? yield* findTaskChanges(name) : noTaskChanges;
+    const service = describeService({ before, after, tasks }, { current: view, written }, context);
+    services.push(redactService(service, context.user, outcome.view));
     yield;
   }
   const objects = rehearsed.flatMap((step) => describeObject(view, step));
@@ -97,9 +85,7 @@ export function* computePlan(
     Objects: objects,
     Warnings: [
       ...(yield* collectWarnings(view, rehearsed)),
-      ...(newTaskIds.size < rehearsedTasksMax
-        ? []
-        : [`only the placement of the first ${rehearsedTasksMax} new tasks was checked`]),
+      ...(yield* describeEvictions(view, outcome, context.user)),
     ],
   };
 }
@@ -142,95 +128,54 @@ function affectsTasks(before: Service | null, after: Service | null): boolean {
   return before.updateStatus?.state !== "updating";
 }
 
-function* describeService(change: ServiceChange, rehearsal: Rehearsal): Steps<ServicePlanJson> {
-  const { before, after, slots } = change;
-  const { context, isStack } = rehearsal;
+function describeService(
+  { before, after, tasks }: ServiceChange,
+  { current, written }: Views,
+  context: PlanContext,
+): ServicePlanJson {
   const name = (after ?? before)?.spec.name ?? "";
   const comparable = (view: View, { spec }: Service) => normalizeSpec(archiveSpec(view, spec));
   const isSame = before !== null && after !== null && isEquivalentSpec(before.spec, after.spec);
   const warnings: PlanWarningJson[] = [];
   if (after !== null) {
     const messages = [
-      ...writerWarnings(after.spec, rehearsal.before, rehearsal.after),
-      ...labelChangeWarnings(after.spec, rehearsal.before, rehearsal.after),
+      ...writerWarnings(after.spec, current, written),
+      ...labelChangeWarnings(after.spec, current, written),
     ];
     for (const Message of messages) warnings.push({ Kind: "data", Message });
   }
   if (before !== null && after !== null) {
-    warnings.push(
-      ...findMovedTag(before, after),
-      ...findReplacedVolumes(rehearsal.before, before, after),
-    );
-    if (isStack) warnings.push(...findUndoneScaling(rehearsal.before, before, after));
+    warnings.push(...findMovedTag(before, after), ...findReplacedVolumes(current, before, after));
+    if (context.stack !== null) warnings.push(...findUndoneScaling(current, before, after));
     if (before.job?.iteration !== after.job?.iteration) {
       const Message = "the job runs again, and any run that is in progress is stopped";
       warnings.push({ Kind: "job", Message });
     }
   }
-  const tasks: PlannedTaskJson[] = [];
-  const unschedulable = new Map<string, number>();
-  yield* eachInSteps(slots, (slot) => {
-    const successor = rehearsal.after.table("tasks").get(rehearsal.newTaskIds.get(slot) ?? "");
-    const isPending = successor?.status.state === "pending";
-    const newNodeId = isPending ? null : (successor?.nodeId ?? null);
-    tasks.push(...describeSlot(slot, after, newNodeId, rehearsal.before));
-    for (const task of slot.stopped) {
-      warnings.push(...findAbandonedData(rehearsal.before, rehearsal.after, task, successor));
-    }
-    if (!isPending || successor.status.error === null) return;
-    const { error } = successor.status;
-    const reason = context.user === null ? error : redactText(error, context.user, rehearsal.after);
-    if (!isHeld(successor, rehearsal.after)) {
-      unschedulable.set(reason, (unschedulable.get(reason) ?? 0) + 1);
-    } else warnings.push({ Kind: "other", Message: `a new task would wait: ${reason}` });
-  });
-  const replacesTasks = tasks.some(({ Action }) => Action === "replace");
-  if (replacesTasks && after?.updateStatus === null && readCanaryPolicy(after.spec) !== null) {
-    const Message =
-      "the update starts additional canary tasks first, and replaces these tasks only after the promotion; the room for the canaries is not checked";
-    warnings.push({ Kind: "other", Message });
-  }
-  const updateAction = isSame && tasks.length === 0 ? "none" : "update";
+  for (const warning of tasks.Warnings) warnings.push(warning);
+  const updateAction = isSame && tasks.Tasks.length === 0 ? "none" : "update";
   return {
     Name: name,
     Action: before === null ? "create" : after === null ? "remove" : updateAction,
     Changes:
       after === null || isSame
         ? []
-        : context.listChanges(
-            before && comparable(rehearsal.before, before),
-            comparable(rehearsal.after, after),
-          ),
-    Tasks: tasks,
-    Unschedulable: [...unschedulable].map(([Reason, Tasks]) => ({ Tasks, Reason })),
+        : context.listChanges(before && comparable(current, before), comparable(written, after)),
+    Tasks: tasks.Tasks,
+    Unschedulable: tasks.Unschedulable,
     Warnings: [...new Map(warnings.map((warning) => [warning.Message, warning])).values()],
   };
 }
 
-/** Returns whether a pending task waits for a node or a volume, and not for room. */
-function isHeld(task: Task, view: View): boolean {
-  return planVolumePlacement(task, view)?.kind === "wait" || findHold(task, view)?.kind === "wait";
-}
-
-function describeSlot(
-  { stopped, target }: SlotChange,
-  service: Service | null,
-  newNodeId: string | null,
-  view: View,
-): readonly PlannedTaskJson[] {
-  const NewNode = newNodeId === null ? null : nodeName(view, newNodeId);
-  if (stopped.length === 0 && target !== null && service !== null) {
-    const slot = formatSlot({ ...target, ...(service.job && { jobIteration: 0 }) });
-    const Name = `${service.spec.name}.${slot}`;
-    return [{ Action: "create", ID: null, Name, Node: null, NewNode }];
-  }
-  return stopped.map((task) => ({
-    Action: target === null ? "remove" : "replace",
-    ID: task.id,
-    Name: `${task.serviceName}.${formatSlot(task)}`,
-    Node: task.nodeId === null ? null : nodeName(view, task.nodeId),
-    NewNode,
-  }));
+/** Removes the names of other stacks' objects. */
+function redactService(plan: ServicePlanJson, user: UserSpec | null, view: View): ServicePlanJson {
+  if (user === null) return plan;
+  const redact = (text: string) => redactText(text, user, view);
+  return {
+    ...plan,
+    Unschedulable: plan.Unschedulable.map((item) => ({ ...item, Reason: redact(item.Reason) })),
+    Warnings: plan.Warnings.map((item) => ({ ...item, Message: redact(item.Message) })),
+  };
 }
 
 function describeObject(view: View, { step, id, action }: RehearsedStep): ObjectPlanJson[] {

@@ -2,7 +2,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { mapInSteps, type Steps } from "../../lib/steps.ts";
-import { AccessDenied } from "../../model/user.ts";
+import { AccessDenied, type UserSpec } from "../../model/user.ts";
 import { removeRow } from "../../store/actions.ts";
 import { tableNames } from "../../store/definitions.ts";
 import { createStore } from "../../store/store.ts";
@@ -14,6 +14,7 @@ import { findBlockingRemovedNetwork } from "../allocator/plan-network.ts";
 import { dynamicPortMin } from "../allocator/published-ports.ts";
 import { enforceQuotas } from "../control/quotas.ts";
 import { entryBytesMax } from "../limits.ts";
+import { type Rehearsal, rehearse, type Write } from "../rehearsal/rehearse.ts";
 import {
   type DeploymentStep,
   decideStep,
@@ -136,6 +137,27 @@ function* rehearseTogether(
   return [...others, joint];
 }
 
+/**
+ * Predicts what the controllers do once the steps are written. `steps` is the result of
+ * `rehearseSteps`. The canaries of the `promoted` services are promoted as soon as they are held.
+ */
+export function rehearseDeployment(
+  view: View,
+  steps: readonly RehearsedStep[],
+  promoted: ReadonlySet<string>,
+  context: StepContext,
+): Steps<Rehearsal> {
+  const writes = steps
+    .filter(({ group }) => group.length > 0)
+    .map(
+      ({ step }): Write =>
+        (rows, now) =>
+          decideStep(rows, step, { ...context, now }).group,
+    );
+  const { now, random } = context;
+  return rehearse(view, writes, { now, random, promotes: ({ spec }) => promoted.has(spec.name) });
+}
+
 function rehearseStep(
   scratch: ScratchStore,
   step: DeploymentStep,
@@ -147,20 +169,29 @@ function rehearseStep(
     const decision = decideStep(view, step, context);
     const { group } = decision;
     if (group.length === 0) return { ...decision, step };
-    if (context.user !== null) checkActions(context.user, view, group);
-    enforceQuotas(view, group);
-    const bytes = encodeBody({ proposalId: "", at: context.now, groups: [group] }).byteLength;
-    if (bytes > entryBytesMax) {
-      throw failure(
-        "invalid",
-        `the change cannot be stored (raft message is too large): it has ${bytes} bytes, and the limit is ${entryBytesMax}`,
-      );
-    }
+    checkWrite(view, group, context.user, context.now);
     if (!scratch.write([group])) throw failure("conflict", "it conflicts with an existing object");
     return { ...decision, step };
   } catch (error) {
     throw describeStepError(error, scratch.view(), step, context);
   }
+}
+
+/** Throws if committing the group would be refused, because of the user's rights, a quota or its size. */
+export function checkWrite(
+  view: View,
+  group: ActionGroup,
+  user: UserSpec | null,
+  now: InstantMs,
+): void {
+  if (user !== null) checkActions(user, view, group);
+  enforceQuotas(view, group);
+  const bytes = encodeBody({ proposalId: "", at: now, groups: [group] }).byteLength;
+  if (bytes <= entryBytesMax) return;
+  throw failure(
+    "invalid",
+    `the change cannot be stored (raft message is too large): it has ${bytes} bytes, and the limit is ${entryBytesMax}`,
+  );
 }
 
 /** Removes the networks that only wait for their last tasks. The deployment waits for them. */

@@ -1,255 +1,174 @@
-/**
- * Predicts which tasks a changed spec replaces, with the orchestrator's rules, and where the
- * scheduler would place the new ones.
- */
-import type { InstantMs } from "../../lib/clock.ts";
-import type { Random } from "../../lib/random.ts";
-import { filterInSteps, mapInSteps, type Steps } from "../../lib/steps.ts";
+/** Finds the tasks that a deployment changes, by comparing the current rows with a rehearsal. */
+import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import { isJob, type Service } from "../../model/service.ts";
-import type { Task } from "../../model/task.ts";
-import { followsTasks } from "../../model/volume-declarations.ts";
-import { updateRow } from "../../store/actions.ts";
-import type { ActionGroup, View } from "../../store/types.ts";
-import type { Controller } from "../controller.ts";
-import { meetsConstraints } from "../orchestrator/constraints.ts";
-import { dataLocation } from "../orchestrator/data-location.ts";
-import { isDirty } from "../orchestrator/dirty.ts";
-import { isEligibleForGlobalTask } from "../orchestrator/global.ts";
-import { homeNodeId } from "../orchestrator/homes.ts";
+import type { PlannedTaskJson, ServicePlanJson } from "../../model/stack-plan.ts";
+import { slotKey, type Task } from "../../model/task.ts";
+import type { View } from "../../store/types.ts";
 import { isFinished } from "../orchestrator/restart.ts";
-import { createTask } from "../orchestrator/rows.ts";
-import { freeSlotNumbers, sortByKeepPriority } from "../orchestrator/scale.ts";
 import { groupBySlot, isLive, type Slot } from "../orchestrator/slots.ts";
-import { placementController } from "../placement/placement.ts";
-import { volumeDeclarationController } from "../volumes/declare.ts";
-import { findVolume, serviceVolumes } from "../volumes/lookup.ts";
-import type { ScratchStore } from "./rehearsal.ts";
+import { findHold } from "../placement/holds.ts";
+import { assignedNodeId, findSuccessors, slotId, slotName } from "../rehearsal/outcomes.ts";
+import type { Rehearsal } from "../rehearsal/rehearse.ts";
+import { describeShortening } from "../rehearsal/shorten.ts";
+import { nodeName } from "../volumes/lookup.ts";
+import { planVolumePlacement } from "../volumes/placement.ts";
+import { findAbandonedData } from "./plan-warnings.ts";
 
-/** The maximum number of new tasks whose placement one plan rehearses. */
-export const rehearsedTasksMax = 20_000;
-/** The maximum number of scheduler passes. A new volume or an eviction needs a further pass. */
-const passesMax = 10;
-const groupsPerStep = 256;
+/** A warning names at most this many nodes. */
+const namedNodesMax = 5;
 
-/** The change to one slot. `stopped` is empty for a new slot, and `target` is null for a removed one. */
-export interface SlotChange {
+export type TaskChanges = Pick<ServicePlanJson, "Tasks" | "Unschedulable" | "Warnings">;
+export const noTaskChanges: TaskChanges = { Tasks: [], Unschedulable: [], Warnings: [] };
+
+/** The change to one slot. `stopped` is empty for a new slot, and a removed one has no successor. */
+interface SlotChange {
   readonly stopped: readonly Task[];
-  readonly target: Pick<Task, "slot" | "nodeId"> | null;
+  readonly successor: Task | undefined;
 }
 
-/** A service that the deployment writes. A side is null if the service does not exist there. */
-export interface ServiceChange {
-  readonly before: Service | null;
-  readonly after: Service | null;
-  readonly slots: readonly SlotChange[];
-}
-
-/** Returns the slots that change. `view` already contains `after`. */
-export function* findSlotChanges(
-  view: View,
-  before: Service | null,
-  after: Service | null,
-): Steps<readonly SlotChange[]> {
-  const select = (isCanary: boolean) =>
-    filterInSteps(
-      view.table("tasks").by("service", before?.id ?? "none"),
-      (task) => (task.isCanary === true) === isCanary,
-    );
-  const slots = yield* groupBySlot(yield* select(false));
-  const canaries = yield* select(true);
-  const stoppedCanaries = canaries
-    .filter((task) => isLive(task) && (after === null || isDirty(task, after, view)))
-    .map((task) => ({ stopped: [task], target: null }));
-  return [...(yield* findOrdinaryChanges(view, before, after, slots)), ...stoppedCanaries];
-}
-
-function* findOrdinaryChanges(
-  view: View,
-  before: Service | null,
-  after: Service | null,
-  slots: ReadonlyMap<string, Slot>,
-): Steps<readonly SlotChange[]> {
-  const existing = yield* filterInSteps(
-    slots.values(),
-    (slot) => slot.live.length > 0 || isFinished(slot),
-  );
-  if (after === null) return existing.flatMap(removeSlot);
-  if (isJob(after.spec)) return findJobChanges(view, before, after, existing);
-  const { mode } = after.spec;
-  const changes: SlotChange[] = [];
-  let kept: readonly Slot[];
-  if (mode.kind === "replicated") {
-    const ordered =
-      existing.length > mode.replicas ? yield* sortByKeepPriority(existing) : existing;
-    kept = ordered.slice(0, mode.replicas).sort((a, b) => a.number - b.number);
-    for (const slot of ordered.slice(mode.replicas)) changes.push(...removeSlot(slot));
-    const taken = new Set(existing.map(({ number }) => number));
-    for (const slot of freeSlotNumbers(taken, mode.replicas - existing.length)) {
-      changes.push({ stopped: [], target: { slot, nodeId: null } });
-    }
-  } else {
-    const eligible = new Map(listEligibleNodes(view, after).map((node) => [node.id, node]));
-    const isActive = (nodeId: string) => eligible.get(nodeId)?.spec.availability === "active";
-    const occupied = new Set(existing.map(({ key }) => key));
-    kept = existing.filter(({ key }) => isActive(key));
-    for (const slot of existing) if (!eligible.has(slot.key)) changes.push(...removeSlot(slot));
-    for (const nodeId of eligible.keys()) {
-      if (occupied.has(nodeId) || !isActive(nodeId)) continue;
-      changes.push({ stopped: [], target: { slot: 0, nodeId } });
-    }
-  }
-  const replaced = yield* mapInSteps(after.isUpdatePaused ? [] : kept, (slot): SlotChange[] => {
-    const stopped = slot.live.length > 0 || slot.newest === null ? slot.live : [slot.newest];
-    if (!stopped.every((task) => isDirty(task, after, view))) return [];
-    return [{ stopped, target: { slot: slot.number, nodeId: slot.number > 0 ? null : slot.key } }];
+/** Returns a function that describes the changes to the tasks of the service with a name. */
+export function* compareTasks(
+  before: View,
+  rehearsal: Rehearsal,
+): Steps<(name: string) => Steps<TaskChanges>> {
+  const successors = yield* findSuccessors(rehearsal);
+  const createdByService = new Map<string, Task[]>();
+  yield* eachInSteps(rehearsal.created.values(), (task) => {
+    const tasks = createdByService.get(task.serviceId) ?? [];
+    createdByService.set(task.serviceId, tasks);
+    tasks.push(task);
   });
-  return [...replaced.flat(), ...changes];
-}
-
-function removeSlot({ live }: Slot): SlotChange[] {
-  return live.length === 0 ? [] : [{ stopped: live, target: null }];
-}
-
-function listEligibleNodes(view: View, service: Service) {
-  return [...view.table("nodes").all()].filter((node) => isEligibleForGlobalTask(node, service));
-}
-
-/** A new run of a job stops the unfinished tasks of the previous run, and starts its first tasks. */
-function findJobChanges(
-  view: View,
-  before: Service | null,
-  { job, ...rest }: Service,
-  existing: readonly Slot[],
-): readonly SlotChange[] {
-  if (job?.startedAt == null || job.iteration === before?.job?.iteration) return [];
-  const { mode } = rest.spec;
-  const targets =
-    mode.kind === "replicated-job"
-      ? freeSlotNumbers(new Set(), Math.min(mode.maxConcurrent, mode.totalCompletions)).map(
-          (slot) => ({ slot, nodeId: null }),
-        )
-      : listEligibleNodes(view, rest).map(({ id }) => ({ slot: 0, nodeId: id }));
-  const unfinished = existing.flatMap(({ live }) => {
-    const stopped = live.filter(({ status }) => status.state !== "complete");
-    return stopped.length === 0 ? [] : [{ stopped, target: null }];
-  });
-  return [...unfinished, ...targets.map((target) => ({ stopped: [], target }))];
-}
-
-/**
- * Stops the old tasks in the copy, creates the new ones and runs the placement controller. Returns
- * the ID of each slot's new task.
- */
-export function* rehearsePlacement(
-  scratch: ScratchStore,
-  services: readonly ServiceChange[],
-  random: Random,
-  now: InstantMs,
-): Steps<ReadonlyMap<SlotChange, string>> {
-  const newTaskIds = new Map<SlotChange, string>();
-  for (const { after: service, slots } of services) {
-    const view = scratch.view();
-    const groups = yield* mapInSteps(slots, (change): ActionGroup => {
-      const stops = change.stopped.map((task) => stopTask(task));
-      if (service === null || change.target === null) return stops;
-      if (newTaskIds.size >= rehearsedTasksMax) return stops;
-      const { slot, nodeId } = change.target;
-      const start = { desired: "running", startNotBefore: null, waitsFor: null } as const;
-      const home = nodeId ?? homeNodeId(service, slot, view);
-      const data = dataLocation(service, slot, view);
-      const action = createTask(service, { ...start, slot, nodeId: home, data }, now, random);
-      if (action.table !== "tasks" || action.kind !== "put") return stops;
-      newTaskIds.set(change, action.row.id);
-      // Addresses do not affect placement, so the task skips the allocator.
-      const status = { ...action.row.status, state: "pending" } as const;
-      return [...stops, { ...action, row: { ...action.row, status } }];
+  return function* (name) {
+    const [old] = before.table("services").by("name", name.toLowerCase());
+    const [service] = rehearsal.view.table("services").by("name", name.toLowerCase());
+    const created = createdByService.get(service?.id ?? "") ?? [];
+    const slots = yield* groupBySlot(old ? before.table("tasks").by("service", old.id) : []);
+    const kept = created.filter((task) => successors.get(slotId(task)) === task);
+    const changes = yield* findSlotChanges(slots, kept, service, rehearsal);
+    const Tasks: PlannedTaskJson[] = [];
+    const Warnings: TaskChanges["Warnings"][number][] = [];
+    yield* eachInSteps(changes, (change) => {
+      Tasks.push(...describeSlot(change, before));
+      for (const task of change.stopped) {
+        Warnings.push(...findAbandonedData(before, rehearsal.view, task, change.successor));
+      }
     });
-    yield* writeInSteps(scratch, groups);
-    if (service === null || service.spec.task.container.mounts.length === 0) continue;
-    yield* declareVolumes(scratch, service, random, now);
-    yield* releaseFollowingVolumes(scratch, service);
-  }
-  for (let pass = 0; pass < passesMax && newTaskIds.size > 0; pass += 1) {
-    const { groups } = yield* reconcile(placementController, "placement", scratch, random, now);
-    if (groups.length === 0) break;
-    yield* writeInSteps(scratch, groups);
-    yield* stopEvictedTasks(scratch, groups);
-  }
-  return newTaskIds;
+    if (service === undefined) return { Tasks, Unschedulable: [], Warnings };
+    const { Unschedulable, waits } = yield* describePendingTasks(service, created, rehearsal);
+    const messages = [...waits, ...describeUpdate(old, service, created, rehearsal)];
+    for (const Message of messages) Warnings.push({ Kind: "other", Message });
+    return { Tasks, Unschedulable, Warnings };
+  };
 }
 
-function stopTask(task: Task) {
-  const status = { ...task.status, state: "shutdown" } as const;
-  return updateRow("tasks", task, { desired: "shutdown", status });
+function* findSlotChanges(
+  slots: ReadonlyMap<string, Slot>,
+  successors: readonly Task[],
+  service: Service | undefined,
+  { changed }: Rehearsal,
+): Steps<readonly SlotChange[]> {
+  const added = new Map(successors.map((task) => [slotKey(task), task]));
+  const replaced: SlotChange[] = [];
+  const removed: Task[] = [];
+  const isStopped = (task: Task) => !isLive(changed.get(task.id) ?? task);
+  // The tasks of a job's new run do not replace those of the previous run.
+  const isReplaceable = service !== undefined && !isJob(service.spec);
+  yield* eachInSteps(slots.values(), (slot) => {
+    const successor = isReplaceable ? added.get(slot.key) : undefined;
+    const stopped = isFinished(slot) && slot.newest !== null ? [slot.newest] : slot.live;
+    if (successor !== undefined && stopped.length > 0) {
+      replaced.push({ stopped, successor });
+      added.delete(slot.key);
+    } else removed.push(...slot.live.filter(isStopped));
+  });
+  const newTasks = [...added.values()].sort(compareSlots);
+  const removals = removed.sort(compareSlots).map((task): SlotChange => {
+    // After a blue-green update, the former canaries take the place of the old tasks.
+    const isSwitched = task.isCanary !== true && newTasks[0]?.isCanary === false;
+    return { stopped: [task], successor: isSwitched ? newTasks.shift() : undefined };
+  });
+  return [
+    ...replaced.sort((a, b) => compareSlots(a.stopped[0] as Task, b.stopped[0] as Task)),
+    ...removals,
+    ...newTasks.map((successor) => ({ stopped: [], successor })),
+  ];
 }
 
-/** Registers the service's new managed volumes, and assumes that no node has their data yet. */
-function* declareVolumes(
-  scratch: ScratchStore,
+function compareSlots(a: Task, b: Task): number {
+  return a.slot - b.slot || ((a.nodeId ?? "") < (b.nodeId ?? "") ? -1 : 1);
+}
+
+function describeSlot({ stopped, successor }: SlotChange, view: View): readonly PlannedTaskJson[] {
+  const nodeId = assignedNodeId(successor);
+  const NewNode = nodeId === null ? null : nodeName(view, nodeId);
+  if (stopped.length === 0 && successor !== undefined) {
+    return [{ Action: "create", ID: null, Name: slotName(successor), Node: null, NewNode }];
+  }
+  return stopped.map((task) => ({
+    Action: successor === undefined ? "remove" : "replace",
+    ID: task.id,
+    Name: slotName(task),
+    Node: task.nodeId === null ? null : nodeName(view, task.nodeId),
+    NewNode,
+  }));
+}
+
+/** Counts the new tasks that stay pending, and those that made the update fail because they did. */
+function* describePendingTasks(
   service: Service,
-  random: Random,
-  now: InstantMs,
-): Steps {
-  const { groups } = yield* reconcile(
-    volumeDeclarationController,
-    service.id,
-    scratch,
-    random,
-    now,
-  );
-  yield* writeInSteps(
-    scratch,
-    groups.map((group) =>
-      group.map((action) =>
-        action.table === "volumes" && action.kind === "put" && action.expect === null
-          ? { ...action, row: { ...action.row, state: action.row.nodeId ? "ready" : "unplaced" } }
-          : action,
-      ),
-    ),
-  );
-}
-
-/** Lets the scheduler place the volumes that will follow their tasks to another node. */
-function* releaseFollowingVolumes(scratch: ScratchStore, service: Service): Steps {
-  const view = scratch.view();
-  const groups = serviceVolumes(service, view).flatMap(({ name }) => {
-    const volume = findVolume(view, name);
-    const node = view.table("nodes").get(volume?.nodeId ?? "");
-    if (volume?.state !== "ready" || node === undefined || !followsTasks(volume.labels)) return [];
-    if (meetsConstraints(service.spec.task.placement, node)) return [];
-    return [[updateRow("volumes", volume, { state: "unplaced", nodeId: null })]];
+  created: readonly Task[],
+  { view, waitReasons, undone }: Rehearsal,
+): Steps<Pick<TaskChanges, "Unschedulable"> & { readonly waits: ReadonlySet<string> }> {
+  const isUndone = undone.has(service.id);
+  const reasonsBySlot = new Map<string, string>();
+  const waits = new Set<string>();
+  yield* eachInSteps(created, (task) => {
+    const reason = waitReasons.get(task.id);
+    if (reason === undefined || !(isLive(task) || isUndone)) return;
+    if (isLive(task) && isHeld(task, view)) waits.add(`a new task would wait: ${reason}`);
+    else reasonsBySlot.set(slotKey(task), reason);
   });
-  yield* writeInSteps(scratch, groups);
+  const counts = new Map<string, number>();
+  for (const reason of reasonsBySlot.values()) counts.set(reason, (counts.get(reason) ?? 0) + 1);
+  return { Unschedulable: [...counts].map(([Reason, Tasks]) => ({ Tasks, Reason })), waits };
 }
 
-function* stopEvictedTasks(scratch: ScratchStore, groups: readonly ActionGroup[]): Steps {
-  const tasks = scratch.view().table("tasks");
-  const victims = groups.flat().flatMap((action) => {
-    const isEviction = action.table === "tasks" && action.kind === "put" && action.row.madeRoomFor;
-    return (isEviction && tasks.get(action.row.id)) || [];
-  });
-  yield* writeInSteps(
-    scratch,
-    victims.map((task) => [stopTask(task)]),
-  );
+/** Returns whether a pending task waits for a node or a volume, and not for room. */
+function isHeld(task: Task, view: View): boolean {
+  return planVolumePlacement(task, view)?.kind === "wait" || findHold(task, view)?.kind === "wait";
 }
 
-function* reconcile(
-  controller: Controller,
-  key: string,
-  scratch: ScratchStore,
-  random: Random,
-  now: InstantMs,
-) {
-  const view = scratch.view();
-  if (controller.reconcileInSteps === undefined)
-    return controller.reconcile(key, view, now, random);
-  return yield* controller.reconcileInSteps(key, view, now, random);
-}
-
-function* writeInSteps(scratch: ScratchStore, groups: readonly ActionGroup[]): Steps {
-  for (let start = 0; start < groups.length; start += groupsPerStep) {
-    scratch.write(groups.slice(start, start + groupsPerStep));
-    yield;
+function describeUpdate(
+  old: Service | undefined,
+  service: Service,
+  created: readonly Task[],
+  { view, shortened, undone }: Rehearsal,
+): readonly string[] {
+  const { spec, updateStatus, isUpdatePaused } = service;
+  const messages: string[] = [];
+  const state = updateStatus?.state;
+  if (undone.has(service.id)) {
+    messages.push("the update would be rolled back, because a new task does not start");
+  } else if (state === "paused" || state === "rollback_paused") {
+    messages.push("the update would be paused, because a new task does not start");
+  } else if (state === "updating" || state === "rollback_started") {
+    const cause = isUpdatePaused
+      ? `until "shoal service resume ${spec.name}"`
+      : "for a node or a volume";
+    messages.push(`the update would wait ${cause} before it replaces the remaining tasks`);
   }
+  const canaries = created.filter(({ isCanary }) => isCanary !== undefined);
+  const nodeIds = new Set(canaries.flatMap((task) => (task.runningAt && task.nodeId) || []));
+  if (nodeIds.size > 0 && !undone.has(service.id)) {
+    const names = [...nodeIds].map((id) => nodeName(view, id)).sort();
+    const nodes = names.length > namedNodesMax ? `${names.length} nodes` : names.join(", ");
+    messages.push(
+      `the update starts additional canary tasks first, on ${nodes}, and replaces these tasks only after the promotion`,
+    );
+  }
+  const isAffected = isJob(spec) || (old !== undefined && updateStatus !== null);
+  if (isAffected && created.length > 0 && shortened.has(service.id)) {
+    messages.push(describeShortening(spec));
+  }
+  return messages;
 }

@@ -22,14 +22,23 @@ export function volumeAssignments(view: View, nodeId: string): readonly VolumeAs
   const probes = [...volumes.by("state", "locating"), ...volumes.by("state", "ambiguous")].map(
     ({ id: volumeId, name }): VolumeAssignment => ({ role: "probe", volumeId, name }),
   );
-  const own = [...volumes.by("node", nodeId)].flatMap((volume) => [
+  const own = [...volumes.by("node", nodeId)];
+  return [...probes, ...own.flatMap((volume) => ownAssignments(volume, nodeId, view))];
+}
+
+/** Returns what a node must do for the copies that it has or gets of one volume. */
+export function ownAssignments(
+  volume: ManagedVolume,
+  nodeId: string,
+  view: View,
+): readonly VolumeAssignment[] {
+  return [
     ...holderAssignments(volume, nodeId, view),
     ...targetAssignments(volume, nodeId, view),
     ...standbyAssignments(volume, nodeId, view),
     ...oldAssignments(volume, nodeId),
     ...fallbackAssignments(volume, nodeId),
-  ]);
-  return [...probes, ...own];
+  ];
 }
 
 function holderAssignments(

@@ -1,0 +1,45 @@
+/** The list of controllers. The leader and every rehearsal run it. */
+import type { Clock } from "../lib/clock.ts";
+import type { PeerId } from "../raft/types.ts";
+import { allocatorController } from "./allocator/allocator.ts";
+import { networkRemovalController } from "./allocator/network-removal.ts";
+import { nodeAddressController } from "./allocator/node-addresses.ts";
+import { backupController } from "./backups/controller.ts";
+import { rootRotationController } from "./ca/root-rotation.ts";
+import type { Controller } from "./controller.ts";
+import { networkMtuController } from "./network-mtu.ts";
+import { networkSecretsController } from "./network-secrets.ts";
+import { orchestratorControllers } from "./orchestrator/controllers.ts";
+import { placementController } from "./placement/placement.ts";
+import { rebalanceController } from "./placement/rebalance.ts";
+import { createRolesController } from "./roles.ts";
+import { createSilenceController } from "./silence-controller.ts";
+import { volumeController } from "./volumes/controller.ts";
+import { volumeDeclarationController } from "./volumes/declare.ts";
+import { createFallbackController } from "./volumes/fallback.ts";
+import { nodeListController } from "./volumes/node-lists.ts";
+
+/** Returns the controllers in the order in which each pass runs them. */
+export function createControllers(
+  clock: Clock,
+  raftMembers: () => ReadonlySet<PeerId>,
+): readonly Controller[] {
+  return [
+    createSilenceController(clock),
+    ...orchestratorControllers,
+    allocatorController,
+    nodeAddressController,
+    networkRemovalController,
+    volumeDeclarationController,
+    volumeController,
+    createFallbackController(clock),
+    nodeListController,
+    backupController,
+    placementController,
+    rebalanceController,
+    createRolesController(raftMembers),
+    rootRotationController,
+    networkSecretsController,
+    networkMtuController,
+  ];
+}

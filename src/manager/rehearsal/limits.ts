@@ -1,0 +1,30 @@
+/** The limits of a rehearsal. */
+import { nsPerMs } from "../../lib/clock.ts";
+import { readCanaryPolicy } from "../../model/canary.ts";
+import type { Service } from "../../model/service.ts";
+import { progressDeadlineMs } from "../orchestrator/limits.ts";
+
+/** The maximum number of tasks that one rehearsal creates. */
+export const rehearsedTasksMax = 50_000;
+/** The maximum number of batches in which an update or a job is rehearsed. */
+export const batchesMax = 100;
+/** The maximum real time of one rehearsal. */
+export const rehearsalMsMax: number = 60_000;
+/** The maximum number of concurrent rehearsals. Each one holds a copy of the store. */
+export const concurrentRehearsalsMax = 2;
+
+/**
+ * Returns for how much simulated time without any change a rehearsal continues. It exceeds the
+ * deadline of an update, the default wait for a node with data, and the delays of these services.
+ */
+export function longestWaitMs(services: readonly Service[]): number {
+  let delayMs = 0;
+  for (const { spec, updateStatus } of services) {
+    const state = updateStatus?.state;
+    if (state !== "updating" && state !== "rollback_started") continue;
+    const config = state === "updating" ? spec.update : spec.rollback;
+    const batchMs = config === null ? 0 : (config.delayNs + config.monitorNs) / nsPerMs;
+    delayMs = Math.max(delayMs, batchMs, readCanaryPolicy(spec)?.promoteAfterMs ?? 0);
+  }
+  return progressDeadlineMs + 60_000 + delayMs;
+}

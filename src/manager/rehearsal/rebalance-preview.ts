@@ -1,0 +1,30 @@
+/** Predicts the moves of a rebalance, from a rehearsal. */
+import type { InstantMs } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import type { Steps } from "../../lib/steps.ts";
+import type { Task } from "../../model/task.ts";
+import type { PlannedMove } from "../../scheduler/rebalance.ts";
+import type { View } from "../../store/types.ts";
+import { requestRebalance } from "../placement/rebalance.ts";
+import { rehearse } from "./rehearse.ts";
+
+/** Returns up to `movesMax` moves of these services, in the order in which they would start. */
+export function* predictMoves(
+  view: View,
+  serviceIds: ReadonlySet<string>,
+  movesMax: number,
+  random: Random,
+  now: InstantMs,
+): Steps<readonly PlannedMove[]> {
+  if (serviceIds.size === 0) return [];
+  const request = (rows: View) => requestRebalance(rows, serviceIds);
+  const options = { now, random, untilTasks: movesMax };
+  const { created, explanations } = yield* rehearse(view, [request], options);
+  const findTask = (id = ""): Task | undefined => created.get(id) ?? view.table("tasks").get(id);
+  const moves = [...created.values()].flatMap(({ serviceId, replaces = "", nodeId: to }) => {
+    const [task, reason] = [findTask(replaces), explanations.get(replaces)];
+    if (!serviceIds.has(serviceId) || task?.nodeId == null || !to || !reason) return [];
+    return [{ task, from: task.nodeId, to, reason }];
+  });
+  return moves.slice(0, movesMax);
+}

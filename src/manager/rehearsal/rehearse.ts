@@ -1,0 +1,213 @@
+/**
+ * Predicts what a change would do. The leader's controllers run on a copy of the store, with a
+ * simulated clock and ideal nodes, until nothing more happens. Every prediction is made here.
+ */
+import type { InstantMs } from "../../lib/clock.ts";
+import { failure, ShoalError } from "../../lib/errors.ts";
+import type { Random } from "../../lib/random.ts";
+import { mapInSteps, type Steps } from "../../lib/steps.ts";
+import type { Service } from "../../model/service.ts";
+import type { Task } from "../../model/task.ts";
+import { isBefore } from "../../model/task-state.ts";
+import { tableNames } from "../../store/definitions.ts";
+import { createStore } from "../../store/store.ts";
+import type { ActionGroup, Change, Store, StoreSnapshot, View } from "../../store/types.ts";
+import { controlRollout } from "../control/rollouts.ts";
+import { IdealNodes, type NodeOptions } from "./ideal-nodes.ts";
+import { IdealVolumes } from "./ideal-volumes.ts";
+import { longestWaitMs, rehearsedTasksMax } from "./limits.ts";
+import { isShortened, shorten, shortenWrites } from "./shorten.ts";
+import { SimulatedLoop } from "./simulated-loop.ts";
+
+/** Computes one write of a command from the current rows, as the backend does. */
+export type Write = (view: View, now: InstantMs) => ActionGroup;
+
+export interface RehearsalOptions extends NodeOptions {
+  readonly now: InstantMs;
+  readonly random: Random;
+  /** Selects the services whose held canaries a user promotes once nothing else happens. */
+  readonly promotes?: (service: Service) => boolean;
+  /** Ends the rehearsal once it has created this many tasks. */
+  readonly untilTasks?: number;
+}
+
+export interface Rehearsal {
+  /** The rows at the end. */
+  readonly view: View;
+  /** The last state of each task that was created, oldest first. It includes deleted tasks. */
+  readonly created: ReadonlyMap<string, Task>;
+  /** The last state of each existing task that was changed. It includes deleted tasks. */
+  readonly changed: ReadonlyMap<string, Task>;
+  /** Why each created task that never got a node had to wait. */
+  readonly waitReasons: ReadonlyMap<string, string>;
+  /** The controllers' explanations, by the ID of the task that each concerns. */
+  readonly explanations: ReadonlyMap<string, string>;
+  /** The IDs of the written services that were too large to be rehearsed exactly. */
+  readonly shortened: ReadonlySet<string>;
+  /** The IDs of the services whose update the controllers have rolled back. */
+  readonly undone: ReadonlySet<string>;
+}
+
+/** Throws what a write throws, and `invalid` if the outcome has too many tasks. */
+export function* rehearse(
+  view: View,
+  writes: readonly Write[],
+  options: RehearsalOptions,
+): Steps<Rehearsal> {
+  const run = new Run(yield* copyStore(view), options);
+  yield* run.start();
+  for (const write of writes) yield* run.submit(write);
+  yield* run.settle();
+  while (yield* run.promote()) yield* run.settle();
+  return run.result();
+}
+
+function* copyStore(view: View): Steps<Store> {
+  const tables: Record<string, unknown> = {};
+  for (const name of tableNames) {
+    tables[name] = yield* mapInSteps(view.table(name).all(), (row) => row);
+  }
+  const nodeCount = view.table("nodes").size;
+  tables["services"] = yield* mapInSteps(view.table("services").all(), (service) =>
+    shorten(service, nodeCount),
+  );
+  // The scheduler caches its view of a node by the row, and the leader's cache must stay valid.
+  tables["nodes"] = yield* mapInSteps(view.table("nodes").all(), (node) => ({ ...node }));
+  const store = createStore();
+  (yield* store.prepareLoad({ index: view.index, tables } as StoreSnapshot))();
+  return store;
+}
+
+class Run {
+  readonly #store: Store;
+  readonly #options: RehearsalOptions;
+  readonly #loop: SimulatedLoop;
+  readonly #nodes: IdealNodes;
+  readonly #volumes: IdealVolumes;
+  readonly #created = new Map<string, Task>();
+  readonly #changed = new Map<string, Task>();
+  readonly #waitReasons = new Map<string, string>();
+  readonly #shortened = new Set<string>();
+  readonly #undone = new Set<string>();
+  /** When a task or a service last changed. */
+  #progressAt: InstantMs;
+
+  constructor(store: Store, options: RehearsalOptions) {
+    this.#store = store;
+    this.#options = options;
+    this.#progressAt = options.now;
+    this.#loop = new SimulatedLoop(store, options.now, options.random);
+    this.#nodes = new IdealNodes(store, this.#loop, options);
+    this.#volumes = new IdealVolumes(store, this.#loop, (id) => this.#nodes.responds(id));
+    store.watch(({ changes }) => {
+      for (const change of changes) this.#record(change);
+    });
+  }
+
+  *start(): Steps {
+    yield* this.#loop.start();
+    yield* this.#nodes.start();
+    this.#volumes.start();
+    yield* this.#loop.pass();
+  }
+
+  /** Applies a write. As on the leader, the controllers make one pass while the next one is committed. */
+  *submit(write: Write): Steps {
+    const decide = () => write(this.#store.view(), this.#loop.now());
+    let group: ActionGroup;
+    try {
+      group = decide();
+    } catch (error) {
+      if (!(error instanceof ShoalError)) throw error;
+      // A deployment waits until a removed network has released its subnet.
+      yield* this.settle();
+      group = decide();
+    }
+    if (group.length === 0) return;
+    const nodeCount = this.#store.view().table("nodes").size;
+    if (!this.#loop.write([shortenWrites(group, nodeCount)]).every(({ ok }) => ok)) {
+      throw failure("conflict", "the change conflicts with an existing object");
+    }
+    for (const action of group) {
+      if (action.table !== "services" || action.kind !== "put") continue;
+      if (isShortened(action.row.spec, nodeCount)) this.#shortened.add(action.row.id);
+      // The new spec version comes from the user, and not from a controller.
+      this.#undone.delete(action.row.id);
+    }
+    yield* this.#loop.pass();
+  }
+
+  /** Runs until no task has changed for longer than any controller waits. */
+  *settle(): Steps {
+    const { untilTasks = Number.POSITIVE_INFINITY } = this.#options;
+    while (this.#created.size < untilTasks) {
+      if (this.#created.size > rehearsedTasksMax) {
+        throw failure(
+          "invalid",
+          `cannot predict the outcome, because it involves more than ${rehearsedTasksMax} new tasks; check fewer services or nodes at a time`,
+        );
+      }
+      if (this.#loop.hasWork()) yield* this.#loop.pass();
+      else if (!(yield* this.#advance())) return;
+    }
+  }
+
+  *#advance(): Steps<boolean> {
+    const idleMs = (this.#loop.nextTime() ?? Number.POSITIVE_INFINITY) - this.#progressAt;
+    if (idleMs > longestWaitMs([]) && idleMs > longestWaitMs(this.#services())) return false;
+    yield* this.#loop.advance(this.#progressAt);
+    return true;
+  }
+
+  /** Returns false if no canaries wait for a user. */
+  *promote(): Steps<boolean> {
+    const { promotes = () => false, untilTasks = Number.POSITIVE_INFINITY } = this.#options;
+    const held = this.#services().filter(
+      (service) =>
+        service.canary?.phase === "holding" &&
+        service.updateStatus !== null &&
+        service.isUpdatePaused !== true &&
+        promotes(service),
+    );
+    if (held.length === 0 || this.#created.size >= untilTasks) return false;
+    const [view, now] = [this.#store.view(), this.#loop.now()];
+    this.#loop.write(held.map(({ id }) => controlRollout(view, id, "promote", now).group));
+    yield;
+    return true;
+  }
+
+  result(): Rehearsal {
+    return {
+      view: this.#store.view(),
+      created: this.#created,
+      changed: this.#changed,
+      waitReasons: this.#waitReasons,
+      explanations: this.#loop.explanations,
+      shortened: this.#shortened,
+      undone: this.#undone,
+    };
+  }
+
+  #services(): readonly Service[] {
+    return [...this.#store.view().table("services").all()];
+  }
+
+  #record(change: Change): void {
+    if (change.table === "services" && change.after !== null) {
+      this.#progressAt = this.#loop.now();
+      if (change.before?.specVersion !== change.after.specVersion)
+        this.#undone.add(change.after.id);
+    }
+    if (change.table !== "tasks" || change.after === null) return;
+    this.#progressAt = this.#loop.now();
+    const { before, after: task } = change;
+    if (before !== null && !this.#created.has(task.id)) {
+      this.#changed.set(task.id, task);
+      return;
+    }
+    this.#created.set(task.id, task);
+    const { state, error } = task.status;
+    if (state === "assigned") this.#waitReasons.delete(task.id);
+    else if (isBefore(state, "assigned") && error !== null) this.#waitReasons.set(task.id, error);
+  }
+}

@@ -1,0 +1,151 @@
+/**
+ * Runs the controllers on a private store, with a clock that jumps from one timer to the next. As in
+ * controller-loop.ts, all controllers of a pass read the same rows, and a conflict repeats the key.
+ * Unlike there, no decision depends on how long the work takes.
+ */
+import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import { eachInSteps, type Steps } from "../../lib/steps.ts";
+import type { ActionGroup, GroupResult, Store } from "../../store/types.ts";
+import type { Controller } from "../controller.ts";
+import { createControllers } from "../controllers.ts";
+
+/** Fewer than in an entry of the leader, so that applying them fits into a time slice. */
+const groupsPerEntry = 128;
+/** Once nothing has changed for this long, a controller that only polls runs at this interval. */
+const idlePollMs = 30_000;
+
+interface Queue {
+  readonly controller: Controller;
+  readonly ready: Set<string>;
+  readonly timers: Map<string, InstantMs>;
+}
+
+/** Returns the write of a node, or null if it has nothing to report any longer. */
+export type Report = () => ActionGroup | null;
+
+export class SimulatedLoop {
+  readonly explanations: Map<string, string> = new Map();
+  readonly #store: Store;
+  readonly #random: Random;
+  readonly #queues: readonly Queue[];
+  readonly #reports = new Map<InstantMs, Report[]>();
+  #now: InstantMs;
+  #isPollingSlowly = false;
+
+  constructor(store: Store, now: InstantMs, random: Random) {
+    this.#store = store;
+    this.#now = now;
+    this.#random = random;
+    const clock: Clock = {
+      now: () => this.#now,
+      wakeAt() {
+        throw new Error("a controller requests its next run in its decision, and sets no timer");
+      },
+    };
+    this.#queues = createControllers(clock, () => new Set())
+      .filter(({ followsCalendar }) => followsCalendar !== true)
+      .map((controller) => ({ controller, ready: new Set(), timers: new Map() }));
+    store.watch(({ changes }) => {
+      const view = store.view();
+      for (const { controller, ready } of this.#queues) {
+        for (const change of changes) {
+          for (const key of controller.keysForChange(change, view)) ready.add(key);
+        }
+      }
+    });
+  }
+
+  now(): InstantMs {
+    return this.#now;
+  }
+
+  *start(): Steps {
+    for (const { controller, ready } of this.#queues) {
+      yield* eachInSteps(controller.keysAtStart(this.#store.view()), (key) => ready.add(key));
+      yield;
+    }
+  }
+
+  write(groups: readonly ActionGroup[]): readonly GroupResult[] {
+    const body = { proposalId: "rehearsal", at: this.#now, groups };
+    return this.#store.apply(this.#store.view().index + 1, body).results;
+  }
+
+  /** The reports that are due at the same time are all stored before the next pass. */
+  reportAfter(delayMs: number, report: Report): void {
+    const at = after(this.#now, delayMs);
+    const reports = this.#reports.get(at);
+    if (reports === undefined) this.#reports.set(at, [report]);
+    else reports.push(report);
+  }
+
+  hasWork(): boolean {
+    return this.#queues.some(({ ready }) => ready.size > 0);
+  }
+
+  /** Reconciles the keys that are ready, and then applies the decisions. */
+  *pass(): Steps {
+    const [view, now] = [this.#store.view(), this.#now];
+    const decided: { readonly group: ActionGroup; readonly retry: () => void }[] = [];
+    for (const { controller, ready, timers } of this.#queues) {
+      for (const key of ready) {
+        ready.delete(key);
+        const { groups, requeueAt, explanations } =
+          controller.reconcileInSteps === undefined
+            ? controller.reconcile(key, view, now, this.#random)
+            : yield* controller.reconcileInSteps(key, view, now, this.#random);
+        const retry = () => ready.add(key);
+        yield* eachInSteps(groups, (group) => decided.push({ group, retry }));
+        for (const [id, text] of explanations ?? []) this.explanations.set(id, text);
+        const isPoll = this.#isPollingSlowly && groups.length === 0;
+        if (requeueAt === null) timers.delete(key);
+        else
+          timers.set(
+            key,
+            isPoll && requeueAt - now < idlePollMs / 2 ? after(now, idlePollMs) : requeueAt,
+          );
+        yield;
+      }
+    }
+    for (let start = 0; start < decided.length; start += groupsPerEntry) {
+      const entry = decided.slice(start, start + groupsPerEntry);
+      for (const [index, { ok }] of this.write(entry.map(({ group }) => group)).entries()) {
+        if (!ok) entry[index]?.retry();
+      }
+      this.#isPollingSlowly = false;
+      yield;
+    }
+  }
+
+  /** Returns the time of the next timer or report, or null if there is none. */
+  nextTime(): InstantMs | null {
+    let next = Number.POSITIVE_INFINITY;
+    for (const at of this.#reports.keys()) next = Math.min(next, at);
+    for (const { timers } of this.#queues)
+      for (const at of timers.values()) next = Math.min(next, at);
+    return Number.isFinite(next) ? (Math.max(next, this.#now) as InstantMs) : null;
+  }
+
+  /** Moves the clock to `nextTime`, and stores the reports that are due then. */
+  *advance(progressAt: InstantMs): Steps {
+    const now = this.nextTime() ?? this.#now;
+    const reports = this.#reports.get(now) ?? [];
+    this.#reports.delete(now);
+    this.#now = now;
+    this.#isPollingSlowly = reports.length === 0 && now - progressAt >= idlePollMs;
+    for (const { ready, timers } of this.#queues) {
+      for (const [key, at] of timers) if (at <= now && timers.delete(key)) ready.add(key);
+    }
+    for (let start = 0; start < reports.length; start += groupsPerEntry) {
+      const entry = reports.slice(start, start + groupsPerEntry);
+      const groups = entry.map((report) => report() ?? []);
+      for (const [index, { ok }] of this.write(groups).entries()) {
+        // Two reports were about the same row.
+        if (!ok) this.reportAfter(0, () => entry[index]?.() ?? null);
+      }
+      yield;
+    }
+    yield;
+  }
+}
