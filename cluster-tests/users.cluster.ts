@@ -244,10 +244,28 @@ test("revoking a certificate closes its exec session on another manager, and kee
   await once(session.stdout, "data");
   const serial = (await readAudit("--user", "ana")).findLast(({ Node }) => Node === second)?.Serial;
   await shoal("user", "revoke", "ana", serial ?? "");
+  const since = String(Date.now() / 1000);
   expect((await docker("ana2", "service", "ls")).err).toContain("has been revoked");
+  expect(await readAudit("--user", "ana", "--since", since)).toHaveLength(1);
   await closed;
   await mustDocker("ana", "stack", "rm", "shop");
   expect(await swarm.docker(first, "service", "ls", "--format", "{{.Name}}")).toBe("blog_web");
+});
+
+test("the users' authority is rotated on both managers without refusing a valid context", async () => {
+  const finish = (...args: string[]) =>
+    run(shoalProgram, ["user", "ca", "--finish", ...args], { env: adminEnv });
+  await shoal("user", "ca", "--rotate");
+  await importContext("ana3", second, "ana");
+  for (const context of ["ana", "ana3"]) await mustDocker(context, "service", "ls");
+  expect(await finish()).toMatchObject({ code: 1, err: expect.stringContaining("ana (deployer)") });
+  await mustDocker("ana", "service", "ls");
+  expect((await finish("--force")).out).toContain("of user ana");
+  await mustDocker("ana3", "service", "ls");
+  await until("the old context to be refused", async () =>
+    (await docker("ana", "service", "ls")).err.includes("unknown authority") ? true : null,
+  );
+  expect(await shoal("user", "inspect", "-f", "{{len .Certificates}}", "ana")).toBe("1");
 });
 
 test("without a quorum, the audit log names the missing manager and the Unix socket still works", async () => {

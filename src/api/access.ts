@@ -6,6 +6,7 @@ import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
 import { discoveryUser } from "../model/task-api.ts";
 import { AccessDenied, requireRole } from "../model/user.ts";
+import { describeOperation } from "./describe-operation.ts";
 import type { DiscoverySource, RouteDeclaration } from "./route-table.ts";
 
 export interface AccessRequest {
@@ -46,8 +47,11 @@ export async function authorize(
   if (caller.kind === "local-discovery") return authorizeDiscovery(request, "node");
   if (principal?.user === discoveryUser) return authorizeDiscovery(request, "manager");
   // The user's backend checks the objects and specs of a request, once they are parsed.
-  if (principal !== null)
-    requireRole(principal.user.spec, operation?.role ?? "admin", `send ${description}`);
+  if (principal !== null) {
+    const attempt =
+      operation === null ? `send the unknown request ${description}` : describeOperation(operation);
+    requireRole(principal.user.spec, operation?.role ?? "admin", attempt);
+  }
   switch (caller.kind) {
     case "unix-socket":
     case "tcp":
@@ -84,10 +88,12 @@ function authorizeDiscovery(
   source: DiscoverySource,
 ): void {
   if (operation?.discovery === source || operation?.discovery === "both") return;
+  // The reader configures a program, so the request is named too.
+  const attempt = operation === null ? "" : `, which would ${describeOperation(operation)}`;
   throw new AccessDenied(
     "forbidden",
     "label shoal.api",
-    `permission denied: the label shoal.api=discover does not allow ${description}; use shoal.api=user:NAME to give the task a user's rights`,
+    `permission denied: the label shoal.api=discover does not allow ${description}${attempt}; use shoal.api=user:NAME to give the task a user's rights`,
   );
 }
 

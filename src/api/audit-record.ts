@@ -7,21 +7,26 @@ import { type Caller, getCredential, type Principal } from "../backend/requests.
 import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode } from "../lib/errors.ts";
 import type { AuditEntry } from "../model/audit.ts";
-import { findChangedPaths } from "../model/changed-paths.ts";
-import type { Service } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
 import { discoveryUser } from "../model/task-api.ts";
 import { AccessDenied, getStack } from "../model/user.ts";
-import { writeServiceSpec } from "./convert/service-spec.ts";
+import { listChangedFields, ObjectChanges } from "./audit-changes.ts";
 import { parseQuery } from "./request.ts";
 import { getReference, type RouteMatch } from "./route-table.ts";
 
 /** The maximum length of a text that a client chooses. */
 const textLengthMax = 256;
+/** The maximum number of changed objects that one entry lists. */
+const changesMax = 500;
+/** The time for which a connection's further requests with a refused certificate are not recorded. */
+const repeatedFailureMs = 10_000;
 /** The time that a handler has to finish after its client has disconnected. */
 const abandonedRequestMs = 60_000;
 /** The query parameters that name the target of `/commit`, `/images/get` and the create routes. */
 const targetParameters = ["container", "names", "fromImage", "name", "t"];
+
+/** The last recorded authentication failure of each connection. */
+const authenticationFailures = new WeakMap<object, { readonly key: string; readonly at: number }>();
 
 interface Target {
   readonly name: string;
@@ -46,6 +51,7 @@ export class AuditRecord {
   readonly #clock: Pick<Clock, "now">;
   #target: Target | null = null;
   #change: RowChange | null = null;
+  readonly #objects = new ObjectChanges();
   #missing: string | null = null;
   #isFinished = false;
 
@@ -65,8 +71,10 @@ export class AuditRecord {
     this.#target = { name, stack: getStack(labels) ?? "" };
   }
 
-  noteChange(change: RowChange): void {
-    this.#change ??= change;
+  /** `changes` are the rows of one commit, beginning with the one that it is about. */
+  noteChanges(changes: readonly RowChange[]): void {
+    this.#change ??= changes[0] ?? null;
+    for (const change of changes) this.#objects.add(change);
   }
 
   noteError(error: unknown): void {
@@ -92,9 +100,13 @@ export class AuditRecord {
   finish(status: number | "stream" | "unknown"): void {
     if (this.#isFinished || (!this.isRequired && this.#missing === null)) return;
     this.#isFinished = true;
+    if (status === 401 && this.#isRepeatedFailure()) return;
     const { request, path, match, caller } = this.#audited;
     const { name, stack } = this.#findTarget();
-    const { before = null, after = null, table = "" } = this.#change ?? {};
+    const isStack = match?.route.resource === "stack";
+    const { before = null, after = null, table = "" } = (isStack ? null : this.#change) ?? {};
+    const changes = this.#objects.list();
+    const listsChanges = isStack || changes.some((change) => change.Object !== name);
     // A removed network keeps its row until its last task has stopped.
     const isUpdate = before !== null && after !== null && request.method !== "DELETE";
     this.#backend.audit.write({
@@ -110,8 +122,20 @@ export class AuditRecord {
       ...(typeof status === "number" && { Status: status }),
       ...(this.#missing !== null && { Missing: this.#missing }),
       ...(after !== null && { Version: after.meta.version }),
-      ...(isUpdate && { Changed: listChanges(table, before, after) }),
+      ...(isUpdate && { Changed: listChangedFields(table, before, after) }),
+      ...(listsChanges && changes.length > 0 && { Changes: changes.slice(0, changesMax) }),
+      ...(changes.length > changesMax && { OmittedChanges: changes.length - changesMax }),
     });
+  }
+
+  /** The Docker CLI sends several requests for one command, even after its certificate was refused. */
+  #isRepeatedFailure(): boolean {
+    const { request, caller } = this.#audited;
+    const [now, key] = [this.#clock.now(), JSON.stringify([caller, this.#missing])];
+    const last = authenticationFailures.get(request.socket);
+    if (last?.key === key && Math.abs(now - last.at) < repeatedFailureMs) return true;
+    authenticationFailures.set(request.socket, { key, at: now });
+    return false;
   }
 
   /** Returns the fields that identify a task which sent the request through its socket. */
@@ -209,19 +233,4 @@ function describeCaller(
     Source: "address" in caller ? caller.address : "unix",
     Via: caller.kind,
   };
-}
-
-/** Returns the paths of the changed fields. A service's paths are those of the Engine API. */
-function listChanges(table: string, before: object, after: object): readonly string[] {
-  // A renewal renames the row with the old content, and inserts a row with the new content.
-  if ("contentOf" in after && !("contentOf" in before)) return ["Spec.Data"];
-  if (table === "services") {
-    const [old, current] = [before, after].map((row) =>
-      writeServiceSpec((row as Service).spec, false),
-    );
-    return findChangedPaths(old, current, "Spec");
-  }
-  return findChangedPaths({ ...before, meta: null }, { ...after, meta: null }).map((path) =>
-    path.replace(/(^|\.)[a-z]/g, (start) => start.toUpperCase()),
-  );
 }

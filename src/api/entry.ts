@@ -7,7 +7,7 @@
 import { type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import type { RowChange } from "../backend/access.ts";
+import type { OnCommit } from "../backend/access.ts";
 import type { Backend, ServerBackend } from "../backend/backend.ts";
 import type { ExecRequest } from "../backend/containers.ts";
 import { type Caller, getCredential, type Operation, type Principal } from "../backend/requests.ts";
@@ -171,7 +171,7 @@ export class RequestEntry {
     if (principal !== null && match?.route.resource !== "user") {
       this.#closeOnRevocation(principal, exchange);
     }
-    const onCommit = audit.isRequired ? (change: RowChange) => audit.noteChange(change) : null;
+    const onCommit = audit.isRequired ? audit.noteChanges.bind(audit) : null;
     const scope = { caller, principal, audit };
     const scoped = this.#scopeBackend(principal, onCommit);
     setScope(request, { ...scope, backend: scoped });
@@ -196,10 +196,7 @@ export class RequestEntry {
     return { match: routes.match(request.method, request.url), node: target?.node ?? null };
   }
 
-  #scopeBackend(
-    principal: Principal | null,
-    onCommit: ((change: RowChange) => void) | null,
-  ): Backend {
+  #scopeBackend(principal: Principal | null, onCommit: OnCommit | null): Backend {
     if (principal === null && onCommit === null) return this.#rootBackend;
     return { ...this.#rootBackend, ...this.#options.backend.access.scope(principal, onCommit) };
   }

@@ -53,7 +53,7 @@ import { swarmRecoveryRoutes } from "./routes/swarm-recovery.ts";
 import { systemRoutes } from "./routes/system.ts";
 import { taskRoutes } from "./routes/tasks.ts";
 import { unsupportedRoutes } from "./routes/unsupported.ts";
-import { auditRoutes, quotaRoutes, userRoutes } from "./routes/users.ts";
+import { auditRoutes, quotaRoutes, userAuthorityRoutes, userRoutes } from "./routes/users.ts";
 import { volumeBackupRoutes } from "./routes/volume-backups.ts";
 import { volumeRoutes } from "./routes/volumes.ts";
 import type { AcceptWebSocket } from "./upgrades.ts";
@@ -66,6 +66,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   swarmRecoveryRoutes,
   joinTokenRoutes,
   userRoutes,
+  userAuthorityRoutes,
   quotaRoutes,
   auditRoutes,
   nodeDiskRoutes,

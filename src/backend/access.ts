@@ -5,7 +5,7 @@ import type { AuditEntry, AuditPage, AuditQuery } from "../model/audit.ts";
 import type { Quota, QuotaLimits, QuotaUsage } from "../model/quota.ts";
 import type { RegistryLogin, RegistryLoginSpec } from "../model/registry-login.ts";
 import type { Stored } from "../model/stored.ts";
-import type { User, UserSpec } from "../model/user.ts";
+import type { Role, User, UserSpec } from "../model/user.ts";
 import type { Principal, UserCredential } from "./requests.ts";
 
 export interface CertificateRequest {
@@ -23,6 +23,23 @@ export interface IssuedCertificate {
   readonly serial: string;
   readonly expiresAt: InstantMs;
 }
+export interface Revocation {
+  readonly serials: readonly string[];
+  /** The consequences for the services whose tasks act as the user. */
+  readonly warnings: readonly string[];
+}
+export interface AuthorityStatus {
+  readonly certificatePem: string;
+  /** Null unless a rotation is in progress. */
+  readonly nextCertificatePem: string | null;
+  /** The valid certificates that the end of the rotation would revoke. */
+  readonly oldCertificates: readonly {
+    readonly userName: string;
+    readonly role: Role;
+    readonly serial: string;
+    readonly expiresAt: InstantMs;
+  }[];
+}
 export interface UserBackend {
   list(): Promise<readonly User[]>;
   get(name: string): Promise<User>;
@@ -31,14 +48,22 @@ export interface UserBackend {
   update(name: string, version: number, spec: UserSpec): Promise<void>;
   remove(name: string): Promise<void>;
   issueCertificate(name: string, request: CertificateRequest): Promise<IssuedCertificate>;
-  /** Revokes one certificate, or all if `serial` is null. Returns the revoked serial numbers. */
-  revoke(name: string, serial: string | null): Promise<readonly string[]>;
+  /** Revokes one certificate, or all if `serial` is null. */
+  revoke(name: string, serial: string | null): Promise<Revocation>;
+  /** Returns the services whose label `shoal.api` names the user. */
+  listServices(
+    name: string,
+  ): Promise<readonly { readonly name: string; readonly hasRights: boolean }[]>;
+  inspectAuthority(): Promise<AuthorityStatus>;
+  startRotation(): Promise<void>;
+  /** Returns the valid certificates that it has revoked, which requires `isForced`. */
+  finishRotation(isForced: boolean): Promise<AuthorityStatus["oldCertificates"]>;
 }
 
 export interface QuotaBackend {
   list(): Promise<readonly { readonly quota: Quota; readonly usage: QuotaUsage }[]>;
-  /** Sets the given limits and keeps the others. */
-  set(stack: string, limits: Partial<QuotaLimits>): Promise<void>;
+  /** Sets the given limits and keeps the others. Returns warnings. */
+  set(stack: string, limits: Partial<QuotaLimits>): Promise<readonly string[]>;
   remove(stack: string): Promise<void>;
 }
 
@@ -71,6 +96,9 @@ export interface RowChange {
   readonly after: Stored | null;
 }
 
+/** Receives the rows that one commit has changed, beginning with the one that it is about. */
+export type OnCommit = (changes: readonly RowChange[]) => void;
+
 /** The container of a task that a user may access. */
 export interface TaskContainer {
   readonly containerId: string;
@@ -94,7 +122,7 @@ export interface AccessBackend<B> {
    * Returns the parts of the backend that filter reads and check writes for `principal`. Null stands
    * for a caller with full access. Without `onCommit`, a principal's backend is read-only.
    */
-  scope(principal: Principal | null, onCommit: ((change: RowChange) => void) | null): Partial<B>;
+  scope(principal: Principal | null, onCommit: OnCommit | null): Partial<B>;
   /** Returns the backend that shows this node's containers to a task with `shoal.api=discover`. */
   scopeLocalDiscovery(): Partial<B>;
   /**

@@ -31,6 +31,18 @@ export interface AuditEntry {
   readonly Version?: number;
   /** The paths of the fields that an update changed. */
   readonly Changed?: readonly string[];
+  /** The objects that a request changed, if it concerns a stack or changed more than its target. */
+  readonly Changes?: readonly ObjectChange[];
+  /** The number of objects that did not fit into `Changes`. */
+  readonly OmittedChanges?: number;
+}
+
+export interface ObjectChange {
+  readonly Kind: string;
+  readonly Object: string;
+  readonly Action: "create" | "update" | "remove";
+  /** The paths of the fields that an update changed. */
+  readonly Changed?: readonly string[];
 }
 
 export interface AuditQuery {

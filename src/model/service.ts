@@ -188,6 +188,8 @@ export interface Service extends Stored {
    * job's next run.
    */
   readonly dataLocations?: Readonly<Record<string, DataLocation>>;
+  /** Maps the name of a user in the label `shoal.api` to that user's `delegationId` when it was set. */
+  readonly delegations?: Readonly<Record<string, string>>;
   /** True while a rebalance that a user requested still has tasks to move. */
   readonly isRebalancing?: boolean;
 }

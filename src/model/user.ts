@@ -47,19 +47,37 @@ export interface UserCertificate {
   /** The SHA-256 of the certificate, in hexadecimal. Only this exact certificate is accepted. */
   readonly fingerprint: string;
   readonly expiresAt: InstantMs;
+  /** The generation of the authority that signed it. Absent means 0. */
+  readonly generation?: number;
 }
 export interface User extends Stored {
   readonly spec: UserSpec;
   /** The certificates that have been issued and not revoked. */
   readonly certificates: readonly UserCertificate[];
+  /**
+   * The random ID that a service must have recorded for its tasks to act as this user. A revocation
+   * replaces it. Users of earlier releases have none until then.
+   */
+  readonly delegationId?: string;
 }
 
-/** The certificate authority for users. It is independent of the authority for nodes. */
-export interface UserAuthority {
+export interface AuthorityKeys {
   readonly certificatePem: string;
   readonly keyPem: string;
+  /** The number of rotations before this authority. Absent means 0. */
+  readonly generation?: number;
+}
+/** The certificate authority for users. It is independent of the authority for nodes. */
+export interface UserAuthority extends AuthorityKeys {
+  /** During a rotation, the successor. It signs new users' certificates, but not yet the managers'. */
+  readonly next?: AuthorityKeys;
   /** Additional DNS names and IP addresses under which users reach the managers. */
   readonly hosts: readonly string[];
+}
+
+/** Returns the authorities whose certificates are accepted, with the current one first. */
+export function listTrustedAuthorities(authority: UserAuthority): readonly AuthorityKeys[] {
+  return authority.next === undefined ? [authority] : [authority, authority.next];
 }
 
 export const certificateLifetimeMsDefault: number = 12 * 3_600_000;

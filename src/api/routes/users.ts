@@ -1,10 +1,8 @@
 /** Routes for users, quotas and the audit log. These are Shoal extensions to the Docker API. */
-import { auditPath } from "../../backend/access.ts";
+import { type AuthorityStatus, auditPath } from "../../backend/access.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { QuotaLimits } from "../../model/quota.ts";
-import type { Service } from "../../model/service.ts";
-import { readTaskApiAccess } from "../../model/task-api.ts";
 import {
   certificateLifetimeMsDefault,
   formatPortRange,
@@ -25,6 +23,7 @@ import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
 const usersPath = "/shoal/v1/users";
+const authorityPath = "/shoal/v1/user-ca";
 const quotasPath = "/shoal/v1/quotas";
 const quotaFields = { nanoCpus: "NanoCPUs", memoryBytes: "MemoryBytes", tasks: "Tasks" } as const;
 
@@ -70,11 +69,15 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
   routes.get(
     `${usersPath}/:name`,
     { action: "inspect", resource, role: "admin" },
-    async (request, reply) =>
-      sendJson(
-        reply,
-        writeUser(await getBackend(request).users.get(pathParameter(request, "name"))),
-      ),
+    async (request, reply) => {
+      const { users } = getBackend(request);
+      const user = await users.get(pathParameter(request, "name"));
+      const Services = (await users.listServices(user.id)).map(({ name, hasRights }) => ({
+        Name: name,
+        HasRights: hasRights,
+      }));
+      return sendJson(reply, { ...writeUser(user), Services });
+    },
   );
 
   routes.post(
@@ -127,10 +130,11 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
     async (request, reply) => {
       const query = getQuery(request);
       const serial = query.has("serial") ? query.get("serial") : null;
-      const { users, services } = getBackend(request);
-      const { id, spec } = await users.get(pathParameter(request, "name"));
-      const warnings = listTaskSocketWarnings(spec.name, await services.list());
-      return sendJson(reply, { Serials: await users.revoke(id, serial), Warnings: warnings });
+      const { serials, warnings } = await getBackend(request).users.revoke(
+        pathParameter(request, "name"),
+        serial,
+      );
+      return sendJson(reply, { Serials: serials, Warnings: warnings });
     },
   );
 
@@ -144,12 +148,35 @@ export function userRoutes(routes: RouteTable, { clock }: ApiContext): void {
   );
 }
 
-/** Names the services whose tasks act as the user. They need no certificate. */
-function listTaskSocketWarnings(userName: string, services: readonly Service[]): string[] {
-  return services.flatMap(({ spec: { name, labels } }) => {
-    const access = readTaskApiAccess(labels);
-    if (access === null || access.kind === "discover" || access.userName !== userName) return [];
-    return `service ${name} keeps the rights of user ${userName}, because its label shoal.api needs no certificate; to end them, run \`docker service update --label-rm shoal.api ${name}\` or \`shoal user rm ${userName}\``;
+export function userAuthorityRoutes(routes: RouteTable): void {
+  const administer = { action: "administer", resource: "user", role: "admin" } as const;
+  const writeCertificates = (certificates: AuthorityStatus["oldCertificates"]) =>
+    certificates.map(({ userName, role, serial, expiresAt }) => ({
+      User: userName,
+      Role: role,
+      Serial: serial,
+      ExpiresAt: formatTime(expiresAt),
+    }));
+
+  routes.get(authorityPath, { ...administer, action: "inspect" }, async (request, reply) => {
+    const status = await getBackend(request).users.inspectAuthority();
+    return sendJson(reply, {
+      Certificate: status.certificatePem,
+      NextCertificate: status.nextCertificatePem,
+      OldCertificates: writeCertificates(status.oldCertificates),
+    });
+  });
+
+  routes.post(`${authorityPath}/rotate`, administer, async (request, reply) => {
+    getScope(request).audit.noteTarget({ name: "ca" });
+    await getBackend(request).users.startRotation();
+    return sendEmpty(reply, 200);
+  });
+
+  routes.post(`${authorityPath}/finish`, administer, async (request, reply) => {
+    getScope(request).audit.noteTarget({ name: "ca" });
+    const revoked = await getBackend(request).users.finishRotation(getQuery(request).flag("force"));
+    return sendJson(reply, { Revoked: writeCertificates(revoked) });
   });
 }
 
@@ -175,8 +202,8 @@ export function quotaRoutes(routes: RouteTable): void {
     async (request, reply) => {
       const stack = pathParameter(request, "name");
       getScope(request).audit.noteTarget({ name: stack, labels: { [stackLabel]: stack } });
-      await getBackend(request).quotas.set(stack, readLimits(await readJson(request)));
-      return sendEmpty(reply, 200);
+      const limits = readLimits(await readJson(request));
+      return sendJson(reply, { Warnings: await getBackend(request).quotas.set(stack, limits) });
     },
   );
 

@@ -18,6 +18,10 @@ export function fakeAccessControl(): Pick<
       remove: refuse,
       issueCertificate: refuse,
       revoke: refuse,
+      listServices: refuse,
+      inspectAuthority: refuse,
+      startRotation: refuse,
+      finishRotation: refuse,
     },
     quotas: { list: async () => [], set: refuse, remove: refuse },
     registryLogins: {

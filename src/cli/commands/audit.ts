@@ -62,6 +62,14 @@ const fields: readonly (keyof AuditEntry)[] = [
   "Changed",
 ];
 
+function formatChanges({ Changes = [], OmittedChanges }: AuditEntry): string {
+  const parts = Changes.map(
+    ({ Action, Kind, Object: name, Changed }) =>
+      `${Action} ${Kind} ${name}${Changed === undefined ? "" : `: ${Changed.join(",")}`}`,
+  );
+  return [...parts, ...(OmittedChanges ? [`and ${OmittedChanges} more`] : [])].join("; ");
+}
+
 const layout: ListLayout<AuditEntry> = {
   columns: {
     ...Object.fromEntries(
@@ -70,9 +78,14 @@ const layout: ListLayout<AuditEntry> = {
         { header: field.toUpperCase(), value: (entry: AuditEntry) => String(entry[field] ?? "") },
       ]),
     ),
+    Changes: { header: "CHANGES", value: formatChanges },
     Details: {
       header: "DETAILS",
-      value: ({ Missing, Changed = [] }) => (Missing ? `missing: ${Missing}` : Changed.join(",")),
+      value: (entry) => {
+        const changes = formatChanges(entry) || (entry.Changed ?? []).join(",");
+        // A deployment can be refused after it has changed some objects.
+        return [entry.Missing && `missing: ${entry.Missing}`, changes].filter(Boolean).join("; ");
+      },
     },
   },
   table: ["Time", "User", "Source", "Verb", "Kind", "Object", "Stack", "Result", "Details"],

@@ -1,7 +1,7 @@
 /** `shoal quota` limits the CPUs, memory and tasks of a stack. */
 import { failure } from "../../lib/errors.ts";
 import { nanoCpus, parseByteSize } from "../../specs/values.ts";
-import { printLine } from "../cli.ts";
+import { printLine, warn } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import type { Flags } from "../flag.ts";
 import { type Column, type ListLayout, renderList } from "../output/list.ts";
@@ -34,7 +34,10 @@ const set: CommandSpec = {
       MemoryBytes: readLimit(flags, "memory", parseByteSize),
       Tasks: readLimit(flags, "tasks", (text) => (/^\d+$/.test(text) ? Number(text) : null)),
     };
-    await cli.engine().json("POST", `${quotasPath}/${encodeURIComponent(stack)}`, { body });
+    const path = `${quotasPath}/${encodeURIComponent(stack)}`;
+    // Managers of earlier releases send no body.
+    const reply = await cli.engine().json<{ Warnings: string[] } | null>("POST", path, { body });
+    for (const warning of reply?.Warnings ?? []) warn(cli, `WARNING: ${warning}`);
     printLine(cli, stack);
     return 0;
   },

@@ -3,10 +3,12 @@ import { failure } from "../../lib/errors.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
+import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { readUserFile } from "../user-file.ts";
-import { listFormatFlag, quietFlag } from "./common-flags.ts";
+import { inspectFormatFlag, listFormatFlag, quietFlag } from "./common-flags.ts";
 import { forEach } from "./each.ts";
+import { userCa } from "./user-ca.ts";
 
 type ListField = "Stacks" | "Shares" | "Ports" | "Grants";
 interface UserSpecJson extends Readonly<Record<ListField, readonly string[]>> {
@@ -113,6 +115,18 @@ const ls: CommandSpec = {
   },
 };
 
+const inspect: CommandSpec = {
+  name: "inspect",
+  usage: "[OPTIONS] NAME [NAME...]",
+  summary: "Display the rights, certificates and services of one or more users",
+  arguments: [1, null],
+  flags: [inspectFormatFlag],
+  run: ({ cli, args, flags }) =>
+    inspectAll(cli, args, flags.text("format"), (name) =>
+      cli.engine().json<UserJson>("GET", userPath(name)),
+    ),
+};
+
 const context: CommandSpec = {
   name: "context",
   usage: "[OPTIONS] NAME",
@@ -132,7 +146,7 @@ const context: CommandSpec = {
     {
       name: "expires",
       kind: "duration",
-      help: "Time until the certificate expires, at most 2160h (90 days)",
+      help: "Time until the certificate expires, at most 90d",
       default: "12h",
     },
   ],
@@ -168,7 +182,7 @@ const context: CommandSpec = {
 const revoke: CommandSpec = {
   name: "revoke",
   usage: "NAME [SERIAL]",
-  summary: "Revoke one certificate of a user, or all of them",
+  summary: "Revoke one certificate of a user, or all of them and the rights of its tasks",
   arguments: [1, 2],
   run: async ({ cli, args: [name = "", serial] }) => {
     const { Serials, Warnings = [] } = await cli
@@ -196,7 +210,16 @@ const rm: CommandSpec = {
     }),
 };
 
-export const userCommands: GroupSpec["commands"] = [context, create, ls, revoke, rm, update];
+export const userCommands: GroupSpec["commands"] = [
+  userCa,
+  context,
+  create,
+  inspect,
+  ls,
+  revoke,
+  rm,
+  update,
+];
 
 export const whoami: CommandSpec = {
   name: "whoami",
@@ -251,7 +274,15 @@ const layout: ListLayout<UserJson> = {
       header: "CERTIFICATES",
       value: ({ Certificates }) => Certificates.map(({ Serial }) => Serial).join(","),
     },
+    // The time at which the user loses access, unless a new certificate is issued.
+    Expires: {
+      header: "EXPIRES",
+      value: ({ Certificates }) =>
+        Certificates.map(({ ExpiresAt }) => ExpiresAt)
+          .sort()
+          .at(-1) ?? "",
+    },
   },
-  table: ["Name", "Role", "Stacks", "Shares", "Ports", "Grants", "Certificates"],
+  table: ["Name", "Role", "Stacks", "Shares", "Ports", "Grants", "Certificates", "Expires"],
   quiet: "Name",
 };

@@ -1,6 +1,6 @@
 /** Authenticates users, and creates the backend that serves one caller's request. */
 
-import type { AccessBackend, RowChange, TaskContainer } from "../../backend/access.ts";
+import type { AccessBackend, OnCommit, TaskContainer } from "../../backend/access.ts";
 import type { Backend } from "../../backend/backend.ts";
 import type { Principal, UserCredential } from "../../backend/requests.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -52,7 +52,7 @@ export class AccessControl implements AccessBackend<Backend> {
     return this.#watcher.watch(principal, onChange);
   }
 
-  scope(principal: Principal | null, onCommit: ((change: RowChange) => void) | null): Backend {
+  scope(principal: Principal | null, onCommit: OnCommit | null): Backend {
     if (principal === null) return this.#options.createBackend({ ...(onCommit && { onCommit }) });
     if (principal.user === discoveryUser) {
       this.#swarmDiscovery ??= createSwarmDiscovery(this.#createReadOnlyBackend());
@@ -118,10 +118,7 @@ export class AccessControl implements AccessBackend<Backend> {
     });
   }
 
-  #createUserBackend(
-    { user, credential }: Principal,
-    onCommit: ((change: RowChange) => void) | null,
-  ): Backend {
+  #createUserBackend({ user, credential }: Principal, onCommit: OnCommit | null): Backend {
     const { clock, createBackend } = this.#options;
     const isAdmin = user.spec.role === "admin";
     const backend = createBackend({

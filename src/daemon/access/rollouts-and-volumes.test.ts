@@ -189,12 +189,3 @@ test("a deployer cannot remove the secret that holds the destination of backups"
   const reply = await fixture.call("deployer", "DELETE", "/secrets/shop_a");
   expect(reply).toEqual({ status: 403, text: expect.stringContaining("destination of backups") });
 });
-
-test("a revocation warns about the services that keep the user's rights", async () => {
-  const { spec } = find("services", "shop_a");
-  changeService({ spec: withLabels({ "shoal.api": "user:deployer" })(spec) });
-  const revoke = async (user: string) =>
-    JSON.parse((await fixture.call("root", "POST", `/shoal/v1/users/${user}/revoke`)).text);
-  expect((await revoke("deployer")).Warnings).toEqual([expect.stringContaining("service shop_a")]);
-  expect((await revoke("viewer")).Warnings).toEqual([]);
-});

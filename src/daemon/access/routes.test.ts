@@ -122,6 +122,7 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
         expect([status, results], `${name}: ${text}`).toEqual([expected, [`${role} denied`]]);
         expect([fixture.store.digest(), fixture.state.calls.length], name).toEqual([rows, calls]);
         if (route.method !== "HEAD") expect(text, name).toMatch(/the role \w+|stacks/);
+        expect(text, name).not.toMatch(/GET|POST|PUT|DELETE/);
       } else if (needsUpdate.test(name)) {
         expect(text, name).toMatch(/cannot \w+ the (update of service shop_a|deployment)/);
         expect(results, name).toEqual([`${role} failed`]);
@@ -262,6 +263,17 @@ describe("a quota", () => {
     expect(replies.map(({ status }) => status).sort()).toEqual([201, 403]);
     const [quota] = JSON.parse((await fixture.call("viewer", "GET", "/shoal/v1/quotas")).text);
     expect(quota.Usage).toEqual({ NanoCPUs: 2e9, MemoryBytes: 0, Tasks: 3 });
+  });
+
+  test.each([
+    ["shpo", 5, ["stack shpo has no services (did you mean shop?)"]],
+    ["shop", 0, ["already uses 1 tasks"]],
+    ["shop", 5, []],
+  ])("for stack %s with %d tasks is set with the warnings %j", async (stack, Tasks, warnings) => {
+    const { text } = await fixture.call("root", "POST", `/shoal/v1/quotas/${stack}`, { Tasks });
+    expect(JSON.parse(text).Warnings).toEqual(
+      warnings.map((part) => expect.stringContaining(part)),
+    );
   });
 
   test("requires limits, and allows a stack that exceeds it to shrink", async () => {

@@ -86,3 +86,36 @@ test.each([
   const { text } = await fixture.call(user, "POST", `/shoal/v1/stacks/${path}`, {});
   expect(text).toContain(message);
 });
+
+test("the audit log names the objects and fields that a deployment and its rollback change", async () => {
+  const secret = (text: string) => [{ Name: "shop_key", Labels, Data: btoa(text) }];
+  const Mounts = [{ Type: "bind", Source: "/srv", Target: "/srv" }];
+  const a = aServiceBody("shop", "a", stackPorts.shop);
+  const deploy = (user: string, body: object) =>
+    fixture.call(user, "POST", "/shoal/v1/stacks/shop/deploy", body);
+  await deploy("root", { Services: [a, withContainer({ Mounts })], Secrets: secret("1") });
+  await deploy("deployer", {
+    Services: [valid, withContainer({})],
+    Secrets: secret(marker),
+    Prune: true,
+  });
+  await fixture.call("root", "POST", "/shoal/v1/stacks/shop/rollback?to=1", {});
+  const mounts = "Spec.TaskTemplate.ContainerSpec.Mounts";
+  expect(fixture.audit.map(({ Result }) => Result)).toEqual(["allowed", "allowed", "allowed"]);
+  const summaries = fixture.audit.map(({ Changes = [] }) =>
+    Changes.map(({ Action, Kind, Object: name, Changed = [] }) =>
+      [Action, Kind, name, ...Changed].join(" "),
+    ).sort(),
+  );
+  expect(summaries).toEqual([
+    ["create secret shop_key", "create service shop_b"],
+    [
+      "create service shop_first",
+      "remove service shop_a",
+      "update secret shop_key Spec.Data",
+      `update service shop_b ${mounts}`,
+    ],
+    ["create service shop_a", "remove service shop_first", `update service shop_b ${mounts}`],
+  ]);
+  expect(JSON.stringify(fixture.audit)).not.toMatch(new RegExp(`${marker}|${btoa(marker)}|/srv`));
+});

@@ -1,5 +1,5 @@
 /** Tests the rights of tasks with the label `shoal.api`, as a manager and the task's node enforce them. */
-import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { createApiServer } from "../../api/server.ts";
 import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aFakeState } from "../../api/testing/fake-state.ts";
@@ -152,3 +152,69 @@ test.each<[string, string, object, number, string]>([
     expect(reply).toEqual({ status, text: expect.stringContaining(text) });
   },
 );
+
+describe("a task that acts as a user", () => {
+  const users = "/shoal/v1/users";
+  const post = async (path: string, body?: object) =>
+    JSON.parse((await fixture.call("root", "POST", `${users}/${path}`, body)).text || "{}");
+  const getStatus = async () => (await fixture.call("tool@w1", "GET", "/services")).status;
+  /** Reads the service and writes it back with some changes, as the Docker CLI does. */
+  async function update(user: string, changes: object, ForceUpdate = 0): Promise<void> {
+    const { Spec, Version } = JSON.parse(
+      (await fixture.call("root", "GET", "/services/shop_tool")).text,
+    );
+    const body = { ...Spec, TaskTemplate: { ...Spec.TaskTemplate, ForceUpdate }, ...changes };
+    const path = `/services/shop_tool/update?version=${Version.Index}`;
+    expect((await fixture.call(user, "POST", path, body)).status).toBe(200);
+  }
+
+  test("loses the rights with a revocation, until the advised command restores them", async () => {
+    await startTask("user:viewer");
+    const stream = await fixture.open("tool@w1", "GET", "/events");
+    const closed = new Promise((resolve) =>
+      stream
+        .resume()
+        .on("error", () => {})
+        .once("close", resolve),
+    );
+    const advice = "docker service update --force shop_tool";
+    expect((await post("viewer/revoke")).Warnings).toEqual([expect.stringContaining(advice)]);
+    await closed;
+    await update("root", {});
+    await update("root", { Mode: { Replicated: { Replicas: 2 } } });
+    await update("operator", {}, 1);
+    expect(await fixture.call("tool@w1", "GET", "/services")).toEqual({
+      status: 403,
+      text: expect.stringContaining(advice),
+    });
+    const { Services } = JSON.parse((await fixture.call("root", "GET", `${users}/viewer`)).text);
+    expect(Services).toEqual([{ Name: "shop_tool", HasRights: false }]);
+    await update("root", {}, 2);
+    expect(await getStatus()).toBe(200);
+  });
+
+  test("keeps them until the user's last valid certificate is revoked", async () => {
+    await startTask("user:viewer");
+    await post("deployer/revoke");
+    const viewer = lookUp(fixture.store.view(), "users", "viewer");
+    const certificates = viewer.certificates.flatMap((one) => [
+      one,
+      { ...one, serial: "2", fingerprint: "2" },
+    ]);
+    fixture.proposer.commit([updateRow("users", viewer, { certificates })]);
+    const { Serials, Warnings } = await post("viewer/revoke?serial=2");
+    expect([Serials, Warnings]).toEqual([["2"], [expect.stringContaining("keeps the rights")]]);
+    expect(await getStatus()).toBe(200);
+    await post("viewer/revoke?serial=viewer");
+    expect(await getStatus()).toBe(403);
+  });
+
+  test("does not inherit the rights of a new user with the same name", async () => {
+    await startTask("user:viewer");
+    await fixture.call("root", "DELETE", `${users}/viewer`);
+    await post("create", { Name: "viewer", Role: "admin" });
+    expect(await getStatus()).toBe(403);
+    await update("root", {}, 1);
+    expect(await getStatus()).toBe(200);
+  });
+});

@@ -2,7 +2,7 @@
  * The TLS listener on which users reach a manager's API. It is open while the node is a manager of
  * a swarm that has a certificate authority for users, and it needs no certificates from the operator.
  */
-import { createPublicKey } from "node:crypto";
+import { createPublicKey, type KeyObject } from "node:crypto";
 import type { Server as TlsServer } from "node:https";
 import type { TLSSocket } from "node:tls";
 import type { ApiServer } from "../../api/server.ts";
@@ -14,7 +14,7 @@ import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { findCluster } from "../../manager/dispatcher/node-rows.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import type { UserAuthority } from "../../model/user.ts";
+import { listTrustedAuthorities } from "../../model/user.ts";
 
 export const defaultUserPort = 2378;
 
@@ -24,9 +24,8 @@ interface Address {
 }
 interface OpenListener {
   readonly server: TlsServer;
-  readonly authorityPem: string;
-  /** The names in the server certificate, joined by spaces. */
-  hosts: string;
+  /** The issuer and the names of the server certificate, joined by spaces. */
+  subject: string;
 }
 
 export class UserListener {
@@ -37,6 +36,7 @@ export class UserListener {
   #api: Pick<ApiServer, "listenForUsers"> | null = null;
   #limit: ConnectionLimit | null = null;
   #listener: OpenListener | null = null;
+  #trustedKeys: readonly KeyObject[] = [];
   #problem: string | null = null;
 
   /** If `configured` is null, the listener uses the swarm's listen address and the default port. */
@@ -102,7 +102,7 @@ export class UserListener {
     const api = this.#api;
     const view = api === null ? undefined : this.#swarm.managerOrNull()?.store.view();
     const authority = view && findCluster(view)?.userAuthority;
-    if (this.#listener !== null && this.#listener.authorityPem !== authority?.certificatePem) {
+    if (this.#listener !== null && authority === undefined) {
       this.#listener.server.close().closeAllConnections();
       this.#listener = null;
     }
@@ -113,33 +113,32 @@ export class UserListener {
       ...(isWildcard(address.host) ? ["localhost", "127.0.0.1"] : [address.host]),
       ...authority.hosts,
     ];
-    const hosts = names.join(" ");
-    if (this.#listener?.hosts === hosts) return;
+    this.#trustedKeys = listTrustedAuthorities(authority).map(({ certificatePem }) =>
+      createPublicKey(certificatePem),
+    );
+    const subject = [authority.certificatePem, ...names].join(" ");
+    if (this.#listener?.subject === subject) return;
     const identity = await issueServerCertificate(authority, names);
     // The authority is not announced to clients. They would otherwise withhold a certificate of
     // another authority, and the error could not explain what is wrong with it.
     if (this.#listener !== null) {
       this.#listener.server.setSecureContext({ ...identity, minVersion: "TLSv1.2" });
-      this.#listener.hosts = hosts;
+      this.#listener.subject = subject;
       return;
     }
     const server = await api.listenForUsers(
       { ...address, ...identity },
-      createIdentifier(authority),
+      (socket) => identifyUser(socket, this.#trustedKeys),
       (opened) => this.#limit?.guardHttp(opened),
     );
-    this.#listener = { server, hosts, authorityPem: authority.certificatePem };
+    this.#listener = { server, subject };
     this.#log.info({ ...address }, "API listening for users");
   }
 }
 
-function createIdentifier(authority: UserAuthority): (socket: TLSSocket) => Caller {
-  const authorityKey = createPublicKey(authority.certificatePem);
-  return (socket) => ({
-    kind: "user",
-    address: socket.remoteAddress ?? "",
-    credential: readClientCredential(socket, authorityKey),
-  });
+function identifyUser(socket: TLSSocket, trustedKeys: readonly KeyObject[]): Caller {
+  const credential = readClientCredential(socket, trustedKeys);
+  return { kind: "user", address: socket.remoteAddress ?? "", credential };
 }
 
 function isWildcard(host: string): boolean {

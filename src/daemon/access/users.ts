@@ -4,10 +4,20 @@ import { isIP } from "node:net";
 import type { QuotaBackend, UserBackend } from "../../backend/access.ts";
 import { createContextArchive } from "../../io/access/docker-context.ts";
 import { createUserAuthority, issueClientCertificate } from "../../io/access/user-certificates.ts";
-import { present } from "../../lib/assert.ts";
 import { failure } from "../../lib/errors.ts";
-import { computeStackUsage, removeQuota, setQuota } from "../../manager/control/quotas.ts";
-import { requireCluster } from "../../manager/control/swarm.ts";
+import { hasDelegation, listDelegates } from "../../manager/access/delegation.ts";
+import {
+  computeStackUsage,
+  listQuotaWarnings,
+  removeQuota,
+  setQuota,
+} from "../../manager/control/quotas.ts";
+import {
+  describeAuthority,
+  finishRotation,
+  requireUserAuthority,
+  startRotation,
+} from "../../manager/control/user-authority.ts";
 import {
   addCertificate,
   createUser,
@@ -16,7 +26,7 @@ import {
   revokeCertificates,
   updateUser,
 } from "../../manager/control/users.ts";
-import { certificateLifetimeMsMax } from "../../model/user.ts";
+import { certificateLifetimeMsMax, listTrustedAuthorities } from "../../model/user.ts";
 import type { SwarmAccess } from "../backend/secrets.ts";
 import type { UserListener } from "./user-listener.ts";
 
@@ -30,7 +40,7 @@ export function createUserBackend(
     list: async () => [...(await view()).table("users").all()],
     get: async (name) => findUser(await view(), name),
     async create(spec) {
-      const authority = await createUserAuthority(clock.now());
+      const authority = { ...(await createUserAuthority(clock.now())), hosts: [] };
       return (await change(spec.name, (rows) => createUser(rows, spec, authority, random))).id;
     },
     async update(name, version, spec) {
@@ -55,33 +65,52 @@ export function createUserBackend(
       }
       const current = await view();
       const user = findUser(current, name);
-      const authority = present(requireCluster(current).userAuthority, "an authority for users");
+      const authority = requireUserAuthority(current);
       const own = await listener.requireAddress();
       const now = clock.now();
       const issued = await issueClientCertificate(
-        authority,
+        authority.next ?? authority,
         user.spec.name,
         csrPem,
         now,
         lifetimeMs,
       );
-      const { serial, fingerprint, expiresAt, certificatePem, keyPem } = issued;
+      const { certificatePem, keyPem, ...certificate } = issued;
+      const { serial, expiresAt } = certificate;
       await change(name, (rows) => ({
-        group: addCertificate(rows, user.id, { serial, fingerprint, expiresAt }, host, now),
+        group: addCertificate(rows, user.id, certificate, host, now),
       }));
       // Wait until the server certificate contains the new host.
       if (host !== null) await listener.requireAddress();
       const target = host ?? own.host;
       const address = `${target.includes(":") ? `[${target}]` : target}:${own.port}`;
       const contextArchive = await createContextArchive(user.spec.name, address, {
-        "ca.pem": authority.certificatePem,
+        "ca.pem": listTrustedAuthorities(authority)
+          .map((trusted) => trusted.certificatePem)
+          .join(""),
         "cert.pem": certificatePem,
         ...(keyPem !== null && { "key.pem": keyPem }),
       });
       return { address, contextArchive, serial, expiresAt };
     },
-    revoke: async (name, serial) =>
-      (await change(name, (rows) => revokeCertificates(rows, name, serial))).serials,
+    revoke: (name, serial) =>
+      change(name, (rows) => revokeCertificates(rows, name, serial, random, clock.now())),
+    async listServices(name) {
+      const rows = await view();
+      const user = findUser(rows, name);
+      return listDelegates(rows, user).map((service) => ({
+        name: service.spec.name,
+        hasRights: hasDelegation(service, user),
+      }));
+    },
+    inspectAuthority: async () => describeAuthority(await view(), clock.now()),
+    async startRotation() {
+      const { generation = 0 } = requireUserAuthority(await view());
+      const next = await createUserAuthority(clock.now(), generation + 1);
+      await change("default", (rows) => ({ group: startRotation(rows, next) }));
+    },
+    finishRotation: async (isForced) =>
+      (await change("default", (rows) => finishRotation(rows, isForced, clock.now()))).revoked,
   };
 }
 
@@ -94,6 +123,7 @@ export function createQuotaBackend({ random, view, change }: SwarmAccess): Quota
     },
     async set(stack, limits) {
       await change(stack, (rows) => ({ group: setQuota(rows, stack, limits, random) }));
+      return listQuotaWarnings(await view(), stack);
     },
     async remove(stack) {
       await change(stack, (rows) => ({ group: removeQuota(rows, stack) }));

@@ -1,8 +1,9 @@
 /** The backend's reads and writes of this manager's store. Every change to a row passes through here. */
-import type { RowChange } from "../../backend/access.ts";
+import type { OnCommit, RowChange } from "../../backend/access.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
+import { withAccessRecords } from "../../manager/access/service-records.ts";
 import { commit } from "../../manager/control/commit.ts";
 import { enforceQuotas } from "../../manager/control/quotas.ts";
 import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
@@ -27,7 +28,7 @@ export interface RequestHooks {
   readonly restrict?: (view: View) => View;
   /** Throws to refuse the group. The returned actions are committed before the group's own. */
   readonly review?: (view: View, group: ActionGroup) => ActionGroup;
-  readonly onCommit?: (change: RowChange) => void;
+  readonly onCommit?: OnCommit;
 }
 
 interface Decision {
@@ -70,9 +71,10 @@ export function createStoreAccess(
     return manager;
   };
   const userName = user?.name ?? "root";
+  const restrictedUser = user === undefined || user.role === "admin" ? null : user;
   return {
     userName,
-    restrictedUser: user === undefined || user.role === "admin" ? null : user,
+    restrictedUser,
     async readAll(steps, signal) {
       const { view, release } = (await linearize()).store.pin();
       return await runInSlices(steps(view), signal).finally(release);
@@ -90,7 +92,7 @@ export function createStoreAccess(
           const manager = await linearize();
           const view = manager.store.view();
           const decision = buildActions(view, manager);
-          const { group } = decision;
+          const group = withAccessRecords(view, decision.group, restrictedUser);
           // The stack backend has checked that the user owns the stack of a revision.
           const reviewed = group.filter(({ table }) => table !== "stackRevisions");
           const checks = review?.(view, reviewed) ?? [];
@@ -100,8 +102,7 @@ export function createStoreAccess(
         },
         async ({ decision, actions }) => {
           const committed = await commit(swarm.manager().raft, actions, name);
-          const change = onCommit && findPrimaryChange(decision.group, committed);
-          if (change !== undefined) onCommit?.(change);
+          onCommit?.(listOwnChanges(decision.group, committed));
         },
       );
       return decision;
@@ -121,9 +122,13 @@ function updateHistory(
   return [...recordRevisions(view, group, source, now), ...removals];
 }
 
-/** Returns the change to the row that a request is about, which is the first row of its group. */
-function findPrimaryChange(group: ActionGroup, { changes }: Committed): RowChange | undefined {
-  const action = group.find(({ kind }) => kind !== "check");
-  const id = action?.kind === "put" ? action.row.id : action?.id;
-  return changes.find(({ before, after }) => (after ?? before)?.id === id);
+/** Returns the changes to the rows of a group, in its order. The entry may contain other groups. */
+function listOwnChanges(group: ActionGroup, { changes }: Committed): readonly RowChange[] {
+  const byRow = new Map(
+    changes.map((change) => [`${change.table}/${(change.after ?? change.before)?.id}`, change]),
+  );
+  return group.flatMap((action) => {
+    if (action.kind === "check") return [];
+    return byRow.get(`${action.table}/${action.kind === "put" ? action.row.id : action.id}`) ?? [];
+  });
 }

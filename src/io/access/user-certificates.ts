@@ -8,18 +8,19 @@ import type { UserCredential } from "../../backend/requests.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { backdateMs } from "../../manager/ca/renewal.ts";
-import type { UserAuthority, UserCertificate } from "../../model/user.ts";
+import type { AuthorityKeys, UserCertificate } from "../../model/user.ts";
 import { authorityKeyId, importSigningKey, randomSerialNumber } from "../cluster/authority-keys.ts";
 
 const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
 const authorityLifetimeMs = 20 * 365 * 24 * 3600 * 1000;
 const rsaBitsMin = 2048;
 
-export async function createUserAuthority(now: InstantMs): Promise<UserAuthority> {
+export async function createUserAuthority(now: InstantMs, generation = 0): Promise<AuthorityKeys> {
   const keys = await generateKeys();
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     serialNumber: randomSerialNumber(),
-    name: "CN=shoal-user-ca",
+    // During a rotation, clients trust two authorities and must be able to tell them apart.
+    name: generation === 0 ? "CN=shoal-user-ca" : `CN=shoal-user-ca-${generation}`,
     notBefore: new Date(now - backdateMs),
     notAfter: new Date(now + authorityLifetimeMs),
     signingAlgorithm: algorithm,
@@ -30,12 +31,12 @@ export async function createUserAuthority(now: InstantMs): Promise<UserAuthority
       await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   });
-  return { certificatePem: toPem(certificate), keyPem: exportKey(keys), hosts: [] };
+  return { certificatePem: toPem(certificate), keyPem: exportKey(keys), generation };
 }
 
 /** Issues a client certificate. Only the public key of `csrPem` is used, never its subject. */
 export async function issueClientCertificate(
-  authority: UserAuthority,
+  authority: AuthorityKeys,
   userName: string,
   csrPem: string | null,
   now: InstantMs,
@@ -55,6 +56,7 @@ export async function issueClientCertificate(
     serial: certificate.serialNumber.toLowerCase(),
     fingerprint: sha256(Buffer.from(certificate.rawData)),
     expiresAt,
+    generation: authority.generation ?? 0,
     certificatePem: toPem(certificate),
     keyPem: csrPem === null ? exportKey(keys) : null,
   };
@@ -62,7 +64,7 @@ export async function issueClientCertificate(
 
 /** Issues a manager's server certificate. Its key exists only in memory, until the daemon stops. */
 export async function issueServerCertificate(
-  authority: UserAuthority,
+  authority: AuthorityKeys,
   hosts: readonly string[],
 ): Promise<{ readonly cert: string; readonly key: string }> {
   const keys = await generateKeys();
@@ -87,15 +89,18 @@ export async function issueServerCertificate(
 
 /**
  * Returns the credential of a TLS client. The handshake has proven that the client holds the
- * certificate's key. `authorityKey` is the public key of the users' certificate authority.
+ * certificate's key. `authorityKeys` are the public keys of the trusted authorities for users.
  */
-export function readClientCredential(socket: TLSSocket, authorityKey: KeyObject): UserCredential {
+export function readClientCredential(
+  socket: TLSSocket,
+  authorityKeys: readonly KeyObject[],
+): UserCredential {
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) {
     const reason = "the client sent no certificate of this swarm's authority for users";
     return { kind: "untrusted", reason };
   }
-  if (!certificate.verify(authorityKey)) {
+  if (!authorityKeys.some((key) => certificate.verify(key))) {
     const reason = /^OU=swarm-(manager|worker)$/m.test(certificate.subject ?? "")
       ? "the certificate belongs to a node, and this listener requires a user's certificate"
       : "the certificate was not issued by this swarm's authority for users";
@@ -111,7 +116,7 @@ export function readClientCredential(socket: TLSSocket, authorityKey: KeyObject)
 }
 
 async function sign(
-  authority: UserAuthority,
+  authority: AuthorityKeys,
   fields: {
     readonly commonName: string;
     readonly publicKey: webcrypto.CryptoKey | x509.PublicKey;

@@ -6,6 +6,7 @@ import { discoveryUser, readTaskApiAccess } from "../../model/task-api.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { AccessDenied } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
+import { hasDelegation } from "./delegation.ts";
 
 /** Throws AccessDenied unless the task is meant to run on the node, and its label is still in effect. */
 export function authenticateTask(view: View, credential: TaskCredential): Principal {
@@ -19,7 +20,8 @@ export function authenticateTask(view: View, credential: TaskCredential): Princi
     throw refuse("running task", `task ${name} has been stopped`);
   }
   const access = readTaskApiAccess(task.serviceLabels);
-  const serviceLabels = view.table("services").get(task.serviceId)?.spec.labels ?? {};
+  const service = view.table("services").get(task.serviceId);
+  const serviceLabels = service?.spec.labels ?? {};
   const isCurrent =
     readLabel(shoalLabels.api, serviceLabels) === readLabel(shoalLabels.api, task.serviceLabels);
   if (access === null || !isCurrent) {
@@ -30,10 +32,17 @@ export function authenticateTask(view: View, credential: TaskCredential): Princi
   }
   if (access.kind === "discover") return { user: discoveryUser, credential, certificate: null };
   const [user] = view.table("users").by("name", access.userName);
-  if (user !== undefined) return { user, credential, certificate: null };
+  if (user === undefined) {
+    throw refuse(
+      "existing user",
+      `the label shoal.api of service ${task.serviceName} names the user ${access.userName}, which does not exist`,
+    );
+  }
+  if (service !== undefined && hasDelegation(service, user))
+    return { user, credential, certificate: null };
   throw refuse(
-    "existing user",
-    `the label shoal.api of service ${task.serviceName} names the user ${access.userName}, which does not exist`,
+    "unrevoked user",
+    `user ${access.userName} has been revoked or replaced since service ${task.serviceName} received its rights; if the service is trusted, that user or an admin can restore them with \`docker service update --force ${task.serviceName}\``,
   );
 }
 

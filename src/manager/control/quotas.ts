@@ -1,4 +1,5 @@
 /** Sets and removes the quotas of stacks, and enforces them when a service is written. */
+import { closestNames } from "../../lib/edit-distance.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { usesCanaryLabels } from "../../model/canary.ts";
@@ -50,6 +51,33 @@ export function setQuota(
   return quota === undefined
     ? [insertRow("quotas", { id: random.id(), stack, limits })]
     : [updateRow("quotas", quota, { limits })];
+}
+
+/** Returns warnings about a stack's quota: a name that may be misspelled, and a usage above a limit. */
+export function listQuotaWarnings(view: View, stack: string): readonly string[] {
+  const services = [...view.table("services").all()];
+  const known = new Set([
+    ...services.flatMap(({ spec }) => getStack(spec.labels) ?? []),
+    ...[...view.table("users").all()].flatMap(({ spec }) => spec.stacks),
+  ]);
+  if (!known.has(stack)) {
+    const [similar] = closestNames(
+      stack,
+      [...known].filter((name) => !name.endsWith("*")),
+    );
+    const hint = similar === undefined ? "" : ` (did you mean ${similar}?)`;
+    return [
+      `stack ${stack} has no services${hint}; the quota applies once it is deployed, and \`shoal quota rm ${stack}\` removes it`,
+    ];
+  }
+  const [quota] = view.table("quotas").by("stack", stack);
+  const usage = computeStackUsage(view, stack);
+  return quotaResources
+    .filter((resource) => usage[resource] > (quota?.limits[resource] ?? Number.POSITIVE_INFINITY))
+    .map(
+      (resource) =>
+        `stack ${stack} already uses ${formats[resource](usage[resource])}, which exceeds the quota; no task is stopped`,
+    );
 }
 
 export function removeQuota(view: View, stack: string): ActionGroup {

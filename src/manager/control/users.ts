@@ -1,4 +1,5 @@
 /** Creates, updates and removes users, and records and revokes their certificates. */
+import type { Revocation } from "../../backend/access.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
@@ -12,9 +13,10 @@ import {
   userListEntriesMax,
   validateUserSpec,
 } from "../../model/user.ts";
-import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
+import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { requireLevel } from "../feature-levels.ts";
+import { hasDelegation, listDelegates } from "../access/delegation.ts";
+import { managerBelowLevel, managersHaveLevel, requireLevel } from "../feature-levels.ts";
 import { requireCluster } from "./swarm.ts";
 
 /** The audit log uses these names for callers that are not users. */
@@ -49,7 +51,10 @@ export function createUser(
     cluster.userAuthority === undefined
       ? [updateRow("clusters", cluster, { userAuthority: newAuthority })]
       : [];
-  return { id, group: [insertRow("users", { id, spec, certificates: [] }), ...authorityActions] };
+  // A manager of an earlier release would write services without the record of this ID.
+  const delegation = managersHaveLevel(view, featureLevels.teams) && { delegationId: random.id() };
+  const row = { id, spec, certificates: [], ...delegation };
+  return { id, group: [insertRow("users", row), ...authorityActions] };
 }
 
 export function updateUser(
@@ -91,8 +96,15 @@ export function addCertificate(
   const group = [updateRow("users", user, { certificates: [...unexpired, certificate] })];
   const cluster = requireCluster(view);
   const { userAuthority } = cluster;
+  const signer = userAuthority?.next ?? userAuthority;
+  if ((signer?.generation ?? 0) !== (certificate.generation ?? 0)) {
+    throw failure(
+      "conflict",
+      "the certificate authority for users was rotated while the certificate was issued; try again",
+    );
+  }
   if (host === null || userAuthority === undefined || userAuthority.hosts.includes(host)) {
-    return group;
+    return [...group, checkRow("clusters", cluster)];
   }
   if (userAuthority.hosts.length >= userListEntriesMax) {
     throw failure(
@@ -104,12 +116,17 @@ export function addCertificate(
   return [...group, updateRow("clusters", cluster, { userAuthority: { ...userAuthority, hosts } })];
 }
 
-/** Revokes one certificate, or all of the user's certificates if `serial` is null. */
+/**
+ * Revokes one certificate, or all of the user's certificates if `serial` is null. If no valid
+ * certificate remains, the tasks that act as the user lose their rights too.
+ */
 export function revokeCertificates(
   view: View,
   reference: string,
   serial: string | null,
-): { readonly serials: readonly string[]; readonly group: ActionGroup } {
+  random: Random,
+  now: InstantMs,
+): Revocation & { readonly group: ActionGroup } {
   const user = findUser(view, reference);
   const wanted = serial?.toLowerCase().replaceAll(":", "") ?? null;
   const revoked = user.certificates.filter((entry) => wanted === null || entry.serial === wanted);
@@ -120,8 +137,26 @@ export function revokeCertificates(
     );
   }
   const certificates = user.certificates.filter((entry) => !revoked.includes(entry));
+  const isComplete = certificates.every(({ expiresAt }) => expiresAt <= now);
+  const changes = { certificates, ...(isComplete && { delegationId: random.id() }) };
   return {
     serials: revoked.map((entry) => entry.serial),
-    group: [updateRow("users", user, { certificates })],
+    warnings: describeDelegates(view, user, isComplete),
+    group: [updateRow("users", user, changes)],
   };
+}
+
+/** Says what a revocation means for each service whose tasks act as the user. */
+function describeDelegates(view: View, user: User, isComplete: boolean): readonly string[] {
+  const userName = user.spec.name;
+  const outdated = managerBelowLevel(view, featureLevels.teams)?.description?.hostname;
+  const services = listDelegates(view, user).filter((service) => hasDelegation(service, user));
+  return services.map(({ spec: { name } }) => {
+    if (!isComplete) {
+      return `service ${name} keeps the rights of user ${userName}, who has another valid certificate; to end them, run \`shoal user revoke ${userName}\``;
+    }
+    return outdated === undefined
+      ? `service ${name} has lost the rights of user ${userName}; if you trust it, restore them with \`docker service update --force ${name}\``
+      : `service ${name} keeps the rights of user ${userName} on manager ${outdated}, which runs an earlier release; to end them, run \`docker service update --label-rm shoal.api ${name}\``;
+  });
 }
