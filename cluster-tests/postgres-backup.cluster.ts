@@ -58,7 +58,7 @@ async function startSftp(address: string): Promise<Record<string, string>> {
 }
 
 async function deploy(machine: string): Promise<void> {
-  await swarm.dockerRun(machine, ["secret", "create", "postgres-password", "-"], "sesame");
+  await swarm.dockerRun(machine, ["secret", "create", "shop_db_password", "-"], "sesame");
   await swarm.docker(machine, "stack", "deploy", "--resolve-image=never", "-c", stackFile, "shop");
 }
 

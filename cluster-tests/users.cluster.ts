@@ -256,7 +256,7 @@ test("the users' authority is rotated on both managers without refusing a valid 
   const finish = (...args: string[]) =>
     run(shoalProgram, ["user", "ca", "--finish", ...args], { env: adminEnv });
   await shoal("user", "ca", "--rotate");
-  await importContext("ana3", second, "ana");
+  await importContext("ana3", second, "ana", "--expires", "30d");
   for (const context of ["ana", "ana3"]) await mustDocker(context, "service", "ls");
   expect(await finish()).toMatchObject({ code: 1, err: expect.stringContaining("ana (deployer)") });
   await mustDocker("ana", "service", "ls");

@@ -149,6 +149,9 @@ test("an ordinary volume is removed on any node", async () => {
     const text = await refusal("volume", "rm", "plain");
     return text.includes("2 nodes") ? text : null;
   });
+  expect((await swarm.dockerRun(manager, ["volume", "rm", "plain"])).err).toContain(
+    'run "shoal volume rm plain"',
+  );
   const loss = await volumes.follow(several, /--node/, { NODE: first }).catch(String);
   expect(loss).toContain("is the only copy");
   await volumes.follow(loss, /--force/);
@@ -280,9 +283,12 @@ test("a deployer removes its own volumes, and cannot mount those of a removed st
     "in use by service shop_db",
   );
   await must("docker", ["service", "rm", "shop_db"], { env });
-  expect((await run("docker", ["volume", "rm", "shop_db"], { env })).err).toContain(
-    'it is on vrec-w1, so run "shoal volume rm shop_db"',
-  );
+  for (const flags of [[], ["--force"]]) {
+    expect(await run("docker", ["volume", "rm", ...flags, "shop_db"], { env })).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('it is on vrec-w1, so run "shoal volume rm shop_db"'),
+    });
+  }
   expect((await run(shoal, ["volume", "rm", "shop_db"], { env })).err).toContain("--force shop_db");
   await must(shoal, ["volume", "rm", "--force", "shop_db"], { env });
   expect(existsSync(volumes.dataDirectory(first, "shop_db"))).toBe(false);

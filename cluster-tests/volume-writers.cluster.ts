@@ -123,7 +123,7 @@ test.skipIf(!hasPostgres)(
   "the PostgreSQL example loses no row through ordinary slips",
   async () => {
     await loadPostgres(swarm);
-    await swarm.dockerRun(manager, ["secret", "create", "postgres-password", "-"], "sesame");
+    await swarm.dockerRun(manager, ["secret", "create", "shop_db_password", "-"], "sesame");
     const example = await readFile(join(checkout, "examples/postgres/stack.yml"), "utf8");
     const path = join(swarm.storage, "example.yml");
     const deploy = async (name: string, ...flags: string[]) => {

@@ -3,8 +3,8 @@ services:
   db:
     image: postgres:15
     environment:
-      POSTGRES_PASSWORD_FILE: /run/secrets/postgres-password
-    secrets: [postgres-password]
+      POSTGRES_PASSWORD_FILE: /run/secrets/db_password
+    secrets: [db_password]
     volumes:
       - db:/var/lib/postgresql/data
     healthcheck:
@@ -28,5 +28,6 @@ volumes:
       shoal.backup.mode: pause
 
 secrets:
-  postgres-password:
+  db_password:
     external: true
+    name: shop_db_password

@@ -31,6 +31,8 @@ export interface ManagedVolumeBackend {
   /** Makes a kept copy the valid one again. */
   adoptCopy(name: string, keptName: string): Promise<void>;
   forget(name: string, isForced: boolean): Promise<void>;
+  /** Describes a volume that the swarm has, but not on this node. Returns null on a worker. */
+  findElsewhere(name: string): RemoteVolume | null;
   /** Deletes a managed or ordinary volume on any node. `node` selects among ordinary ones. */
   remove(request: { name: string; node: string | null; isForced: boolean }): Promise<void>;
 }
@@ -39,4 +41,10 @@ export interface ManagedVolumeBackend {
 export interface StartedTransfer {
   readonly transferId: string;
   readonly copyId: string;
+}
+
+export interface RemoteVolume {
+  readonly isManaged: boolean;
+  /** The hostnames of its nodes. A managed volume that has not been placed yet has none. */
+  readonly nodeNames: readonly string[];
 }

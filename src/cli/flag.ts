@@ -1,6 +1,7 @@
 /** Docker-style flags: value types, parsing and validation errors. */
 import { errorMessage, failure } from "../lib/errors.ts";
-import { goDurationNs, parseByteSize } from "../specs/values.ts";
+import { longDurationNs } from "../lib/go-duration.ts";
+import { parseByteSize } from "../specs/values.ts";
 import {
   parseDuration,
   parseFloat32,
@@ -18,6 +19,8 @@ export type FlagKind =
   | "float"
   | "decimal"
   | "duration"
+  /** A duration that may also be given in days and weeks. */
+  | "long-duration"
   | "bytes"
   | "list"
   | "filter"
@@ -87,7 +90,7 @@ export class Flags {
   /** Returns a duration in nanoseconds, or null if the flag is not set. */
   durationNs(name: string): number | null {
     const text = this.text(name);
-    return text === null ? null : goDurationNs(text);
+    return text === null ? null : longDurationNs(text);
   }
   /** Returns the value of a decimal flag in nano-CPUs, or null if the flag is not set. */
   nanoCpus(name: string): number | null {
@@ -111,6 +114,9 @@ function normalizeValue(kind: FlagKind, text: string): string {
     case "decimal":
       parseNanoCpus(text);
       return text;
+    case "long-duration":
+      if (longDurationNs(text) !== null) return text;
+      throw failure("invalid", "expected a duration such as 90m, 12h, 30d or 2w");
     case "duration":
       parseDuration(text);
       return text;

@@ -2,7 +2,11 @@
 import type { FlagSpec } from "./flag.ts";
 
 const helpColumns = 80;
-const kindLabels: Readonly<Record<string, string>> = { float: "float", bool: "" };
+const kindLabels: Readonly<Record<string, string>> = {
+  float: "float",
+  bool: "",
+  "long-duration": "duration",
+};
 
 /** Formats one entry per flag, sorted by name, with the descriptions aligned in one column. */
 export function flagHelp(flags: readonly FlagSpec[]): string {

@@ -35,7 +35,7 @@ import { flagHelp } from "./help.ts";
 import { type HostOptions, hasHostFlag, resolveEndpoint, selectedContext } from "./host.ts";
 import { quorumHint } from "./quorum.ts";
 import { shoalVersion } from "./shoal-version.ts";
-import { commandHint, serviceHint } from "./suggestions.ts";
+import { commandHint, errorHint } from "./suggestions.ts";
 
 /**
  * A large, rarely used command group. It is loaded on demand so that other commands start faster.
@@ -223,9 +223,7 @@ export async function runShoal(
     if (signal.aborted) return 130;
     const commandError = toCommandError(error, findInvokedCommand(root, specs, args));
     const { message } = commandError;
-    cli.err.write(
-      `${message}${await serviceHint(cli, message)}${await quorumHint(cli, message)}\n`,
-    );
+    cli.err.write(`${message}${await errorHint(cli, message)}${await quorumHint(cli, message)}\n`);
     return commandError.exitCode;
   } finally {
     (engine as EngineClient | null)?.close();

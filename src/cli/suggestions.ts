@@ -27,11 +27,33 @@ export function commandHint(path: string, word: string, commandNames: readonly s
   return didYouMean(closestNames(word, commandNames).map((name) => `${path} ${name}`));
 }
 
+/** Returns a hint to append to an error about a missing object, or an empty string. */
+export async function errorHint(cli: Cli, message: string): Promise<string> {
+  return (await serviceHint(cli, message)) || (await shareHint(cli, message));
+}
+
+/** A user cannot tell a missing secret, config or network from one that is not shared. */
+async function shareHint(cli: Cli, message: string): Promise<string> {
+  const missing = [
+    ...message.matchAll(/\b(secret|config) not found: ([\w.-]+)/g),
+    ...message.matchAll(/\b(network) "([\w.-]+)" is declared as external, but could not/g),
+  ];
+  if (missing.length === 0) return "";
+  // Ignore a failure, such as that of a daemon without users, so that the original error is reported.
+  const self = await cli
+    .engine()
+    .json<{ Name: string; Role: string }>("GET", "/shoal/v1/whoami")
+    .catch(() => null);
+  if (self === null || self.Role === "admin") return "";
+  const flags = new Set(missing.map(([, kind, name]) => `--share-add ${kind}:${name}`));
+  return `\n\nUser ${self.Name} sees only the objects of the user's stacks. If the object exists elsewhere, an admin can share it with 'shoal user update ${self.Name} ${[...flags].join(" ")}'.`;
+}
+
 /**
  * Returns a hint to append to a "no such service" error, or an empty string if no service has a
  * similar name.
  */
-export async function serviceHint(cli: Cli, message: string): Promise<string> {
+async function serviceHint(cli: Cli, message: string): Promise<string> {
   const [, ...captures] =
     /no such (?:task or )?service: (\S+)$|\bservice (\S+) not found$/.exec(message) ?? [];
   const missingName = captures.find((name) => name !== undefined);

@@ -33,3 +33,10 @@ export function goDurationNs(text: string): number | null {
   if (length === 0 || length < terms.length) return null;
   return text.startsWith("-") ? -total : total;
 }
+
+/** Like `goDurationNs`, but also accepts days and weeks of 24 and 168 hours, as in `1w2d12h`. */
+export function longDurationNs(text: string): number | null {
+  const toHours = (_term: string, number: string, unit: string) =>
+    `${(Number(number) * (unit === "w" ? 168 : 24)).toFixed(9)}h`;
+  return goDurationNs(text.replace(/(?<![\d.])(\d+(?:\.\d*)?|\.\d+)([dw])/g, toHours));
+}

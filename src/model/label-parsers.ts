@@ -1,7 +1,7 @@
 /** Parsers for the values of `shoal.*` labels. */
 
 import { nsPerMs } from "../lib/clock.ts";
-import { goDurationNs } from "../lib/go-duration.ts";
+import { goDurationNs, longDurationNs } from "../lib/go-duration.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 
 export interface LabelParser<T> {
@@ -60,18 +60,33 @@ export function integer(min: number, max: number): LabelParser<number> {
   };
 }
 
-/** Parses a Go duration of zero or more into milliseconds. */
+function toMs(ns: number | null): number | undefined {
+  return ns === null || ns < 0 ? undefined : ns / nsPerMs;
+}
+
+/** Earlier releases do not know days and weeks, so only labels that managers read accept them. */
+function longDurationLevel(value: string): FeatureLevel | undefined {
+  return goDurationNs(value) === null && longDurationNs(value) !== null
+    ? featureLevels.teams
+    : undefined;
+}
+
+/** Parses a duration of zero or more into milliseconds. */
 export const durationMs: LabelParser<number> = {
   expected: "a duration such as 90s, 5m or 24h",
-  parse(value) {
-    const ns = goDurationNs(value);
-    return ns === null || ns < 0 ? undefined : ns / nsPerMs;
-  },
+  parse: (value) => toMs(longDurationNs(value)),
+  valueLevel: longDurationLevel,
+};
+
+export const positiveLongDurationMs: LabelParser<number> = {
+  ...durationMs,
+  expected: "a positive duration such as 90s, 5m or 24h",
+  parse: (value) => durationMs.parse(value) || undefined,
 };
 
 export const positiveDurationMs: LabelParser<number> = {
   expected: "a positive duration such as 90s, 5m or 24h",
-  parse: (value) => durationMs.parse(value) || undefined,
+  parse: (value) => toMs(goDurationNs(value)) || undefined,
 };
 
 const leaseMsMin = 10_000;
@@ -82,7 +97,7 @@ export const waitOrLeaseMs: LabelParser<"wait" | number> = {
   expected: "wait, or a lease from 10s to 1h such as 30s",
   parse(value) {
     if (value === "wait") return value;
-    const leaseMs = durationMs.parse(value) ?? 0;
+    const leaseMs = toMs(goDurationNs(value)) ?? 0;
     return leaseMs >= leaseMsMin && leaseMs <= leaseMsMax ? leaseMs : undefined;
   },
 };
@@ -93,6 +108,7 @@ export const standbyIntervalMs: LabelParser<number> = {
     const ms = durationMs.parse(value);
     return ms !== undefined && ms >= 5_000 ? ms : undefined;
   },
+  valueLevel: longDurationLevel,
 };
 
 export const taskApi: LabelParser<string> = {
@@ -157,4 +173,5 @@ export const canarySize: LabelParser<CanarySize> = {
 export const manualOrDurationMs: LabelParser<"manual" | number> = {
   expected: "manual, or a duration such as 10m",
   parse: (value) => (value === "manual" ? value : durationMs.parse(value)),
+  valueLevel: longDurationLevel,
 };

@@ -482,7 +482,7 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
   timeout: label({
     key: "shoal.timeout",
     targets: ["service"],
-    parser: parse.positiveDurationMs,
+    parser: parse.positiveLongDurationMs,
     fallback: null,
     change: "live",
     level: featureLevels.housekeeping,

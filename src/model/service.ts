@@ -190,6 +190,8 @@ export interface Service extends Stored {
   readonly dataLocations?: Readonly<Record<string, DataLocation>>;
   /** Maps the name of a user in the label `shoal.api` to that user's `delegationId` when it was set. */
   readonly delegations?: Readonly<Record<string, string>>;
+  /** The IDs of the shared networks on which a deployer chose the service's aliases and hostname. */
+  readonly scopedNetworks?: readonly string[];
   /** True while a rebalance that a user requested still has tasks to move. */
   readonly isRebalancing?: boolean;
 }

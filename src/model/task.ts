@@ -229,6 +229,8 @@ export interface Attachment {
   /** On an overlay network, the default MAC address is 02:42 followed by the IPv4 address. */
   readonly mac: string;
   readonly aliases: readonly string[];
+  /** True if the network is one of the service's `scopedNetworks`. */
+  readonly isScoped?: true;
   /** Absent if the task has no IPv6 address on this network. */
   readonly ipv6?: { readonly address: string; readonly prefixLength: number };
   /** True if the network's traffic is encrypted between nodes. */

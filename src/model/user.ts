@@ -10,7 +10,8 @@ export type Role = (typeof roles)[number];
 /** The label that assigns an object to a stack. Objects without it belong to the admins. */
 export const stackLabel = "com.docker.stack.namespace";
 
-export const sharedKinds = ["network", "secret", "config", "volume"] as const;
+/** `backup` names a secret that may be the destination of backups, without being readable. */
+export const sharedKinds = ["network", "secret", "config", "volume", "backup"] as const;
 export type SharedKind = (typeof sharedKinds)[number];
 
 /** The grants that have no argument. */
@@ -111,8 +112,13 @@ export function deny({ name }: UserSpec, missing: string, attempt: string): Acce
  * Creates the error for an object that the user cannot see. The client receives the same response
  * whether or not it exists, but only the request for an existing object is audited as a refusal.
  */
-export function notFoundError(user: UserSpec, message: string, exists: boolean): ShoalError {
-  const text = `${message} in the stacks of user ${user.name} (${formatStacks(user)})`;
+export function notFoundError(
+  user: UserSpec,
+  message: string,
+  exists: boolean,
+  advice?: string,
+): ShoalError {
+  const text = `${message} in the stacks of user ${user.name} (${formatStacks(user)})${advice === undefined ? "" : `; ${advice}`}`;
   return exists ? new AccessDenied("not-found", "stack", text) : failure("not-found", text);
 }
 
@@ -150,6 +156,15 @@ export function ownsStack(
 
 export function isShared({ shares }: UserSpec, kind: SharedKind, name: string): boolean {
   return shares.includes(`${kind}:${name}`);
+}
+
+/** Returns the advice for an object outside the user's stacks. It must not depend on the object's existence. */
+export function describeSharing(
+  user: Pick<UserSpec, "name">,
+  kind: SharedKind,
+  name: string,
+): string {
+  return `an admin can share it with \`shoal user update ${user.name} --share-add ${kind}:${name}\``;
 }
 
 /** Lists the user's stacks for an error message. */

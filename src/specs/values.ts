@@ -5,7 +5,7 @@
 
 import { failure } from "../lib/errors.ts";
 import { formatGoDuration } from "../lib/format-duration.ts";
-import { goDurationNs } from "../lib/go-duration.ts";
+import { goDurationNs, longDurationNs } from "../lib/go-duration.ts";
 
 export { formatGoDuration, goDurationNs };
 
@@ -73,7 +73,7 @@ export function parseFilterFlags(
  * `SECONDS.NANOS`. Throws `invalid`.
  */
 export function parseTimestamp(text: string, nowMs: number): string {
-  const durationNs = goDurationNs(text);
+  const durationNs = longDurationNs(text);
   if (durationNs !== null && text !== "0") return formatSeconds(nowMs - durationNs / 1e6);
   if (/^\d+(\.\d{1,9})?$/.test(text)) return text;
   const match = /^\d{4}-\d\d-\d\d(T\d\d(:\d\d(:\d\d(\.\d{1,9})?)?)?)?(Z|[+-]\d\d:\d\d)?$/.exec(

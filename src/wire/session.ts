@@ -221,7 +221,11 @@ export interface ServiceEndpoint {
     readonly networkId: string;
     readonly address: string;
     readonly aliases: readonly string[];
+    /** See `NetworkPeer`. */
+    readonly stackAliases?: readonly string[];
   }[];
+  /** The service's stack. It is sent only if the service has scoped names. */
+  readonly stack?: string;
   /** The ports that are published on every node. */
   readonly ingressPorts: readonly IngressPort[];
   /** The percentage of new connections for canaries. If absent, every task gets an equal share. */
@@ -275,6 +279,11 @@ export interface NetworkPeer {
   /** The name in the form `service.slot.taskid`. */
   readonly containerName: string;
   readonly aliases: readonly string[];
+  /**
+   * If set, the peer's names are scoped: these aliases and the hostname resolve only within its stack,
+   * and other stacks resolve `aliases` only if none of their networks has the name.
+   */
+  readonly stackAliases?: readonly string[];
   /**
    * True once the task is running and its DNS names resolve. Until then, only its data path is set
    * up.

@@ -1,6 +1,6 @@
 /** Routes for this node's volumes. */
 
-import type { ManagedVolumeBackend } from "../../backend/managed-volumes.ts";
+import type { RemoteVolume } from "../../backend/managed-volumes.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
@@ -102,25 +102,29 @@ export function volumeRoutes(routes: RouteTable, { log }: ApiContext): void {
     async (request, reply) => {
       const { volumes, managedVolumes } = getBackend(request);
       const name = pathParameter(request, "name");
-      await volumes.remove(name, getQuery(request).flag("force")).catch(async (error: unknown) => {
-        throw await withManagedLocation(error, name, managedVolumes);
-      });
+      const isForced = getQuery(request).flag("force");
+      const remote = managedVolumes.findElsewhere(name);
+      const addAdvice = (error: unknown) => {
+        throw withLocation(error, name, remote);
+      };
+      // A forced removal ignores a missing volume, which would look as if the swarm's volume were gone.
+      if (isForced && remote?.isManaged) await volumes.get(name).catch(addAdvice);
+      await volumes.remove(name, isForced).catch(addAdvice);
       return sendEmpty(reply, 204);
     },
   );
 }
 
-/** Adds to "no such volume" that another node has a managed volume of this name. */
-async function withManagedLocation(
-  error: unknown,
-  name: string,
-  managed: ManagedVolumeBackend,
-): Promise<unknown> {
-  if (!(error instanceof ShoalError) || error.code !== "not-found") return error;
-  const found = await managed.get(name).catch(() => null);
-  if (found?.volume.nodeId == null) return error;
-  const advice = `it is on ${found.volume.nodeName}, so run "shoal volume rm ${name}"`;
-  return failure("not-found", `${error.message} on this node; ${advice}`);
+/** Adds to "no such volume" where the swarm has a volume of this name, and how to remove it. */
+function withLocation(error: unknown, name: string, remote: RemoteVolume | null): unknown {
+  if (!(error instanceof ShoalError) || error.code !== "not-found" || remote === null) return error;
+  const { nodeNames } = remote;
+  const nodes = nodeNames.length > 3 ? `${nodeNames.length} other nodes` : nodeNames.join(", ");
+  const location = nodes === "" ? "it is a managed volume without a node" : `it is on ${nodes}`;
+  return failure(
+    "not-found",
+    `${error.message} on this node; ${location}, so run "shoal volume rm ${name}"`,
+  );
 }
 
 function volumeMatches({ labels, driver = "local" }: Volume, filters: Filters): boolean {

@@ -16,6 +16,7 @@ export const fakeManagedVolumes: ManagedVolumeBackend = {
   adopt: notFound,
   adoptCopy: notFound,
   forget: notFound,
+  findElsewhere: () => null,
   remove: ({ name }) => notFound(name),
 };
 

@@ -2,7 +2,7 @@
 
 import { errorMessage } from "../../lib/errors.ts";
 import { type Cli, warn } from "../cli.ts";
-import { serviceHint } from "../suggestions.ts";
+import { errorHint } from "../suggestions.ts";
 
 /** Returns exit code 1 if any operation failed, and 0 otherwise. */
 export async function forEach(
@@ -16,7 +16,7 @@ export async function forEach(
       await operation(item);
     } catch (error) {
       const message = errorMessage(error);
-      warn(cli, `${message}${await serviceHint(cli, message)}`);
+      warn(cli, `${message}${await errorHint(cli, message)}`);
       code = 1;
     }
   }

@@ -36,7 +36,7 @@ export const ca: CommandSpec = {
     },
     {
       name: "cert-expiry",
-      kind: "duration",
+      kind: "long-duration",
       help: "Validity period for node certificates (ns|us|ms|s|m|h)",
       default: "2160h0m0s",
     },

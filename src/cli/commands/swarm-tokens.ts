@@ -52,7 +52,7 @@ const create: CommandSpec = {
     },
     {
       name: "expires",
-      kind: "duration",
+      kind: "long-duration",
       help: "Time until the token expires (default: never, or 1h for cloud-init)",
     },
     {

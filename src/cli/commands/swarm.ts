@@ -36,7 +36,7 @@ const availabilityFlag: FlagSpec = {
 const specFlags: readonly FlagSpec[] = [
   {
     name: "cert-expiry",
-    kind: "duration",
+    kind: "long-duration",
     help: "Validity period for node certificates (ns|us|ms|s|m|h)",
     default: "2160h0m0s",
   },
@@ -251,13 +251,13 @@ const update: CommandSpec = {
     ...specFlags,
     {
       name: "data-wait",
-      kind: "duration",
+      kind: "long-duration",
       help: "How long a task waits for an unresponsive node that holds its volumes",
       default: "5m0s",
     },
     {
       name: "node-grace",
-      kind: "duration",
+      kind: "long-duration",
       help: "Grace period in which an unresponsive node can return and keep its containers",
       default: "1m0s",
     },

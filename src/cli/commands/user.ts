@@ -41,7 +41,7 @@ const listFlags: readonly { field: ListField; name: string; help: string }[] = [
   {
     field: "Shares",
     name: "share",
-    help: "Network, secret, config or volume that the user may use (KIND:NAME)",
+    help: "Network, secret, config, volume or backup destination that the user may use (KIND:NAME)",
   },
   { field: "Ports", name: "ports", help: "Ports that the user may publish (PORT or FIRST-LAST)" },
   {
@@ -145,7 +145,7 @@ const context: CommandSpec = {
     },
     {
       name: "expires",
-      kind: "duration",
+      kind: "long-duration",
       help: "Time until the certificate expires, at most 90d",
       default: "12h",
     },

@@ -27,7 +27,7 @@ import {
   redactText,
   redactVolume,
 } from "../../manager/access/redact.ts";
-import { isVisible, restrictView } from "../../manager/access/visibility.ts";
+import { findSharedClient, isVisible, restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { explainReach } from "../../manager/network-policy/reach.ts";
 import { findVolume, taskVolumes } from "../../manager/volumes/lookup.ts";
@@ -42,7 +42,15 @@ import {
 } from "../../model/limited-views.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
-import { AccessDenied, deny, hasRole, notFoundError, type UserSpec } from "../../model/user.ts";
+import {
+  AccessDenied,
+  deny,
+  describeSharing,
+  hasRole,
+  notFoundError,
+  sharedKinds,
+  type UserSpec,
+} from "../../model/user.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
 import { reserveForAdmins } from "./admin-only.ts";
 import { restrictVolumeBackups } from "./restricted-backups.ts";
@@ -204,7 +212,11 @@ function restrictNetworks(networks: NetworkBackend, scope: Scope): NetworkBacken
     async reach(source, target, port) {
       const find = (reference: string) => findVisible(scope, "services", reference);
       const visible = restrictView(view(), user).table("networks");
-      const query = { source: find(source), target: find(target), port };
+      const query = {
+        source: findSharedClient(user, view(), source) ?? find(source),
+        target: find(target),
+        port,
+      };
       // A network that the user cannot see may still connect the services.
       return explainReach(view(), query, (id) => visible.get(id) !== undefined);
     },
@@ -300,7 +312,9 @@ function findVisible<T extends TableName>(
     return lookUp(restrictView(view(), user), table, reference);
   } catch (error) {
     if (!isNotFound(error)) throw error;
-    throw notFoundError(user, error.message, exists(view(), table, reference));
+    const kind = sharedKinds.find((candidate) => table === `${candidate}s`);
+    const advice = kind && `if it exists elsewhere, ${describeSharing(user, kind, reference)}`;
+    throw notFoundError(user, error.message, exists(view(), table, reference), advice);
   }
 }
 

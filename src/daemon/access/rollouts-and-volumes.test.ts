@@ -189,3 +189,38 @@ test("a deployer cannot remove the secret that holds the destination of backups"
   const reply = await fixture.call("deployer", "DELETE", "/secrets/shop_a");
   expect(reply).toEqual({ status: 403, text: expect.stringContaining("destination of backups") });
 });
+
+test("a deployer sets up backups only to a shared destination, whose secret stays hidden", async () => {
+  const { Name, Labels, TaskTemplate } = aServiceBody("shop", "db");
+  const create = (destination: string) => {
+    const labels = {
+      "shoal.volume": "follow",
+      "shoal.backup": destination,
+      "shoal.backup.keep": "7d",
+    };
+    const Mounts = [
+      { Type: "volume", Source: "shop_db", Target: "/db", VolumeOptions: { Labels: labels } },
+    ];
+    const task = { ...TaskTemplate, ContainerSpec: { Image: "busybox", Mounts } };
+    return fixture.call("deployer", "POST", "/services/create", {
+      Name,
+      Labels,
+      TaskTemplate: task,
+    });
+  };
+  const refusal = (text: string) => ({ status: 403, text: expect.stringContaining(text) });
+  const withoutSecret = await create("offsite");
+  await fixture.call("root", "POST", "/secrets/create", { Name: "offsite", Data: btoa(marker) });
+  expect(await create("offsite")).toEqual(withoutSecret);
+  expect(withoutSecret).toEqual(refusal("--share-add backup:offsite"));
+  const user = lookUp(fixture.store.view(), "users", "deployer");
+  const shares = [...user.spec.shares, "backup:offsite", "backup:shop_a", "backup:shop_later"];
+  fixture.proposer.commit([updateRow("users", user, { spec: { ...user.spec, shares } })]);
+  for (const own of ["shop_a", "shop_later"])
+    expect(await create(own)).toEqual(refusal("outside the user's stacks"));
+  expect((await create("offsite")).status).toBe(201);
+  expect(await fixture.call("deployer", "GET", "/secrets/offsite")).toEqual({
+    status: 404,
+    text: expect.stringContaining("--share-add secret:offsite"),
+  });
+});

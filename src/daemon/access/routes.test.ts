@@ -200,11 +200,13 @@ test.each([
   ["/services/blog_a", "/services/blog_z"],
   [`/containers/${containerIds.blog}/json`, `/containers/${"3".repeat(64)}/json`],
   ["/volumes/blog_a", "/volumes/blog_z"],
+  ["/networks/blog_a", "/networks/blog_z"],
+  ["/secrets/blog_a", "/secrets/blog_z"],
 ])("%s is indistinguishable from a missing object, but is audited", async (foreign, missing) => {
   const replies = [
     await fixture.call("deployer", "GET", foreign),
     await fixture.call("deployer", "GET", missing),
-  ].map((reply) => ({ ...reply, text: reply.text.replace(/blog_.|\d{64}/, "NAME") }));
+  ].map((reply) => ({ ...reply, text: reply.text.replace(/blog_.|\d{64}/g, "NAME") }));
   expect(replies[0]).toEqual(replies[1]);
   expect(fixture.audit.map(({ Request }) => Request)).toEqual([`GET ${foreign}`]);
 });

@@ -88,11 +88,16 @@ test.each([
 });
 
 test("the audit log names the objects and fields that a deployment and its rollback change", async () => {
-  const secret = (text: string) => [{ Name: "shop_key", Labels, Data: btoa(text) }];
+  const secret = (text: string) => [
+    { Name: "shop_key", Labels: { ...Labels, "shoal.renew": "auto" }, Data: btoa(text) },
+  ];
   const Mounts = [{ Type: "bind", Source: "/srv", Target: "/srv" }];
   const a = aServiceBody("shop", "a", stackPorts.shop);
-  const deploy = (user: string, body: object) =>
-    fixture.call(user, "POST", "/shoal/v1/stacks/shop/deploy", body);
+  const deploy = async (user: string, body: object) =>
+    expect(await fixture.call(user, "POST", "/shoal/v1/stacks/shop/deploy", body)).toEqual({
+      status: 200,
+      text: expect.stringContaining("Revision"),
+    });
   await deploy("root", { Services: [a, withContainer({ Mounts })], Secrets: secret("1") });
   await deploy("deployer", {
     Services: [valid, withContainer({})],
@@ -101,7 +106,6 @@ test("the audit log names the objects and fields that a deployment and its rollb
   });
   await fixture.call("root", "POST", "/shoal/v1/stacks/shop/rollback?to=1", {});
   const mounts = "Spec.TaskTemplate.ContainerSpec.Mounts";
-  expect(fixture.audit.map(({ Result }) => Result)).toEqual(["allowed", "allowed", "allowed"]);
   const summaries = fixture.audit.map(({ Changes = [] }) =>
     Changes.map(({ Action, Kind, Object: name, Changed = [] }) =>
       [Action, Kind, name, ...Changed].join(" "),

@@ -27,7 +27,7 @@ export function createManagedVolumeBackend({
   read,
 }: Pick<ServiceBackendOptions, "clock" | "random" | "change" | "read">): Omit<
   ManagedVolumeBackend,
-  "adopt" | "adoptCopy" | "remove"
+  "adopt" | "adoptCopy" | "findElsewhere" | "remove"
 > {
   return {
     list: () => read((view) => describeVolumes([...view.table("volumes").all()], view)),

@@ -7,7 +7,8 @@ import { checkVolumeRemoval } from "../../manager/access/check.ts";
 import { getVolumeStack } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { adoptKeptCopy, adoptVolume, refusal } from "../../manager/control/volumes.ts";
-import { findVolume, hostnameOf, requireVolume } from "../../manager/volumes/lookup.ts";
+import { findVolume, hostnameOf, nodeName, requireVolume } from "../../manager/volumes/lookup.ts";
+import { findListedCopies } from "../../manager/volumes/node-lists.ts";
 import { checkLoss, notFound, planRemoval } from "../../manager/volumes/removal.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -19,7 +20,7 @@ import type { VolumeRequest } from "../../wire/volumes.ts";
 import type { StoreAccess } from "./store-access.ts";
 
 export interface VolumeDataOptions {
-  readonly swarm: Pick<SwarmNode, "identity" | "state">;
+  readonly swarm: Pick<SwarmNode, "identity" | "managerOrNull" | "state">;
   readonly store: Pick<StoreAccess, "change" | "linearizedState" | "restrictedUser">;
   readonly random: Random;
 }
@@ -28,7 +29,10 @@ export function createVolumeDataBackend({
   swarm,
   store,
   random,
-}: VolumeDataOptions): Pick<ManagedVolumeBackend, "adopt" | "adoptCopy" | "remove"> {
+}: VolumeDataOptions): Pick<
+  ManagedVolumeBackend,
+  "adopt" | "adoptCopy" | "findElsewhere" | "remove"
+> {
   const { change, restrictedUser: user } = store;
   const isVisible = (stack: string | undefined) => user === null || ownsStack(user, stack);
 
@@ -68,6 +72,22 @@ export function createVolumeDataBackend({
         throw refusal("adopt", name, `${reason}; stop that container`);
       }
       await change(name, (current) => adoptKeptCopy(current, name, keptName));
+    },
+    findElsewhere(name) {
+      // The local rows are enough for advice, and a local removal must not wait for a quorum.
+      const view = swarm.managerOrNull()?.store.view();
+      if (view === undefined) return null;
+      const managed = findVolume(view, name);
+      const copies = managed
+        ? [{ nodeId: managed.nodeId, stack: getVolumeStack(view, managed) }]
+        : findListedCopies(view, name);
+      const others = copies.filter(
+        ({ nodeId, stack }) => nodeId !== swarm.state()?.nodeId && isVisible(stack),
+      );
+      const nodeNames = others.flatMap(({ nodeId }) =>
+        nodeId === null ? [] : nodeName(view, nodeId),
+      );
+      return others.length === 0 ? null : { isManaged: managed !== undefined, nodeNames };
     },
     async remove(request) {
       const { name } = request;

@@ -1,6 +1,8 @@
 /** Checks that the names which a user chooses belong to the user's stacks. */
 
 import { featureLevels } from "../../model/feature-level.ts";
+import { isShortName } from "../../model/scoped-names.ts";
+import type { Service } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Mount } from "../../model/task.ts";
 import {
@@ -121,33 +123,70 @@ function isReservedName(view: View, name: string, isPrefix: boolean): boolean {
   return false;
 }
 
-/** Rejects DNS names on a shared network that would divert the traffic of another stack. */
+/** Rejects new DNS names on a shared network that would divert the traffic of another stack. */
 export function checkSharedAliases(
   network: { readonly id: string; readonly spec: { readonly name: string } },
   aliases: readonly string[],
-  { user, view, name }: RuleContext,
+  { user, view, name, stack }: RuleContext,
 ): void {
   const takenNames = new Set<string>();
-  for (const { spec } of view.table("services").by("network", network.id)) {
+  const shortNames = new Set<string>();
+  let currentAliases: readonly string[] = [];
+  for (const { spec, scopedNetworks = [] } of view.table("services").by("network", network.id)) {
+    const used = spec.task.networks.find(({ target }) => target === network.id)?.aliases ?? [];
+    if (spec.name === name) currentAliases = used;
     if (ownsLabels(user, spec.labels)) continue;
-    const attachment = spec.task.networks.find(({ target }) => target === network.id);
-    for (const taken of [spec.name, ...(attachment?.aliases ?? [])]) {
-      takenNames.add(taken.toLowerCase());
+    for (const taken of [spec.name, ...used]) {
+      const isScoped =
+        scopedNetworks.includes(network.id) && isShortName(taken, spec.name, getStack(spec.labels));
+      (isScoped ? shortNames : takenNames).add(taken.toLowerCase());
     }
   }
+  const canScope = managersHaveLevel(view, featureLevels.teams);
   for (const alias of aliases) {
+    // The short name resolves only within the stack, so it cannot divert anything.
+    if (canScope && isShortName(alias, name, stack)) continue;
     const attempt = `use the alias ${alias} for ${name} on the shared network ${network.spec.name}`;
     if (alias.includes(".")) {
       throw deny(user, "alias", `${attempt}: a name with a dot could hide another DNS name`);
     }
+    // Another stack that later gives a service this name must not block the updates of this one.
+    const isContested = shortNames.has(alias.toLowerCase()) && !currentAliases.includes(alias);
     const [named] = view.table("services").by("name", alias.toLowerCase());
     const isForeignName = named !== undefined && !ownsLabels(user, named.spec.labels);
-    if (isForeignName || takenNames.has(alias.toLowerCase())) {
+    if (isForeignName || isContested || takenNames.has(alias.toLowerCase())) {
       throw deny(
         user,
         "alias",
-        `${attempt}: the name belongs to a service of another stack; choose another alias, or another service name in the stack file`,
+        `${attempt}: the name belongs to a service of another stack; ${isShortName(alias, name, stack) ? "rename the service in the stack file, or upgrade all managers" : "choose another alias"}`,
       );
     }
   }
+}
+
+/**
+ * Returns the fields that scope the names which a deployer chooses on shared networks. Names that an
+ * admin or an earlier release published stay as they are until a deployer changes them.
+ */
+export function recordScopedNetworks(
+  view: View,
+  before: Service | undefined,
+  { spec: { task }, scopedNetworks = [] }: Omit<Service, "meta">,
+  writer: UserSpec | null,
+): Pick<Service, "scopedNetworks"> {
+  if (writer === null || !managersHaveLevel(view, featureLevels.teams)) return {};
+  const networks = view.table("networks");
+  const isSameHostname = before?.spec.task.container.hostname === task.container.hostname;
+  const added = task.networks.flatMap(({ target, aliases }) => {
+    const network = networks.get(target);
+    if (network === undefined || ownsLabels(writer, network.spec.labels)) return [];
+    const current = before?.spec.task.networks.find((other) => other.target === target)?.aliases;
+    const isUnchanged =
+      isSameHostname && current !== undefined && aliases.every((alias) => current.includes(alias));
+    return isUnchanged || scopedNetworks.includes(target) ? [] : [target];
+  });
+  if (added.length === 0) return {};
+  return {
+    scopedNetworks: [...scopedNetworks.filter((id) => networks.get(id) !== undefined), ...added],
+  };
 }

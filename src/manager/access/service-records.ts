@@ -2,6 +2,7 @@
 import type { UserSpec } from "../../model/user.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { recordDelegation } from "./delegation.ts";
+import { recordScopedNetworks } from "./names.ts";
 
 /** Returns the group with the records added to its services. `writer` is null for an admin. */
 export function withAccessRecords(
@@ -13,6 +14,13 @@ export function withAccessRecords(
     if (action.table !== "services" || action.kind !== "put") return action;
     const { row } = action;
     const before = view.table("services").get(row.id);
-    return { ...action, row: { ...row, ...recordDelegation(view, before, row, writer) } };
+    return {
+      ...action,
+      row: {
+        ...row,
+        ...recordDelegation(view, before, row, writer),
+        ...recordScopedNetworks(view, before, row, writer),
+      },
+    };
   });
 }

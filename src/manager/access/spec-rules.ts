@@ -17,7 +17,13 @@ import type {
   TaskSpec,
   VolumeOptions,
 } from "../../model/task.ts";
-import { deny, formatPortRange, normalizeCapability, type SharedKind } from "../../model/user.ts";
+import {
+  deny,
+  describeSharing,
+  formatPortRange,
+  normalizeCapability,
+  type SharedKind,
+} from "../../model/user.ts";
 import type { VolumeSpec } from "../../model/volume.ts";
 import { checkLabels } from "./label-rules.ts";
 import { checkSharedAliases, checkVolumeName } from "./names.ts";
@@ -275,10 +281,12 @@ function checkAttachment(attachment: NetworkAttachmentSpec, context: RuleContext
 
 /** Returns the same error for a missing object and for another stack's, to reveal neither. */
 export function notShared(kind: SharedKind, reference: string, { user, name }: RuleContext): Error {
+  // The Docker CLI refers to a network by its ID, and a share needs the name.
+  const sharedName = /^[a-z0-9]{25}$/.test(reference) ? "NAME" : reference;
   return deny(
     user,
     `share ${kind}`,
-    `use ${kind} ${reference} in ${name}: it is not in the user's stacks; an admin can share it with \`shoal user update ${user.name} --share-add ${kind}:NAME\``,
+    `use ${kind} ${reference} in ${name}: it is not in the user's stacks; ${describeSharing(user, kind, sharedName)}`,
   );
 }
 

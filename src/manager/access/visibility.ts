@@ -1,8 +1,10 @@
 /** Decides which rows a user who is limited to some stacks can see. */
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Secret } from "../../model/secret.ts";
+import type { Service } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
+import { readTaskApiAccess } from "../../model/task-api.ts";
 import { getStack, isShared, ownsStack, type UserSpec } from "../../model/user.ts";
 import type { TableName, Tables, TableView, View } from "../../store/types.ts";
 
@@ -86,4 +88,23 @@ function* filterRows<R>(rows: Iterable<R>, keep: (row: R) => boolean): IterableI
   for (const row of rows) {
     if (keep(row)) yield row;
   }
+}
+
+/**
+ * Returns the service of this name if it is a common client of the user's services, such as a proxy:
+ * it is on a network that is shared with the user, where its name resolves anyway, and it does not
+ * belong to another team.
+ */
+export function findSharedClient(user: UserSpec, view: View, name: string): Service | undefined {
+  const [service] = view.table("services").by("name", name.toLowerCase());
+  if (service === undefined) return undefined;
+  const { labels, task } = service.spec;
+  const isNeighbor = task.networks.some(({ target }) =>
+    isShared(user, "network", view.table("networks").get(target)?.spec.name ?? ""),
+  );
+  const isOfTeam = [...view.table("users").all()].some(
+    ({ spec }) => spec.role === "deployer" && ownsLabels(spec, labels),
+  );
+  const isProxy = readTaskApiAccess(labels)?.kind === "discover";
+  return isNeighbor && (isProxy || !isOfTeam) ? service : undefined;
 }

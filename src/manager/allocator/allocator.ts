@@ -110,7 +110,12 @@ function decide(view: View, now: InstantMs): Decision {
     allocatedCount++;
     jsonLength += JSON.stringify(task).length;
     const networkIds = result.attachments.map((attachment) => attachment.networkId);
-    bundles.add(networkIds, markPending({ ...task, attachments: result.attachments }, now));
+    const attachments = result.attachments.map((attachment) =>
+      service?.scopedNetworks?.includes(attachment.networkId)
+        ? { ...attachment, isScoped: true as const }
+        : attachment,
+    );
+    bundles.add(networkIds, markPending({ ...task, attachments }, now));
   }
   const reachedLimit =
     allocatedCount === tasksPerDecisionMax || jsonLength >= decisionJsonLengthMax;

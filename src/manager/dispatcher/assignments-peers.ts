@@ -8,10 +8,12 @@ import { expandHostname } from "../../model/expand.ts";
 import type { Network } from "../../model/network.ts";
 import { readPolicyLabels } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
+import { scopeAliases } from "../../model/scoped-names.ts";
 import type { Service } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { getStack } from "../../model/user.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
@@ -54,7 +56,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     ),
     task.spec.container.sysctls,
   );
-  const peers = task.attachments.map(({ networkId, address, mac, aliases }, index) => ({
+  const peers = task.attachments.map(({ networkId, address, mac, aliases, isScoped }, index) => ({
     key: peerKey(networkId, taskId),
     networkId,
     taskId,
@@ -66,7 +68,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     serviceName,
     hostname,
     containerName,
-    aliases: [...aliases, ...names],
+    ...(isScoped ? scopeAliases(aliases, serviceName, stack) : { aliases: [...aliases, ...names] }),
     named: isServing(task),
     ...(stack !== undefined && { stack }),
     ...(allowFrom !== undefined && { hasPolicy: true as const }),
@@ -143,18 +145,24 @@ export function serviceEndpoint(
   service: Service,
   networks: ReadonlyMap<string, unknown>,
 ): ServiceEndpoint | null {
-  const { endpoint, spec } = service;
+  const { endpoint, spec, scopedNetworks = [] } = service;
+  const stack = getStack(spec.labels);
   const vips = endpoint?.virtualAddresses.filter(({ networkId }) => networks.has(networkId)) ?? [];
   if (endpoint === null || vips.length === 0) return null;
   const share = canaryShare(service);
   return {
     key: service.id,
     serviceName: spec.name,
-    virtualAddresses: vips.map(({ networkId, address }) => ({
-      networkId,
-      address,
-      aliases: spec.task.networks.find(({ target }) => target === networkId)?.aliases ?? [],
-    })),
+    virtualAddresses: vips.map(({ networkId, address }) => {
+      const aliases = spec.task.networks.find(({ target }) => target === networkId)?.aliases ?? [];
+      const isScoped = scopedNetworks.includes(networkId);
+      return {
+        networkId,
+        address,
+        ...(isScoped ? scopeAliases(aliases, spec.name, stack) : { aliases }),
+      };
+    }),
+    ...(scopedNetworks.length > 0 && stack !== undefined && { stack }),
     ingressPorts: getIngressPorts(service),
     ...(share !== null && { canaryShare: share }),
   };

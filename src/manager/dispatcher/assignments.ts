@@ -378,6 +378,7 @@ function isSamePeer(sent: NetworkPeer, current: NetworkPeer): boolean {
       sent.serviceName === current.serviceName &&
       sent.hostname === current.hostname &&
       sent.containerName === current.containerName &&
+      isJsonEqual(sent.stackAliases, current.stackAliases) &&
       isJsonEqual(sent.aliases, current.aliases))
   );
 }

@@ -10,8 +10,9 @@ import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
 import type { ResolverClient, ResolverZone } from "../../wire/native.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
-import { buildLinkZone, buildLocalZone, buildOverlayZone } from "../plan/names.ts";
+import { buildLinkZone, buildLocalZone } from "../plan/names.ts";
 import { egressGateways, findEgress } from "../plan/network-user.ts";
+import { buildScopedZones, listSearchedZones } from "../plan/scoped-zones.ts";
 import type { RegisteredUser } from "./network-users.ts";
 import type { NetworkAssignment } from "./networks.ts";
 
@@ -62,8 +63,11 @@ export class ResolverReconciler {
    * container ID.
    */
   async apply(input: ResolverInput): Promise<ReadonlyMap<string, string>> {
-    const zones = new Map(buildZones(input).map((zone) => [zone.networkId, zone]));
-    const clients = new Map(buildClients(input).map((client) => [client.containerId, client]));
+    const stacks = findStacks(input);
+    const zones = new Map(buildZones(input, stacks).map((zone) => [zone.networkId, zone]));
+    const clients = new Map(
+      buildClients(input, stacks, zones).map((client) => [client.containerId, client]),
+    );
     const sent = this.#sentState ?? { zones: new Map(), clients: new Map() };
     const update = {
       zones: [...zones.values()].filter(
@@ -120,21 +124,32 @@ export class ResolverReconciler {
   }
 }
 
-function buildZones({
-  assignment,
-  locals,
-  networkIds,
-  users,
-}: ResolverInput): readonly ResolverZone[] {
+/** Maps the ID of each task on this node to its stack. */
+function findStacks({ assignment, users }: ResolverInput): ReadonlyMap<string, string> {
+  const ids = new Set(users.map(({ id }) => id));
+  const stacks = new Map<string, string>();
+  for (const { taskId, stack } of assignment.peers) {
+    if (stack !== undefined && ids.has(taskId)) stacks.set(taskId, stack);
+  }
+  return stacks;
+}
+
+function buildZones(
+  { assignment, locals, networkIds, users }: ResolverInput,
+  stacks: ReadonlyMap<string, string>,
+): readonly ResolverZone[] {
   const { endpoints, networks, peers } = assignment;
   const shortContainerId = (taskId: string) => taskContainerId(taskId).slice(0, shortIdDigits);
+  const localStacks = new Set(stacks.values());
   const attached = users.filter(({ containerId }) => containerId !== null);
   return [
     // The ingress network has no zone, because services discover each other only on networks that
     // they joined explicitly.
     ...networks
       .filter(({ id, spec }) => networkIds.has(id) && !spec.ingress)
-      .map((network) => buildOverlayZone(network, peers, endpoints, shortContainerId)),
+      .flatMap((network) =>
+        buildScopedZones(network, { peers, endpoints, localStacks, shortContainerId }),
+      ),
     ...locals
       .filter((network) => networkIds.has(network.id) && hasDnsNames(network))
       .map((network) => buildLocalZone(network, attached)),
@@ -157,7 +172,11 @@ function linkZoneId(containerId: string): string {
   return `links-${containerId}`;
 }
 
-function buildClients(input: ResolverInput): readonly ResolverClient[] {
+function buildClients(
+  input: ResolverInput,
+  stacks: ReadonlyMap<string, string>,
+  zones: ReadonlyMap<string, ResolverZone>,
+): readonly ResolverClient[] {
   const { assignment, locals, nameservers, users } = input;
   const gateways = egressGateways(assignment.networks, locals);
   const networksWithDns = new Set([
@@ -168,14 +187,15 @@ function buildClients(input: ResolverInput): readonly ResolverClient[] {
     const { attachments, containerId, dns, id } = user;
     if (containerId === null || attachments.length === 0) return [];
     const hasCustomServers = dns !== null && dns.nameservers.length > 0;
+    const networkIds = attachments
+      .map(({ networkId }) => networkId)
+      .filter((networkId) => networksWithDns.has(networkId));
     const isInternal = findEgress(user, gateways) === null;
     return [
       {
         containerId,
         networkIds: [
-          ...attachments
-            .map(({ networkId }) => networkId)
-            .filter((networkId) => networksWithDns.has(networkId)),
+          ...listSearchedZones(networkIds, stacks.get(id), zones),
           ...(hasLinks(user) ? [linkZoneId(id)] : []),
         ],
         // Name servers from the spec are queried from inside the container, because they may be on
