@@ -10,7 +10,13 @@ import type { WorkBudget } from "./work-budget.ts";
 
 export type Expression =
   | { readonly kind: "value"; readonly value: unknown }
-  | { readonly kind: "field"; readonly from: Expression | null; readonly path: readonly string[] }
+  | {
+      readonly kind: "field";
+      readonly from: Expression | null;
+      readonly path: readonly string[];
+      /** The arguments of the method that the path ends with. */
+      readonly args?: readonly Expression[];
+    }
   | { readonly kind: "variable"; readonly name: string }
   | { readonly kind: "call"; readonly name: string; readonly args: readonly Expression[] };
 interface Action {
@@ -32,6 +38,8 @@ type Token = { readonly text: string } | ActionLocation;
 interface Context {
   /** The functions that the template may call, by name. */
   readonly functions: object;
+  /** Whether a field may be a method, and so may be given arguments. */
+  readonly hasMethods?: boolean;
   readonly steps: WorkBudget;
 }
 
@@ -173,9 +181,11 @@ class ExpressionParser {
   readonly #text: string;
   readonly #words: readonly string[];
   readonly #functions: object;
+  readonly #hasMethods: boolean;
   #position = 0;
 
-  constructor(text: string, { functions, steps }: Context) {
+  constructor(text: string, { functions, hasMethods = false, steps }: Context) {
+    this.#hasMethods = hasMethods;
     this.#text = text;
     this.#words = lex(text, steps);
     this.#functions = functions;
@@ -193,11 +203,11 @@ class ExpressionParser {
       this.#position += 1;
       depth = incrementDepth(depth);
       const stage = this.#command(depth);
-      if (stage.kind !== "call") {
+      if (!this.#takesArguments(stage)) {
         const quoted = JSON.stringify(abbreviate(this.#text));
         throw new TemplateError(`${quoted}: only a function can follow a pipe`);
       }
-      result = { ...stage, args: [...stage.args, result] };
+      result = { ...stage, args: [...(stage.args ?? []), result] };
     }
     // The first command becomes the deepest node of the tree, so the height of the result is
     // checked too.
@@ -210,24 +220,28 @@ class ExpressionParser {
     const terms: Expression[] = [];
     for (;;) {
       const name = this.#words[this.#position];
-      if (name === undefined || name === "|" || name === ")") break;
+      if (name === undefined || name === "|" || name.startsWith(")")) break;
       this.#position += 1;
       terms.push(name === "(" ? this.#parenthesized(incrementDepth(depth)) : this.#term(name));
     }
     const [first, ...args] = terms;
     if (first === undefined) throw new TemplateError("missing value for command");
     if (args.length === 0) return first;
-    if (first.kind === "call" && firstWord !== "(") return { ...first, args };
+    if (this.#takesArguments(first) && (firstWord !== "(" || first.kind === "field"))
+      return { ...first, args };
     throw new TemplateError(`can't give argument to non-function ${firstWord}`);
   }
 
   #parenthesized(depth: number): Expression {
     const inner = this.pipeline(depth);
-    if (this.next() !== ")") throw new TemplateError("unclosed left paren");
-    const field = this.#words[this.#position] ?? "";
-    if (!field.startsWith(".") || field.length === 1) return inner;
-    this.#position += 1;
-    return { kind: "field", from: inner, path: field.slice(1).split(".") };
+    // A field of the result is part of the closing word, because `(a) .B` is two operands.
+    const [closing, ...path] = this.next()?.split(".") ?? [];
+    if (closing !== ")") throw new TemplateError("unclosed left paren");
+    return path.length === 0 ? inner : { kind: "field", from: inner, path };
+  }
+
+  #takesArguments(term: Expression): term is Extract<Expression, { kind: "call" | "field" }> {
+    return term.kind === "call" || (this.#hasMethods && term.kind === "field");
   }
 
   #term(value: string): Expression {
@@ -254,7 +268,7 @@ const heights = new WeakMap<Expression, number>();
 /** Returns the number of levels below an expression. Each expression is measured once. */
 function expressionHeight(expression: Expression): number {
   const from = expression.kind === "field" && expression.from !== null ? [expression.from] : [];
-  const children = expression.kind === "call" ? expression.args : from;
+  const children = "args" in expression ? [...from, ...(expression.args ?? [])] : from;
   if (children.length === 0) return 0;
   const height =
     heights.get(expression) ??
@@ -263,7 +277,7 @@ function expressionHeight(expression: Expression): number {
   return height;
 }
 
-const wordPattern = /\s+|"(?:[^"\\]|\\.)*"|`[^`]*`|[()|]|[^\s()|"`]+/y;
+const wordPattern = /\s+|"(?:[^"\\]|\\.)*"|`[^`]*`|\)\.[^\s()|"`]+|[()|]|[^\s()|"`]+/y;
 
 function lex(text: string, steps: WorkBudget): string[] {
   const words: string[] = [];

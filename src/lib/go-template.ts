@@ -13,6 +13,16 @@ import { formatGoValue, isTrue, rangeEntries } from "./go-values.ts";
 export type Template = (value: unknown) => string;
 export type TemplateFunction = (...args: readonly unknown[]) => unknown;
 
+/** A field that takes arguments. `getField` may return one in a dialect that has methods. */
+export class TemplateMethod {
+  readonly argumentCount: number;
+  readonly call: TemplateFunction;
+  constructor(argumentCount: number, call: TemplateFunction) {
+    this.argumentCount = argumentCount;
+    this.call = call;
+  }
+}
+
 export interface Dialect {
   /** The template's name in messages: `template: NAME:1:2: …`. */
   readonly name: string;
@@ -22,6 +32,7 @@ export interface Dialect {
    * that field.
    */
   readonly getField: (value: unknown, name: string) => unknown;
+  readonly hasMethods?: boolean;
   /** Creates the error that the user gets for a template that cannot be parsed or run. */
   readonly createError: (text: string) => Error;
   /** The budget that is charged for parsing and for every run. */
@@ -42,9 +53,9 @@ const argumentsMax = 10_000;
 
 /** Parses a template. Parsing and running both throw the error that `createError` returns. */
 export function compileTemplate(text: string, dialect: Dialect): Template {
-  const { name, createError, functions, budget } = dialect;
+  const { name, createError, functions, hasMethods = false, budget } = dialect;
   const nodes = mapTemplateErrors(
-    () => parseTemplate(text, { functions, steps: budget.steps }),
+    () => parseTemplate(text, { functions, hasMethods, steps: budget.steps }),
     ({ message, place: location }) =>
       createError(`template: ${name}:${lineAndColumn(text, location).line}: ${message}`),
   );
@@ -132,7 +143,8 @@ function evaluate(expression: Expression, scope: Scope): unknown {
     case "field": {
       let value = expression.from === null ? scope.dot : evaluate(expression.from, scope);
       for (const name of expression.path) value = getField(value, name);
-      return value;
+      if (expression.args === undefined && !(value instanceof TemplateMethod)) return value;
+      return callMethod(value, expression.path.at(-1) ?? ".", expression.args ?? [], scope);
     }
     case "call": {
       const { name } = expression;
@@ -155,6 +167,25 @@ function evaluate(expression: Expression, scope: Scope): unknown {
     default:
       return expression satisfies never;
   }
+}
+
+function callMethod(
+  method: unknown,
+  name: string,
+  args: readonly Expression[],
+  scope: Scope,
+): unknown {
+  if (!(method instanceof TemplateMethod)) {
+    throw new TemplateError(`${name} is not a method but has arguments`);
+  }
+  if (args.length !== method.argumentCount) {
+    throw new TemplateError(
+      `wrong number of args for ${name}: want ${method.argumentCount} got ${args.length}`,
+    );
+  }
+  return method.call(
+    ...args.map((arg) => chargeBudget(evaluate(arg, scope), scope.dialect.budget)),
+  );
 }
 
 /**

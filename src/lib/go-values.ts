@@ -1,8 +1,9 @@
 /**
  * Formats and evaluates values as Go templates do, and defines the built-in template functions.
- * Values are JSON values or Maps. A Map is always treated as a Go map, never as a struct.
+ * Values are JSON values, Maps or Dates. A Map is always treated as a Go map, never as a struct.
  */
 import { printfWidthMax, TemplateError } from "./go-template-limits.ts";
+import { defaultTimeLayout, formatGoTime } from "./go-time.ts";
 
 /** Maximum number of decimal places that `toFixed` supports. */
 const precisionMax = 100;
@@ -13,6 +14,7 @@ export function formatGoValue(value: unknown): string {
   if (value === undefined) return "<no value>";
   if (Array.isArray(value)) return `[${value.map(formatGoValue).join(" ")}]`;
   if (typeof value !== "object") return String(value);
+  if (value instanceof Date) return formatGoTime(value, defaultTimeLayout);
   if (!isMapLike(value)) return `{${Object.values(value).map(formatGoValue).join(" ")}}`;
   return `map[${rangeEntries(value)
     .map(([key, inner]) => `${String(key)}:${formatGoValue(inner)}`)
@@ -21,6 +23,7 @@ export function formatGoValue(value: unknown): string {
 
 /** Returns false for values that Go templates consider empty. */
 export function isTrue(value: unknown): boolean {
+  if (value instanceof Date) return true;
   if (typeof value === "object" && value !== null) return rangeEntries(value).length > 0;
   return Boolean(value);
 }

@@ -101,6 +101,8 @@ test.each([
   ["local", {}, featureLevels.secrets],
   ["journald", {}, featureLevels.liveMtu],
   ["gelf", {}, featureLevels.delivery],
+  ["fluentd", { "fluentd-read-timeout": "1s" }, featureLevels.teams],
+  ["local", { labels: "app" }, featureLevels.teams],
   ["", { "syslog-address": "udp://192.0.2.1" }, featureLevels.delivery],
 ])("the log driver %j with %j needs the level %s", (name, options, level) => {
   const task = rows.aTaskSpec({ logDriver: { name, options } });

@@ -56,6 +56,8 @@ export interface LogForward extends LogDelivery {
   /** The wait grows by half with each retry, up to this value. */
   readonly retryWaitMsMax: number;
   readonly timeoutMs?: number;
+  /** How long an acknowledgement may take, instead of `timeoutMs`. */
+  readonly readTimeoutMs?: number;
   readonly reconnectIntervalMs?: number;
 }
 
@@ -94,7 +96,7 @@ export const forwardingDrivers: ReadonlyMap<string, ForwardingDriver> = new Map(
       options: [
         ...["fluentd-async", "fluentd-async-connect", "fluentd-async-reconnect-interval"],
         ...prefixed("fluentd", "address buffer-limit max-retries request-ack retry-wait"),
-        ...prefixed("fluentd", "sub-second-precision write-timeout"),
+        ...prefixed("fluentd", "read-timeout sub-second-precision write-timeout"),
       ],
       level: featureLevels.delivery,
       parse: parseFluentd,
@@ -253,6 +255,7 @@ function parseFluentd(
     );
   }
   const timeoutMs = readDurationMs(options, "fluentd-write-timeout");
+  const readTimeoutMs = readDurationMs(options, "fluentd-read-timeout");
   const isAsync = isEnabled("async") || isEnabled("async-connect");
   // Docker's limit counts events, of which 1,048,576 are buffered by default. Here it counts bytes.
   const maxBufferBytes = Math.max(delivery.maxBufferBytes, limitBytes || 8 * 1024 * 1024);
@@ -275,6 +278,7 @@ function parseFluentd(
     retryWaitMs: readDurationMs(options, "fluentd-retry-wait") || secondMs,
     retryWaitMsMax: 10 * secondMs,
     ...(timeoutMs > 0 && { timeoutMs }),
+    ...(readTimeoutMs > 0 && { readTimeoutMs }),
     ...(isAsync && reconnectIntervalMs > 0 && { reconnectIntervalMs }),
   };
 }

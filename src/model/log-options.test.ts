@@ -42,7 +42,7 @@ test.each([
   [{ name: "", options: { "max-size": "ten" } }, "invalid size: 'ten'"],
   [{ name: "", options: { "max-file": "0" } }, "max-file cannot be less than 1"],
   [{ name: "", options: { tag: "{{.Nope}}" } }, "can't evaluate field Nope"],
-  [{ name: "local", options: { tag: "x" } }, "unknown log opt 'tag' for log driver local"],
+  [{ name: "local", options: { x: "1" } }, "unknown log opt 'x' for log driver local"],
   [{ name: "", options: { mode: "x" } }, "logging mode not supported: x"],
   [{ name: "", options: { "max-buffer-size": "1m" } }, "only supported with 'mode=non-blocking'"],
   [{ name: "", options: { compress: "true" } }, "compress cannot be true"],
@@ -59,10 +59,14 @@ test("log details contain the requested labels and variables, and the tag", () =
     imageRef: "busybox:1",
     labels: { lab: "el", "x.y": "z", other: "no" },
     env: ["A=1=2", "B=3"],
+    entrypoint: [],
+    args: [],
+    createdAt: 0,
+    logPath: "",
   };
   const options = { labels: "lab,none", "labels-regex": "^x", env: "A", tag: "{{.Name}}/{{.ID}}" };
   const matches = (option: string, name: string) => option === "labels-regex" && name[0] === "x";
-  expect(selectLogDetails({ options }, container, matches)).toEqual({
+  expect(selectLogDetails({ name: "local", options }, container, "", matches)).toEqual({
     A: "1=2",
     lab: "el",
     tag: "web.1/aaaaaaaaaaaa",

@@ -1,12 +1,9 @@
 /** Parses the options of the log drivers, with Docker's error messages (moby daemon/logger). */
 import { failure } from "../lib/errors.ts";
-import { compileTemplate } from "../lib/go-template.ts";
-import { TemplateError, templateBudget } from "../lib/go-template-limits.ts";
-import { goFunctions } from "../lib/go-values.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import { forwardingDrivers, type LogForward, type LogSource } from "./log-forwarding.ts";
 import { type LogOptionValues, parseBool, parseBytes } from "./log-option-values.ts";
-import type { Labels } from "./stored.ts";
+import { expandTag, type LoggedContainer, usesFullLogInfo } from "./log-tag.ts";
 import type { TaskSpec } from "./task.ts";
 
 export interface LogOptions {
@@ -40,7 +37,16 @@ const details = ["labels", "labels-regex", "env", "env-regex", "tag"];
 const commonOptions = ["mode", "max-buffer-size"];
 /** Options for the local copy that `docker logs` reads if a driver sends the lines elsewhere. */
 const cacheOptions = ["disabled", ...rotationOptions].map((name) => `cache-${name}`);
-const noContainer = { id: "", name: "", imageId: "", imageRef: "" };
+const noIdentity = { id: "", name: "", imageId: "", imageRef: "" };
+const noContainer: LoggedContainer = {
+  ...noIdentity,
+  entrypoint: [],
+  args: [],
+  createdAt: 0,
+  labels: {},
+  env: [],
+  logPath: "",
+};
 
 /**
  * Applies the node's default log driver if the request names none. If the request uses that driver,
@@ -97,20 +103,20 @@ export function parseLogOptions(driver: TaskSpec["logDriver"]): LogOptions | nul
     ...commonOptions,
     ...(forwarding === undefined ? [] : [...forwarding.options, ...cacheOptions]),
     ...(name === "json-file" || name === "local" ? rotationOptions : []),
-    ...(name === "local" ? [] : details),
+    ...details,
   ]);
   const unknown = Object.keys(options).find((key) => !supported.has(key));
   if (unknown !== undefined) {
     const driverDescription = name === "local" ? "log driver local" : `${name} log driver`;
     throw failure("invalid", `unknown log opt '${unknown}' for ${driverDescription}`);
   }
-  expandTag(options["tag"] ?? "", noContainer);
+  selectLogDetails({ name, options }, noContainer, "", () => false);
   if (forwarding === undefined) {
     // With journald, `docker logs` reads a local copy.
     const defaults = name === "json-file" ? jsonFileDefaults : localDefaults;
     return { ...delivery, ...parseRotation(options, defaults) };
   }
-  const noSource = { ...noContainer, command: "", createdAt: "", tag: "", attributes: {} };
+  const noSource = { ...noIdentity, command: "", createdAt: "", tag: "", attributes: {} };
   forwarding.parse(options, delivery, noSource);
   if (parseBool(options["cache-disabled"] || "false")) return null;
   const cache = Object.entries(options)
@@ -126,8 +132,19 @@ export function forwardsLogs(driver: TaskSpec["logDriver"]): boolean {
 
 /** Returns the feature level that a release needs to support the driver and its options. */
 export function logDriverLevel(driver: TaskSpec["logDriver"]): FeatureLevel {
+  if (driver !== null && usesTeamsOptions(driver)) return featureLevels.teams;
   const levels = namedDrivers(driver).map((name) => driverLevels.get(name) ?? 0);
   return Math.max(featureLevels.initial, ...levels) as FeatureLevel;
+}
+
+/** Returns true if an option was added to its driver in `featureLevels.teams`. */
+function usesTeamsOptions({ name, options }: NonNullable<TaskSpec["logDriver"]>): boolean {
+  if (name === "none") return false;
+  return (
+    "fluentd-read-timeout" in options ||
+    (name === "local" && details.some((option) => option in options)) ||
+    usesFullLogInfo(options["tag"] ?? "")
+  );
 }
 
 /** Returns the driver's name, and the prefixes of its options, which can name the node's default driver. */
@@ -170,10 +187,6 @@ function parseRotation(options: LogOptionValues, defaults: Rotation): Rotation {
 }
 
 export type LogPatternOption = "labels-regex" | "env-regex";
-export type LoggedContainer = ContainerIdentity & {
-  readonly labels: Labels;
-  readonly env: readonly string[];
-};
 
 /** Returns the driver's regular expressions by option. `patterns/log-patterns.ts` checks and runs them. */
 export function getLogPatterns(
@@ -188,16 +201,15 @@ export function getLogPatterns(
 
 /**
  * Returns the details that `docker logs --details` adds to each log line. `matches` tests a name
- * against an option's pattern.
+ * against an option's pattern. `hostname` is the node's.
  */
 export function selectLogDetails(
-  driver: { readonly options: Readonly<Record<string, string>> },
+  driver: NonNullable<TaskSpec["logDriver"]>,
   container: LoggedContainer,
+  hostname: string,
   matches: (option: LogPatternOption, name: string) => boolean,
 ): Readonly<Record<string, string>> {
   const selected = new Map<string, string>();
-  const { tag } = driver.options;
-  if (tag !== undefined && tag !== "") selected.set("tag", expandTag(tag, container));
   const collect = (option: "labels" | "env", pairs: readonly (readonly [string, string])[]) => {
     const names = new Set((driver.options[option] ?? "").split(","));
     for (const [name, value] of pairs) {
@@ -212,6 +224,10 @@ export function selectLogDetails(
       return [entry.slice(0, equals), entry.slice(equals + 1)];
     }),
   );
+  const { tag } = driver.options;
+  if (tag && !selected.has("tag")) {
+    selected.set("tag", expandTag(tag, { container, driver, hostname, attributes: selected }));
+  }
   return Object.fromEntries([...selected].sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
@@ -220,7 +236,7 @@ export function selectLogDetails(
  * `selectLogDetails`.
  */
 export function buildJournalFields(
-  { id, name, imageRef }: ContainerIdentity,
+  { id, name, imageRef }: LoggedContainer,
   details: Readonly<Record<string, string>>,
 ): Readonly<Record<string, string>> {
   const { tag = id.slice(0, 12), ...selected } = details;
@@ -240,38 +256,6 @@ export function buildJournalFields(
     SYSLOG_IDENTIFIER: tag,
     ...Object.fromEntries(extra.filter(([key]) => !["", "MESSAGE", "PRIORITY"].includes(key))),
   };
-}
-
-interface ContainerIdentity {
-  readonly id: string;
-  readonly name: string;
-  readonly imageId: string;
-  readonly imageRef: string;
-}
-
-/** Expands a tag template with the fields that Docker provides (moby daemon/logger/loginfo.go). */
-function expandTag(text: string, { id, name, imageId, imageRef }: ContainerIdentity): string {
-  const truncateId = (fullId: string) => fullId.slice(0, 12);
-  const fields = new Map([
-    ["ID", truncateId(id)],
-    ["FullID", id],
-    ["Name", name],
-    ["ImageID", truncateId(imageId.replace(/^sha256:/, ""))],
-    ["ImageFullID", imageId],
-    ["ImageName", imageRef],
-    ["DaemonName", "docker"],
-  ]);
-  return compileTemplate(text, {
-    name: "log-tag",
-    functions: goFunctions,
-    getField: (_value, field) => {
-      const found = fields.get(field);
-      if (found === undefined) throw new TemplateError(`can't evaluate field ${field}`);
-      return found;
-    },
-    createError: (reason) => failure("invalid", reason),
-    budget: templateBudget(),
-  })({});
 }
 
 function parseDeliveryMode(

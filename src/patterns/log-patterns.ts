@@ -1,7 +1,9 @@
 /** The log options `labels-regex` and `env-regex`, which select the labels and variables that are added to each line. */
+import { hostname } from "node:os";
 import { runInNewContext } from "node:vm";
 import { errorMessage, failure } from "../lib/errors.ts";
-import { getLogPatterns, type LoggedContainer, selectLogDetails } from "../model/log-options.ts";
+import { getLogPatterns, selectLogDetails } from "../model/log-options.ts";
+import type { LoggedContainer } from "../model/log-tag.ts";
 import type { TaskSpec } from "../model/task.ts";
 import { isValidPattern, matchingValues } from "./patterns.ts";
 
@@ -50,6 +52,7 @@ export async function logDetails(
   return selectLogDetails(
     driver,
     container,
+    hostname(),
     (option, name) => matched.get(option)?.has(name) === true,
   );
 }

@@ -2,10 +2,13 @@
  * Implements Docker's `--format`, which applies Go templates to API responses. An unknown field is
  * an error.
  */
+import { dockerFunctions, goJson } from "../../lib/docker-template-functions.ts";
 import { failure } from "../../lib/errors.ts";
 import { compileTemplate, type Template } from "../../lib/go-template.ts";
 import { TemplateError, templateBudget } from "../../lib/go-template-limits.ts";
-import { goFunctions, isMapLike } from "../../lib/go-values.ts";
+import { isMapLike } from "../../lib/go-values.ts";
+
+export { goJson };
 
 /**
  * Parses a template. Throws `invalid` with Docker's "template parsing error" if it is malformed.
@@ -13,7 +16,7 @@ import { goFunctions, isMapLike } from "../../lib/go-values.ts";
 export function parseTemplate(text: string): Template {
   return compileTemplate(text, {
     name: "",
-    functions,
+    functions: dockerFunctions,
     getField,
     // The budget is unlimited, because the template runs in the user's own process.
     budget: templateBudget(Number.POSITIVE_INFINITY),
@@ -30,32 +33,6 @@ function getField(value: unknown, name: string): unknown {
     throw new TemplateError(`can't evaluate field ${name}`);
   }
   return undefined;
-}
-
-const functions: Readonly<Record<string, (...args: readonly unknown[]) => unknown>> = {
-  ...goFunctions,
-  json: (value) => goJson(value),
-  split: (text, separator) => String(text).split(String(separator)),
-  lower: (text) => String(text).toLowerCase(),
-  upper: (text) => String(text).toUpperCase(),
-  title: (text) => String(text).replace(/\b[a-z]/g, (letter) => letter.toUpperCase()),
-  pad: (text, before, after) =>
-    String(text) === ""
-      ? ""
-      : " ".repeat(Number(before)) + String(text) + " ".repeat(Number(after)),
-  truncate: (text, length) => [...String(text)].slice(0, Number(length)).join(""),
-};
-
-/**
- * Serializes like Docker's `json` function: map keys are sorted, and `<`, `>` and `&` are not
- * escaped.
- */
-export function goJson(value: unknown): string {
-  return JSON.stringify(value === undefined ? null : value, (_, inner: unknown) =>
-    typeof inner === "object" && inner !== null && !Array.isArray(inner) && isMapLike(inner)
-      ? Object.fromEntries(Object.entries(inner).sort(([a], [b]) => (a < b ? -1 : 1)))
-      : inner,
-  );
 }
 
 /** Serializes like Go's json.Marshal, which escapes `<`, `>` and `&`. */

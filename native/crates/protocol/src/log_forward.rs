@@ -20,6 +20,9 @@ pub struct LogForward {
     pub retry_wait_ms_max: u64,
     /// How long a write or an acknowledgement may take.
     pub timeout_ms: Option<u64>,
+    /// How long an acknowledgement may take, instead of `timeout_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_timeout_ms: Option<u64>,
     /// The age at which a connection is replaced, so that a changed address is noticed.
     pub reconnect_interval_ms: Option<u64>,
 }

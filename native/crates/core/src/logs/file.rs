@@ -101,7 +101,7 @@ impl LogFile {
         record.shrink_to(4 * PIECE_BYTES_MAX);
         self.record = record;
         if let Some(journal) = &mut self.journal {
-            self.lost += journal.send(stream, pieces);
+            self.lost += journal.send(stream, pieces, now);
         }
     }
 

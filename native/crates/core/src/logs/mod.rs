@@ -5,6 +5,8 @@ pub mod compress;
 pub mod file;
 pub mod forward;
 pub mod journal;
+mod partial;
+mod random;
 pub mod sink;
 mod writer_process;
 

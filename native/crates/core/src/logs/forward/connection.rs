@@ -61,6 +61,14 @@ impl Connection {
         Ok(connection)
     }
 
+    pub(super) fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
+        Ok(sockopt::set_socket_timeout(
+            self.as_fd(),
+            Timeout::Recv,
+            Some(timeout),
+        )?)
+    }
+
     fn as_fd(&self) -> BorrowedFd<'_> {
         match &self.socket {
             Socket::Udp(socket) => socket.as_fd(),

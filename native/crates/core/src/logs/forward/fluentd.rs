@@ -1,47 +1,13 @@
 //! Encodes events in the message mode of Fluentd's forward protocol: a MessagePack array of the
 //! tag, the time, the record and options.
 
-use super::{Record, random_hex};
-use crate::logs::record::Stream;
+use super::Record;
+use crate::logs::partial::Partial;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 /// The maximum size of a receiver's acknowledgement.
 const ACK_BYTES_MAX: usize = 256;
-
-/// Identifies one part of a long line, so that the receiver can join the parts.
-#[derive(Clone)]
-pub(super) struct Partial {
-    id: String,
-    ordinal: u64,
-}
-
-/// The last part of the unfinished line of each stream.
-#[derive(Default)]
-pub(super) struct PartialLines {
-    stdout: Option<Partial>,
-    stderr: Option<Partial>,
-}
-
-impl PartialLines {
-    /// Returns the record's position in its line, or `None` if it is a whole line.
-    pub(super) fn advance(&mut self, record: &Record<'_>) -> io::Result<Option<Partial>> {
-        let previous = match record.stream {
-            Stream::Stdout => &mut self.stdout,
-            Stream::Stderr => &mut self.stderr,
-        };
-        let (id, ordinal) = match previous.take() {
-            Some(Partial { id, ordinal }) => (id, ordinal + 1),
-            None if record.is_complete => return Ok(None),
-            None => (random_hex(32)?, 1),
-        };
-        let partial = Some(Partial { id, ordinal });
-        if !record.is_complete {
-            previous.clone_from(&partial);
-        }
-        Ok(partial)
-    }
-}
 
 pub(super) struct Message<'a> {
     pub tag: &'a str,

@@ -7,6 +7,8 @@ mod gelf;
 mod syslog;
 pub mod tls;
 
+use super::partial::PartialLines;
+use super::random::{random_bytes, random_hex};
 use super::record::{Stream, Timestamp};
 use connection::Connection;
 use shoal_protocol::log_forward::{Format, LogForward, Receiver};
@@ -42,7 +44,7 @@ pub struct Forwarder {
     hostname: String,
     connection: Option<Connection>,
     dropped_at: Option<Instant>,
-    partial_lines: fluentd::PartialLines,
+    partial_lines: PartialLines,
 }
 
 impl Forwarder {
@@ -53,7 +55,7 @@ impl Forwarder {
             hostname: rustix::system::uname().nodename().to_string_lossy().into(),
             connection: None,
             dropped_at: None,
-            partial_lines: fluentd::PartialLines::default(),
+            partial_lines: PartialLines::default(),
         }
     }
 
@@ -66,8 +68,13 @@ impl Forwarder {
     }
 
     pub fn connect(&mut self) -> io::Result<()> {
-        let timeout = self.settings.timeout_ms.map(Duration::from_millis);
-        self.connection = Some(Connection::open(&self.settings.receiver, timeout)?);
+        let write_timeout = self.settings.timeout_ms.map(Duration::from_millis);
+        let read_timeout = self.settings.read_timeout_ms.map(Duration::from_millis);
+        let connection = Connection::open(&self.settings.receiver, write_timeout)?;
+        if let Some(timeout) = read_timeout {
+            connection.set_read_timeout(timeout)?;
+        }
+        self.connection = Some(connection);
         Ok(())
     }
 
@@ -112,7 +119,9 @@ impl Forwarder {
                 request_ack,
             } => {
                 let ack = request_ack.then(|| random_hex(12)).transpose()?;
-                let partial = self.partial_lines.advance(record)?;
+                let partial =
+                    self.partial_lines
+                        .advance(record.stream, record.is_complete, record.time)?;
                 let message = fluentd::Message {
                     tag,
                     fields,
@@ -193,17 +202,6 @@ impl Forwarder {
         self.connection = Some(connection);
         Ok(())
     }
-}
-
-fn random_bytes(length: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; length];
-    io::Read::read_exact(&mut std::fs::File::open("/dev/urandom")?, &mut bytes)?;
-    Ok(bytes)
-}
-
-fn random_hex(byte_count: usize) -> io::Result<String> {
-    let bytes = random_bytes(byte_count)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// Returns the syslog severity of a stream: informational or error.

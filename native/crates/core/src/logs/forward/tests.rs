@@ -63,10 +63,10 @@ fn gelf_chunks_contain_the_whole_message() {
 
 #[test]
 fn only_the_parts_of_a_long_line_are_partial() {
-    let mut lines = fluentd::PartialLines::default();
+    let mut lines = PartialLines::default();
     let partial = [true, false, false, true, true].map(|is_complete| {
         lines
-            .advance(&record(b"a", is_complete))
+            .advance(Stream::Stdout, is_complete, Timestamp::now())
             .expect("an ID")
             .is_some()
     });
@@ -78,4 +78,28 @@ fn an_acknowledgement_must_have_the_id() {
     assert!(fluentd::read_ack(&mut &b"\x81\xa3ack\xa2id"[..], "id").is_ok());
     assert!(fluentd::read_ack(&mut &b"\x81\xa3ack\xa2no"[..], "id").is_err());
     assert!(fluentd::read_ack(&mut io::repeat(0), "id").is_err());
+}
+
+#[test]
+fn a_missing_acknowledgement_fails_after_the_read_timeout() {
+    // The listener's backlog accepts the connection, and nothing ever responds.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a listener");
+    let port = listener.local_addr().expect("an address").port();
+    let settings = serde_json::json!({
+        "receiver": {"kind": "tcp", "host": "127.0.0.1", "port": port},
+        "format": {
+            "kind": "fluentd", "tag": "t", "fields": {},
+            "subSecondPrecision": false, "requestAck": true
+        },
+        "mode": "blocking", "maxBufferBytes": 0,
+        "retriesMax": 0, "retryWaitMs": 0, "retryWaitMsMax": 0,
+        "timeoutMs": 60_000, "readTimeoutMs": 20
+    });
+    let mut forwarder = Forwarder::new(&serde_json::from_value(settings).expect("settings"));
+    let started_at = Instant::now();
+    assert_eq!(
+        forwarder.send(Stream::Stdout, &[b"a\n"], Timestamp::now()),
+        1
+    );
+    assert!(started_at.elapsed() < Duration::from_secs(30));
 }
