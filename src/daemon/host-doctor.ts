@@ -29,7 +29,7 @@ import {
   importClusterPort,
   importDataPathPort,
 } from "../model/defaults.ts";
-import { defaultBridgeSettings, defaultPools } from "../overlay-net/node/default-bridge.ts";
+import { defaultBridgeSettings, withDefaultPools } from "../overlay-net/node/default-bridge.ts";
 import { type Config, parseConfig } from "./config/config.ts";
 
 const defaultClusterPort = 2377;
@@ -68,7 +68,7 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     bridgeMtu: (config?.bridge ?? defaultBridgeSettings).mtu,
     iptables: config?.firewall.iptables ?? true,
     ipForward: config?.firewall.ipForward ?? true,
-    bridgePools: config?.defaultAddressPools.length ? config.defaultAddressPools : defaultPools,
+    bridgePools: withDefaultPools(config?.defaultAddressPools ?? []),
   };
   const api = config?.hosts.map((host) =>
     host.kind === "tcp" ? host.port : host.kind === "unix" ? host.path : defaultSocket,

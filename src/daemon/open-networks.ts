@@ -5,8 +5,8 @@ import { connectedNetworks, interfaceNames, ipv4Routes } from "../io/host/info.t
 import {
   type BridgeOptions,
   type DefaultBridge,
-  defaultPools,
   openDefaultBridge,
+  withDefaultPools,
 } from "../overlay-net/node/default-bridge.ts";
 import {
   LocalNetworkStore,
@@ -17,7 +17,7 @@ import { gatewayNetworkName } from "../overlay-net/plan/gateway-network.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
 import { hasDockerdSocket } from "./api-sockets.ts";
 
-/** If `pools` is empty, Docker's default pools are used. */
+/** If `pools` has no IPv4 pool, Docker's default pools are used. */
 export async function openNetworks(
   options: Pick<BridgeOptions, "dataRoot" | "engineId" | "log" | "pools" | "settings"> &
     Pick<LocalNetworkStoreOptions, "clock" | "random" | "defaultOptions"> & {
@@ -27,7 +27,7 @@ export async function openNetworks(
       readonly nameServers: () => readonly string[];
     },
 ): Promise<{ readonly bridge: DefaultBridge; readonly ownNetworks: LocalNetworkStore }> {
-  const pools = options.pools.length > 0 ? options.pools : defaultPools;
+  const pools = withDefaultPools(options.pools);
   const { bridges, sandboxes } = await options.native.call("network-dump", {});
   const uplinks = sandboxes.flatMap(({ uplink }) => uplink?.device ?? []);
   // Avoid dockerd's bridge names. A dockerd that starts later, for example by socket activation,

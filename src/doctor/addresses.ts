@@ -109,7 +109,12 @@ function bridgePoolFinding(
       firstFreeSubnet(parseBlocks([base]), size, [...blocks.routes, ...blocks.servers]) !== null,
   );
   if (!hasRoom) {
-    const message = "The host's routes overlap every subnet of the pools.";
+    const bases = parseBlocks(pools.map(({ base }) => base));
+    const causes = Object.entries({ routes: blocks.routes, "name servers": blocks.servers })
+      .map(([kind, ranges]) => [kind, overlapping(ranges, bases)] as const)
+      .filter(([, ranges]) => ranges.length > 0)
+      .map(([kind, ranges]) => `${kind} (${formatBlocks(ranges)})`);
+    const message = `The host's ${causes.join(" and ")} overlap every subnet of the pools.`;
     return { check, status: "failed", message, advice };
   }
   return { check, status: "ok", message: "The pools have subnets that the host does not use." };

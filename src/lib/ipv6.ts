@@ -85,3 +85,29 @@ export function contains6(block: Cidr6, address: Ipv6): boolean {
 export function overlaps6(a: Cidr6, b: Cidr6): boolean {
   return contains6(a, b.base) || contains6(b, a.base);
 }
+
+/** Formats `HOST:PORT`, with an IPv6 address in brackets. */
+export function formatHostPort({
+  host,
+  port,
+}: {
+  readonly host: string;
+  readonly port: number;
+}): string {
+  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+/** Returns the first subnet of the pool with the given prefix length that overlaps none of `used`. */
+export function firstFreeSubnet6(
+  pool: Cidr6,
+  prefixLength: number,
+  used: readonly Cidr6[],
+): Cidr6 | null {
+  const size = blockSize6({ prefixLength });
+  let base = pool.base;
+  for (const other of used.toSorted((a, b) => Number(a.base - b.base))) {
+    if (!overlaps6({ base, prefixLength }, other)) continue;
+    base = ((other.base + blockSize6(other) + size - 1n) / size) * size;
+  }
+  return contains6(pool, base) ? { base, prefixLength } : null;
+}

@@ -1,8 +1,10 @@
 /** Collects the host and daemon information for `docker info` and `docker version`. */
+
 import { hostname } from "node:os";
 import type { SystemInfo } from "../../backend/system.ts";
 import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
+import { formatHostPort } from "../../lib/ipv6.ts";
 import { type Config, version } from "../config/config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
@@ -82,7 +84,7 @@ function unencryptedApiWarnings({ hosts, tls }: Pick<Config, "hosts" | "tls">): 
   return hosts.flatMap((host) =>
     host.kind === "tcp"
       ? [
-          `WARNING: API is accessible on http://${host.host}:${host.port} without encryption.\n         Access to the remote API is equivalent to root access on the host.`,
+          `WARNING: API is accessible on http://${formatHostPort(host)} without encryption.\n         Access to the remote API is equivalent to root access on the host.`,
         ]
       : [],
   );

@@ -165,6 +165,11 @@ test.each([
   [["-H", "tcp://0.0.0.0:2375"], "a tcp host needs --tlscacert, --tlscert and --tlskey"],
   [["-H", "tcp://0.0.0.0:2375", "--tls=false"], "would give root access on this host to anyone"],
   [["-H", "tcp://:2375", "--tls=false"], "would give root access on this host to anyone"],
+  [["-H", "tcp://[::]:2375", "--tls=false"], "tcp://[::]:2375 without TLS would give root access"],
+  [["-H", "tcp://[name]:2375"], "invalid host"],
+  [["-H", "tcp://::1:2375"], "invalid host"],
+  [["-H", "name"], "invalid host"],
+  [["--default-address-pool", "base=fd00::/56,size=48"], "prefix length and 126"],
   [["--tls=false", ...certificates], "tls: false contradicts"],
   [["--tlsverify=false", ...certificates], "tlsverify: false is not supported"],
   [["--slowdown", "31"], "use a factor from 1 to 30"],
@@ -192,6 +197,25 @@ test("TCP hosts use TLS with the three files, or plain HTTP on loopback if reque
     tls: { ca: "a", cert: "b", key: "c" },
   });
   expect(withFile("{}", "-H", "tcp://127.0.0.1:2375", "--tls=false").tls).toBeNull();
+});
+
+test("settings accept their IPv6 forms", () => {
+  const pools = [{ base: "fd12:3456:789a:100::/56", size: 64 }];
+  const file = {
+    hosts: ["tcp://[::1]:2375", "tcp://[::1]", "tcp://127.0.0.1"],
+    tls: false,
+    "default-address-pools": pools,
+    "insecure-registries": ["fd00::/8", "[fd00::1]:5000"],
+    "registry-mirrors": ["https://[fd00::1]:5000"],
+    "metrics-addr": "[::1]:9323",
+    dns: ["fd00::53"],
+  };
+  expect(withFile(JSON.stringify(file))).toMatchObject({
+    hosts: ["::1", "::1", "127.0.0.1"].map((host) => ({ host, port: 2375 })),
+    defaultAddressPools: pools,
+    insecureRegistries: file["insecure-registries"],
+    metrics: { host: "::1" },
+  });
 });
 
 test("help and version take precedence over all other well-formed arguments", () => {

@@ -4,11 +4,13 @@
  */
 
 import { readFileSync } from "node:fs";
+import { isIPv6 } from "node:net";
 import { join, resolve } from "node:path";
 import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
 import type { ResolvConf } from "../../engine/containers/etc-files.ts";
 import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import { parseCidr } from "../../lib/ipv4.ts";
+import { formatHostPort, parseCidr6, parseIpv6 } from "../../lib/ipv6.ts";
 import type { AutoJoinSettings } from "../../membership/auto-join.ts";
 import { defaultDataRoot } from "../../model/defaults.ts";
 import { parseGenericResources } from "../../model/generic-resources.ts";
@@ -201,7 +203,7 @@ function buildConfig(settings: Settings): Config {
   const configuredHosts = settings.list("hosts");
   const hosts = (
     configuredHosts.length > 0 ? configuredHosts : [`unix://${join(execRoot, "shoal.sock")}`]
-  ).map(parseHost);
+  ).map((host) => parseHost(host, settings.switch("tls") === false ? 2375 : 2376));
   const cgroupParent = settings.text("cgroup-parent") ?? "/shoal";
   if (!/^\/[A-Za-z0-9_./-]+$/.test(cgroupParent) || cgroupParent.split("/").includes("..")) {
     throw invalid("cgroup-parent", cgroupParent, 'an absolute path without ".."');
@@ -296,7 +298,7 @@ function readTlsFiles(settings: Settings, hosts: readonly ApiAddress[]): TlsFile
     if (exposedHost?.kind === "tcp") {
       throw failure(
         "invalid",
-        `tcp://${exposedHost.host}:${exposedHost.port} without TLS would give root access on this host to anyone who can reach it: use 127.0.0.1, or --tlscacert, --tlscert and --tlskey`,
+        `tcp://${formatHostPort(exposedHost)} without TLS would give root access on this host to anyone who can reach it: use 127.0.0.1, or --tlscacert, --tlscert and --tlskey`,
       );
     }
     return null;
@@ -312,7 +314,7 @@ function readTlsFiles(settings: Settings, hosts: readonly ApiAddress[]): TlsFile
 }
 
 function isLoopback(host: string): boolean {
-  return host === "localhost" || /^127\./.test(host);
+  return host === "localhost" || /^127\./.test(host) || parseIpv6(host) === 1n;
 }
 
 function validateLabels(labels: readonly string[]): readonly string[] {
@@ -399,7 +401,7 @@ function parseMirror(text: string): string {
 }
 
 function parseInsecureRegistry(text: string): string {
-  if (parseCidr(text) !== null) return text;
+  if ((parseCidr(text) ?? parseCidr6(text)) !== null) return text;
   const [, host, port] = /^([A-Za-z0-9.-]+|\[[0-9A-Fa-f:]+\])(?::(\d{1,5}))?$/.exec(text) ?? [];
   if (host === undefined || host.startsWith("-") || !isPort(port ?? "1")) {
     throw invalid("insecure-registry", text, "HOST, HOST:PORT or a CIDR block, without http://");
@@ -416,29 +418,32 @@ function parsePool(text: string): AddressPool {
   );
   const base = fields.get("base") ?? "";
   const size = Number(fields.get("size") ?? "");
-  const block = parseCidr(base);
+  const block = parseCidr(base) ?? parseCidr6(base);
   if (fields.size !== 2 || block === null || !Number.isInteger(size)) {
     throw invalid("default-address-pool", text, "base=CIDR,size=BITS");
   }
-  if (size < block.block.prefixLength || size > 30) {
+  const sizeMax = base.includes(":") ? 126 : 30;
+  if (size < block.block.prefixLength || size > sizeMax) {
     throw invalid(
       "default-address-pool",
       text,
-      "size must be between the base's prefix length and 30",
+      `size must be between the base's prefix length and ${sizeMax}`,
     );
   }
   return { base, size };
 }
 
-function parseHost(text: string): ApiAddress {
+function parseHost(text: string, defaultPort: number): ApiAddress {
   if (text === "fd://") return { kind: "fd" };
   const unix = /^unix:\/\/(\/.+)$/.exec(text)?.[1];
   if (unix !== undefined) return { kind: "unix", path: unix };
-  const tcp = /^(?:tcp:\/\/)?([^:/]*):(\d{1,5})$/.exec(text);
-  if (tcp === null || !isPort(tcp[2] ?? "")) {
+  const [, ipv6, name, port = String(defaultPort)] =
+    /^(?:tcp:\/\/|(?=.*:\d+$))(?:\[([^\]]+)\]|([^:/[\]]*))(?::(\d{1,5}))?$/.exec(text) ?? [];
+  const host = ipv6 ?? name;
+  if (host === undefined || !isPort(port) || (ipv6 !== undefined && !isIPv6(ipv6))) {
     throw invalid("host", text, "unix:///PATH, tcp://ADDRESS:PORT or fd://");
   }
-  return { kind: "tcp", host: tcp[1] || "0.0.0.0", port: Number(tcp[2]) };
+  return { kind: "tcp", host: host || "0.0.0.0", port: Number(port) };
 }
 
 /** Parses `ADDRESS:PORT`, `[ADDRESS]:PORT`, or `:PORT` for all addresses. */

@@ -79,7 +79,7 @@ test.each([
   [{ bip: "10.1.0.1/24", "fixed-cidr": "10.2.0.0/25" }, "within the subnet of bip"],
   [{ mtu: 1000, ipv6: true }, "from 1280 to 65535"],
   [{ ipv6: true, "fixed-cidr-v6": "10.0.0.0/8" }, "invalid fixed-cidr-v6"],
-  [{ ip: "::1" }, "use an IPv4 address"],
+  [{ ip: "::1" }, "must be an IPv4 address; give an IPv6 address with each --publish"],
   [{ dns: ["dns.example"] }, 'invalid dns "dns.example"'],
   [{ "dns-search": ["a\nnameserver 10.0.0.1"] }, "single word"],
   [{ "host-gateway-ips": ["10.0.0.1", "10.0.0.2"] }, "at most one IPv4"],

@@ -29,6 +29,13 @@ export function readBridgeSettings(settings: Settings): BridgeSettings {
     throw invalid("mtu", String(mtu), `use a number of bytes from ${minimumMtu} to ${mtuMax}`);
   }
   const ip = settings.text("ip") ?? "0.0.0.0";
+  if (isIP(ip) === 6) {
+    throw invalid(
+      "ip",
+      ip,
+      "the default address of ports must be an IPv4 address; give an IPv6 address with each --publish instead",
+    );
+  }
   if (parseIpv4(ip) === null) throw invalid("ip", ip, "use an IPv4 address of this host");
   return {
     ipv4: parseBridgeIpv4(settings.text("bip"), settings.text("fixed-cidr")),

@@ -8,6 +8,7 @@ import {
   defaultBridgeSettings,
   defaultPools,
   openDefaultBridge,
+  withDefaultPools,
 } from "./default-bridge.ts";
 
 test.each([
@@ -21,6 +22,17 @@ test.each([
 test("fails when no subnet is free", () => {
   expect(() => chooseSubnet(null, ["172.16.0.0/12", "192.168.0.0/16"])).toThrow(
     "no subnet is left",
+  );
+});
+test("names the name server that leaves no subnet free", () => {
+  const pool = [{ base: "10.0.0.0/8", size: 8 }];
+  expect(() => chooseSubnet(null, ["192.0.2.0/24"], pool, { nameServers: ["10.0.0.2"] })).toThrow(
+    "every subnet of the pool 10.0.0.0/8 overlaps the name server 10.0.0.2; specify",
+  );
+});
+test("IPv6 pools alone leave the default IPv4 pools in place", () => {
+  expect(chooseSubnet(null, [], withDefaultPools([{ base: "fd12::/56", size: 64 }]))).toBe(
+    "172.17.0.0/16",
   );
 });
 test.each([

@@ -15,7 +15,7 @@ import {
   type HostNetworkInfo,
   overlapsHost,
 } from "../plan/host-bridges.ts";
-import { localIpv6Subnet, planIpv6, requireSubnet } from "../plan/ipv6.ts";
+import { chooseLocalIpv6Subnet, planIpv6, requireSubnet } from "../plan/ipv6.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { localUplinkName } from "../plan/plan.ts";
 
@@ -60,6 +60,15 @@ export const defaultPools: readonly AddressPool[] = [
   { base: "192.168.0.0/16", size: 20 },
 ];
 
+/** Adds the default pools unless an IPv4 pool is configured. */
+export function withDefaultPools(configured: readonly AddressPool[]): readonly AddressPool[] {
+  return configured.some(isIpv4Pool) ? configured : [...defaultPools, ...configured];
+}
+
+function isIpv4Pool({ base }: AddressPool): boolean {
+  return parseCidr(base) !== null;
+}
+
 /** Derives the ID of a node-local network. */
 export function localNetworkId(engineId: string, name: string): string {
   return createHash("sha256").update(`${engineId}/${name}`).digest("hex");
@@ -99,6 +108,8 @@ export interface DefaultBridge extends LocalNetwork {
   readonly warnings: readonly string[];
 }
 
+/** The number of routes, name servers and networks that an error names. */
+const causesMax = 5;
 const deferredWarning =
   "The default bridge network keeps its previous settings, because containers are connected to it. To apply the changed settings (bip, fixed-cidr, ipv6, fixed-cidr-v6, mtu, icc), stop these containers and restart the daemon.";
 
@@ -131,7 +142,7 @@ export async function openDefaultBridge(options: BridgeOptions): Promise<Default
     ...ipv4,
     mtu: settings.mtu,
     isolated: settings.isolated,
-    ...planIpv6Layout(ipv4, settings, options),
+    ...planIpv6Layout(ipv4, settings, options, saved),
   };
   const layout = current ?? desiredLayout;
   const isDeferred = !isDeepStrictEqual(layout, desiredLayout);
@@ -192,15 +203,12 @@ function selectPoolSubnet(options: BridgeOptions, saved: SavedBridge, isInUse: b
     (isInUse || (saved.bootId === bootId && !overlapsAny(previousSubnet, hostNetwork.routes)));
   // Ignore name servers in the previous subnet, because they may run in a container or listen on
   // the gateway.
-  const nameServerRanges = (hostNetwork.nameServers ?? [])
-    .map((address) => `${address}/32`)
-    .filter((server) => previousSubnet === null || !overlapsAny(previousSubnet, [server]));
-  if (!keepsPrevious)
-    return chooseSubnet(
-      previousSubnet,
-      [...hostNetwork.routes, ...otherSubnets, ...nameServerRanges],
-      pools,
-    );
+  const nameServers = (hostNetwork.nameServers ?? []).filter(
+    (server) => previousSubnet === null || !overlapsAny(previousSubnet, [`${server}/32`]),
+  );
+  if (!keepsPrevious) {
+    return chooseSubnet(previousSubnet, hostNetwork.routes, pools, { nameServers, otherSubnets });
+  }
   const bases = pools.map(({ base }) => base);
   if (!overlapsAny(previousSubnet, bases)) {
     log.warn(
@@ -235,14 +243,19 @@ function checkNoOverlap(
 function planIpv6Layout(
   { gateway, subnet }: Ipv4Layout,
   settings: BridgeSettings,
-  { otherIpv6Subnets = new Map() }: BridgeOptions,
+  { otherIpv6Subnets = new Map(), pools }: BridgeOptions,
+  saved: SavedBridge,
 ): Pick<Layout, "ipv6"> {
   if (settings.ipv6 === null) return {};
+  const chosen =
+    settings.ipv6.subnet ??
+    chooseLocalIpv6Subnet(0, pools, [...otherIpv6Subnets.values()], saved.ipv6?.subnet);
+  if (chosen instanceof ShoalError) throw chosen;
   const ipv6 = planIpv6(
     "bridge",
     { subnet: settings.ipv6.subnet, gateway: null },
     { block: requireSubnet(subnet), gateway },
-    localIpv6Subnet(0),
+    chosen,
     otherIpv6Subnets,
   );
   if (ipv6 instanceof ShoalError) throw failure("invalid", `fixed-cidr-v6: ${ipv6.message}`);
@@ -263,8 +276,17 @@ export function chooseSubnet(
   previousSubnet: string | null,
   routes: readonly string[],
   pools: readonly AddressPool[] = defaultPools,
+  {
+    nameServers = [],
+    otherSubnets = [],
+  }: Partial<Record<"nameServers" | "otherSubnets", readonly string[]>> = {},
 ): string {
-  const used = routes.flatMap((route) => parseCidr(route)?.block ?? []);
+  const obstacles = [
+    ...routes.map((range) => ({ range, name: `the host's route to ${range}` })),
+    ...nameServers.map((server) => ({ range: `${server}/32`, name: `the name server ${server}` })),
+    ...otherSubnets.map((range) => ({ range, name: `the network with the subnet ${range}` })),
+  ];
+  const used = obstacles.flatMap(({ range }) => parseCidr(range)?.block ?? []);
   const previousBlock = previousSubnet === null ? null : (parseCidr(previousSubnet)?.block ?? null);
   const candidates = pools.flatMap(({ base, size }) => {
     const pool = parseCidr(base)?.block;
@@ -281,8 +303,13 @@ export function chooseSubnet(
     const free = firstFreeSubnet([pool], size, used);
     if (free !== null) return formatCidr(free);
   }
+  const bases = pools.filter(isIpv4Pool).map(({ base }) => base);
+  const causes = obstacles.filter(({ range }) => overlapsAny(range, bases)).map(({ name }) => name);
+  const listed = causes.length > causesMax ? [...causes.slice(0, causesMax), "others"] : causes;
+  const where =
+    bases.length === 1 ? `the pool ${bases[0]}` : `the pools from ${bases[0]} to ${bases.at(-1)}`;
   throw failure(
     "failed-precondition",
-    `no subnet is left for the network "bridge": this host has routes into all pools from ${pools[0]?.base} to ${pools.at(-1)?.base}; remove a route, or specify another pool with --default-address-pool`,
+    `no subnet is left for the network "bridge": every subnet of ${where} overlaps ${listed.join(" or ")}; specify another pool or a larger size with --default-address-pool`,
   );
 }

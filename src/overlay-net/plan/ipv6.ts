@@ -8,6 +8,7 @@ import { blockSize, type Cidr, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import {
   blockSize6,
   contains6,
+  firstFreeSubnet6,
   formatCidr6,
   formatIpv6,
   overlaps6,
@@ -38,6 +39,34 @@ const defaultUlaPrefix = "fd73:686f:616c";
 /** Returns the default IPv6 subnet of the node-local network with this number. */
 export function localIpv6Subnet(number: number): string {
   return `${defaultUlaPrefix}:${number.toString(16)}::/64`;
+}
+
+/**
+ * Returns the IPv6 subnet of a node-local network that requests none: `previous` if it is still a
+ * free subnet of the IPv6 pools, or else their first free subnet. Without IPv6 pools, it is the
+ * default subnet for the network's number.
+ */
+export function chooseLocalIpv6Subnet(
+  number: number,
+  pools: readonly { readonly base: string; readonly size: number }[],
+  usedSubnets: readonly string[],
+  previous = "",
+): string | ShoalError {
+  const ipv6Pools = pools.flatMap(({ base, size }) => {
+    const pool = parseCidr6(base)?.block;
+    return pool === undefined ? [] : [{ pool, size }];
+  });
+  if (ipv6Pools.length === 0) return localIpv6Subnet(number);
+  const used = usedSubnets.flatMap((subnet) => parseCidr6(subnet)?.block ?? []);
+  const kept = parseCidr6(previous)?.block;
+  const keptPools = ipv6Pools.flatMap(({ pool, size }) =>
+    kept?.prefixLength === size && contains6(pool, kept.base) ? [{ pool: kept, size }] : [],
+  );
+  for (const { pool, size } of [...keptPools, ...ipv6Pools]) {
+    const free = firstFreeSubnet6(pool, size, used);
+    if (free !== null) return formatCidr6(free);
+  }
+  return failure("invalid", "all predefined IPv6 address pools have been fully subnetted");
 }
 
 /** Returns the default IPv6 subnet of the swarm network with this VNI. */

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { ShoalError } from "../../lib/errors.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
+import { chooseLocalIpv6Subnet } from "./ipv6.ts";
 import { buildLocalNetwork, planLocalNetwork } from "./plan-local.ts";
 import { aLocalNetwork } from "./testing/local-networks.ts";
 
@@ -160,5 +161,40 @@ test("driver options are applied to the network", () => {
     portAddress: "127.0.0.1",
     deviceName: "br-web",
     routed: true,
+  });
+});
+
+describe("IPv6 address pools", () => {
+  const both = [...pools, { base: "fd12:0:0:100::/62", size: 64 }, { base: "fd13::/64", size: 64 }];
+  test.each([
+    [[], "", "fd12:0:0:100::/64"],
+    [["fd12:0:0:101::/80", "fd12:0:0:100::/64"], "", "fd12:0:0:102::/64"],
+    [["fd12:0:0:100::/63", "fd00::/64"], "", "fd12:0:0:102::/64"],
+    [["fd12::/16"], "", "fd13::/64"],
+    [[], "fd12:0:0:103::/64", "fd12:0:0:103::/64"],
+    [["fd12:0:0:103::/64"], "fd12:0:0:103::/64", "fd12:0:0:100::/64"],
+    [[], "fd99::/64", "fd12:0:0:100::/64"],
+    [
+      ["fd00::/8"],
+      "",
+      expect.objectContaining({ message: expect.stringContaining("fully subnetted") }),
+    ],
+  ])("with %j in use and %j before, the subnet is %s", (used, previous, expected) => {
+    expect(chooseLocalIpv6Subnet(1, both, used, previous)).toEqual(expected);
+  });
+
+  test("a network without an IPv6 subnet gets one from the pools", () => {
+    const spec = asked({ ipv6: { subnet: null, gateway: null } });
+    expect(planLocalNetwork(spec, [bridge], { routes: [], interfaces: [] }, both)).toMatchObject({
+      subnet: "172.18.0.0/16",
+      ipv6: { subnet: "fd12:0:0:100::/64", gateway: "fd12:0:0:100::1" },
+    });
+  });
+});
+
+test("the error for a full pool names a name server in it", () => {
+  const host = { routes: [], interfaces: [], nameServers: ["192.0.2.53", "10.0.0.2"] };
+  expect(planLocalNetwork(asked(), [], host, [{ base: "10.0.0.0/8", size: 8 }])).toMatchObject({
+    message: expect.stringMatching(/subnetted, apart from the subnet of the name server 10.0.0.2$/),
   });
 });

@@ -3,7 +3,7 @@
  * with Docker's error messages (moby daemon/libnetwork/drivers/bridge).
  */
 import { failure, ShoalError } from "../../lib/errors.ts";
-import { type Cidr, formatCidr, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
+import { type Cidr, contains, formatCidr, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import type { LocalNetworkSpec } from "../../model/network.ts";
 import {
   enableIpv4Option,
@@ -13,7 +13,7 @@ import {
 } from "../../model/network-options.ts";
 import { firstFreeSubnet } from "./addresses.ts";
 import { defaultBridgeName, type HostNetworkInfo } from "./host-bridges.ts";
-import { localIpv6Subnet, planIpv6 } from "./ipv6.ts";
+import { chooseLocalIpv6Subnet, planIpv6 } from "./ipv6.ts";
 import type { LocalNetwork } from "./local-network.ts";
 import { parentProblem, readMacvlan } from "./plan-macvlan.ts";
 import { checkSubnet, planGateway, type UsedSubnet } from "./subnets.ts";
@@ -98,11 +98,7 @@ export function planLocalNetwork(
   });
   const subnet =
     spec.subnet === null
-      ? findFreeSubnet(
-          usedSubnets,
-          [...routes, ...nameServers.map((address) => `${address}/32`)],
-          pools,
-        )
+      ? findFreeSubnet(usedSubnets, routes, nameServers, pools)
       : checkSubnet(spec.name, spec.subnet, usedSubnets, prefixLengthMax);
   if (subnet instanceof ShoalError) return subnet;
   const gateway = planGateway(spec, subnet);
@@ -117,13 +113,10 @@ export function planLocalNetwork(
       ipv6 === undefined ? [] : [[name, ipv6.subnet] as const],
     ),
   );
-  const ipv6 = planIpv6(
-    spec.name,
-    spec.ipv6,
-    { block: subnet, gateway },
-    localIpv6Subnet(number),
-    usedIpv6Subnets,
-  );
+  const chosen =
+    spec.ipv6.subnet ?? chooseLocalIpv6Subnet(number, pools, [...usedIpv6Subnets.values()]);
+  if (chosen instanceof ShoalError) return chosen;
+  const ipv6 = planIpv6(spec.name, spec.ipv6, { block: subnet, gateway }, chosen, usedIpv6Subnets);
   return ipv6 instanceof ShoalError ? ipv6 : { ...planned, ipv6 };
 }
 
@@ -191,18 +184,29 @@ const plainBridge: LocalNetworkSpec = {
 function findFreeSubnet(
   usedSubnets: readonly UsedSubnet[],
   routes: readonly string[],
+  nameServers: readonly string[],
   pools: readonly SubnetPool[],
 ): Cidr | ShoalError {
   const used = [
     ...usedSubnets.map(({ block }) => block),
     ...routes.flatMap((route) => parseCidr(route)?.block ?? []),
+    ...nameServers.flatMap((address) => parseCidr(`${address}/32`)?.block ?? []),
   ].filter(({ prefixLength }) => prefixLength > 0);
   for (const { base, size } of pools) {
     const pool = parseCidr(base)?.block;
     const free = pool === undefined ? null : firstFreeSubnet([pool], size, used);
     if (free !== null) return free;
   }
-  return failure("invalid", "all predefined address pools have been fully subnetted");
+  const blocks = pools.flatMap(({ base }) => parseCidr(base)?.block ?? []);
+  const inPools = nameServers.filter((server) => {
+    const address = parseIpv4(server);
+    return address !== null && blocks.some((block) => contains(block, address));
+  });
+  const cause =
+    inPools.length === 0
+      ? ""
+      : `, apart from the subnet of the name server ${inPools.join(" and ")}`;
+  return failure("invalid", `all predefined address pools have been fully subnetted${cause}`);
 }
 
 type Options = Pick<
