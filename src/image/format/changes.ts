@@ -9,7 +9,7 @@ import { applyConfigInstruction } from "../dockerfile/configure.ts";
 import { derivedLookup, type Lookup } from "../dockerfile/expand.ts";
 import { checkConfigSize, imageSize } from "../dockerfile/image-size.ts";
 import { readInstruction } from "../dockerfile/instructions.ts";
-import { parseLine } from "../dockerfile/parser.ts";
+import { type Node, type ParsedFile, parseFile } from "../dockerfile/parser.ts";
 import { stageVariables } from "../dockerfile/stage-state.ts";
 
 /** Maximum number of entries copied for one request. Each change copies the whole configuration. */
@@ -30,14 +30,15 @@ const allowedInstructions: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Applies `instructions` in order and returns the new configuration. Throws ShoalError("invalid")
- * with Docker's wording.
+ * Applies `changes` in order and returns the new configuration. Throws ShoalError("invalid") with
+ * Docker's wording.
  */
-export function applyChanges(config: ImageConfig, instructions: readonly string[]): ImageConfig {
+export function applyChanges(config: ImageConfig, changes: readonly string[]): ImageConfig {
+  const { nodes, escape: escapeToken } = parseChanges(changes);
   const budgetOwner = new Map<string, string>();
   let entries = 0;
-  return instructions.reduce((before, text) => {
-    const after = applyChange(before, text, budgetOwner);
+  return nodes.reduce((before, node) => {
+    const after = applyChange(before, node, escapeToken, budgetOwner);
     checkConfigSize(imageSize({ config: after, history: [] }));
     const { env, exposedPorts, volumes, labels } = after;
     entries += env.length + exposedPorts.length + volumes.length + Object.keys(labels).length;
@@ -47,10 +48,18 @@ export function applyChanges(config: ImageConfig, instructions: readonly string[
   }, config);
 }
 
-/** Applies one change. All changes of a request share the expansion budget of `budgetOwner`. */
-function applyChange(config: ImageConfig, text: string, budgetOwner: Lookup): ImageConfig {
-  if (text.trim() === "") throw failure("invalid", "an empty change was given");
-  const node = parseLine(text, "\\", 1);
+/** As in dockerd, the changes are the lines of one Dockerfile, so each may have several instructions. */
+export function parseChanges(changes: readonly string[]): Pick<ParsedFile, "nodes" | "escape"> {
+  return changes.length === 0 ? { nodes: [], escape: "\\" } : parseFile(changes.join("\n"));
+}
+
+/** Applies one instruction. All of a request share the expansion budget of `budgetOwner`. */
+function applyChange(
+  config: ImageConfig,
+  node: Node,
+  escapeToken: ParsedFile["escape"],
+  budgetOwner: Lookup,
+): ImageConfig {
   if (!allowedInstructions.has(node.name)) {
     throw failure("invalid", `${node.name} is not a valid change command`);
   }
@@ -59,7 +68,7 @@ function applyChange(config: ImageConfig, text: string, budgetOwner: Lookup): Im
   // The caller decides whether a new entrypoint clears the command.
   return applyConfigInstruction(config, readInstruction(node), {
     variables,
-    escape: "\\",
+    escape: escapeToken,
     hasCommand: true,
   });
 }

@@ -7,7 +7,7 @@ import type { Container } from "../../model/container.ts";
 import { declaredVolumes } from "../../model/declared-volumes.ts";
 import type { ImageConfig } from "../../model/image.ts";
 import { withVariables } from "../dockerfile/configure.ts";
-import { applyChanges } from "./changes.ts";
+import { applyChanges, parseChanges } from "./changes.ts";
 
 /** Returns a container's settings as an image configuration. ONBUILD triggers are not inherited. */
 export function containerToImageConfig(container: Container, image: ImageConfig): ImageConfig {
@@ -40,12 +40,9 @@ export function computeCommitConfig(
 ): ImageConfig {
   const merged = overrides === null ? base : mergeConfigs(overrides, base);
   const changed = applyChanges(merged, changes);
-  const hasInstruction = (name: string) =>
-    changes.some((text) => new RegExp(`^\\s*${name}\\b`, "i").test(text));
+  const names = new Set(parseChanges(changes).nodes.map(({ name }) => name));
   // A new entrypoint clears the command, which was written for the old entrypoint.
-  return hasInstruction("ENTRYPOINT") && !hasInstruction("CMD")
-    ? { ...changed, command: [] }
-    : changed;
+  return names.has("entrypoint") && !names.has("cmd") ? { ...changed, command: [] } : changed;
 }
 
 function mergeConfigs(overrides: ImageConfig, base: ImageConfig): ImageConfig {

@@ -162,11 +162,17 @@ describe("changes", () => {
       },
     ],
     ['HEALTHCHECK CMD ["a"]', { health: { ...noHealth, test: ["CMD", "a"] } }],
+    ['CMD ["true"]\nLABEL a=b', { command: ["true"], labels: { a: "b" } }],
+    [
+      "ENV A=1\r\n# comment\n\nWORKDIR /w\nUSER \\\n u\n",
+      { env: ["A=1"], workingDir: "/w", user: "u" },
+    ],
   ])("%s", (text, want) => {
     expect(applyChanges(emptyImageConfig, [text])).toEqual({ ...emptyImageConfig, ...want });
   });
 
   test.each([
+    ["USER u\nRUN x", "run is not a valid change command"],
     ["RUN x", "run is not a valid change command"],
     ["USER", "USER requires exactly one argument"],
     ["EXPOSE 99999", "invalid containerPort: 99999"],
