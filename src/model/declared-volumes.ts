@@ -28,6 +28,7 @@ export function declaredVolumes(container: Container): readonly string[] {
   return [
     ...new Set([
       ...imageVolumes,
+      ...(container.host?.requestedVolumes ?? []),
       ...requested.map(({ target, written: originalSyntax }) => originalSyntax?.target ?? target),
     ]),
   ];

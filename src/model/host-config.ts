@@ -152,6 +152,10 @@ export interface HostConfig {
   readonly stdinOnce: boolean;
   /** The initial terminal size, in characters. If absent, the kernel's default applies. */
   readonly terminalSize?: { readonly rows: number; readonly columns: number };
+  /** Fields of the API's `HostConfig` as the client wrote them. Only `docker inspect` uses them. */
+  readonly requestedFields?: Readonly<Record<string, unknown>>;
+  /** The paths in the request's `Volumes`, including those that another mount covers. */
+  readonly requestedVolumes?: readonly string[];
 }
 
 /** The host config of `docker run` without any options. */

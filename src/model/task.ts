@@ -36,6 +36,7 @@ export interface Mount {
     readonly field: "Mounts" | "Tmpfs" | "Volumes";
     readonly target: string;
     readonly consistency?: string;
+    readonly forcesRecursive?: true;
   };
   /** Whether a bind mount excludes the submounts of its source. */
   readonly nonRecursive: boolean;

@@ -58,15 +58,21 @@ export function readContainerMounts(
     validateVolumeMount(mount);
   }
   const volumes = config
-    .entries("Volumes")
-    .map(
-      ({ key }): Mount => ({
-        ...readBind(key, volumeDriver),
-        written: { field: "Volumes", target: key },
-      }),
-    )
+    .keys("Volumes")
+    .map((path) => readAnonymousVolume(path, volumeDriver))
     .filter(({ target }) => !usedTargets.has(target));
   return [...mounts, ...volumes];
+}
+
+/** As in dockerd, a key of `Volumes` is only a path, even if it looks like `/data:rw`. */
+function readAnonymousVolume(path: string, volumeDriver: string): Mount {
+  try {
+    const volume = volumeOptions({}, volumeDriver);
+    const written = { field: "Volumes", target: path } as const;
+    return validateMount({ ...mountDefaults, kind: "volume", target: path, volume, written });
+  } catch (error) {
+    throw failure("invalid", `invalid volume specification: '${path}': ${errorMessage(error)}`);
+  }
 }
 
 /** Parses `[SOURCE:]TARGET[:OPTIONS]`. */
@@ -154,7 +160,11 @@ function readContainerMount(fields: GoJsonReader): Mount {
   const type = fields.text("Type");
   if (!knownTypes.includes(type)) throw invalidMountError(type, "mount type unknown");
   const [target, consistency] = [fields.text("Target"), fields.text("Consistency")];
-  return { ...validateMount(readMount(fields)), written: { field: "Mounts", target, consistency } };
+  const forcesRecursive = fields.object("BindOptions")?.flag("ReadOnlyForceRecursive");
+  return {
+    ...validateMount(readMount(fields)),
+    written: { field: "Mounts", target, consistency, ...(forcesRecursive && { forcesRecursive }) },
+  };
 }
 
 function readTmpfs(target: string, text: string): Mount {

@@ -122,7 +122,7 @@ function writeConfig(container: Container): object {
     ...omitEmpty({ MacAddress: configuredMac(container) }),
     OnBuild: null,
     Labels: container.labels,
-    ...omitEmpty({ StopSignal: stopSignal }),
+    ...omitEmpty({ StopSignal: stopSignal, Shell: spec.shell }),
     ...(hostConfig !== undefined &&
       spec.stopGraceNs !== null && { StopTimeout: container.stopTimeoutSeconds }),
   };

@@ -10,6 +10,7 @@ import type { GoJsonReader } from "./go-json-reader.ts";
 import { type HostCapabilities, type ParsedResources, readResources } from "./host-resources.ts";
 import { readExposedPorts, readPortBindings } from "./port-bindings.ts";
 import { throwFirstFailure } from "./refusals.ts";
+import { readRequestedFields } from "./requested-fields.ts";
 
 const restartNames = ["no", "always", "on-failure", "unless-stopped"] as const;
 /** The name of the only runtime. */
@@ -69,7 +70,9 @@ export function readHostConfig(
       `invalid --isolation: ${JSON.stringify(hostFields.text("Isolation"))} - linux only supports 'default'`,
     ],
   ]);
-  hostFields.ignore("ContainerIDFile", "Cgroup");
+  const effectivePorts = discardsPorts ? [] : ports;
+  const requestedFields = readRequestedFields(hostFields, effectivePorts);
+  const requestedVolumes = config.keys("Volumes");
   const terminalSize = readConsoleSize(hostFields);
   const parsed: HostConfig = {
     restart,
@@ -82,7 +85,7 @@ export function readHostConfig(
     utsMode: readMode(hostFields, "UTSMode"),
     cgroupnsMode: readMode(hostFields, "CgroupnsMode"),
     usernsMode: readMode(hostFields, "UsernsMode"),
-    ports: discardsPorts ? [] : ports,
+    ports: effectivePorts,
     publishAll: hostFields.flag("PublishAllPorts"),
     exposedPorts: readExposedPorts(config),
     binds: hostFields.strings("Binds"),
@@ -106,6 +109,8 @@ export function readHostConfig(
     attachStderr: config.flag("AttachStderr"),
     stdinOnce: config.flag("StdinOnce"),
     ...(terminalSize !== null && { terminalSize }),
+    ...(Object.keys(requestedFields).length > 0 && { requestedFields }),
+    ...(requestedVolumes.length > 0 && { requestedVolumes }),
   };
   const discardWarning = "Published ports are discarded when using host network mode";
   return {

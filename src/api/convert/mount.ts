@@ -32,6 +32,7 @@ export function writeMount(mount: Mount): object {
       Propagation: mount.propagation,
       NonRecursive: mount.nonRecursive,
       ReadOnlyNonRecursive: mount.writableBelow,
+      ReadOnlyForceRecursive: mount.written?.forcesRecursive,
       CreateMountpoint: mount.createSource,
     }),
     VolumeOptions: volume && writeVolumeOptions(volume),

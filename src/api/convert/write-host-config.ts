@@ -70,6 +70,7 @@ export function writeHostConfig(container: Container): object {
     MaskedPaths: hostConfig.maskedPaths ?? nullIfEmpty(hiddenPaths.masked),
     ReadonlyPaths: hostConfig.readonlyPaths ?? nullIfEmpty(hiddenPaths.readonly),
     ...(spec.init !== null && { Init: spec.init }),
+    ...hostConfig.requestedFields,
   };
   return container.host === undefined ? withoutEmptyLists(fields) : fields;
 }
