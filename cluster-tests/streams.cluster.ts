@@ -73,3 +73,69 @@ test("tag, labels and env are written to each line of the log file", async () =>
     attrs: { A: 'a"<b', stage: "prod", tag: "tagged" },
   });
 });
+
+test("an attach without an upgrade takes over the connection", async () => {
+  await node.docker("run", "-di", ...isolated, "--name", "plain", "busybox", "cat");
+  const socket = connect({ path: node.socket, allowHalfOpen: true });
+  socket.write(
+    "POST /containers/plain/attach?stream=1&stdin=1&stdout=1 HTTP/1.1\r\nHost: x\r\n\r\n",
+  );
+  expect(String((await once(socket, "data"))[0])).toMatch(/^HTTP\/1.1 200 OK\r\n/);
+  socket.write("hello\n");
+  expect(String((await once(socket, "data"))[0])).toMatch(/hello\n$/);
+  socket.destroy();
+});
+
+test("inspect returns what the client sent, so that a declarative client sees no drift", async () => {
+  const Config = {
+    Image: "docker.io/library/busybox:latest",
+    Cmd: ["sleep", "1d"],
+    Env: ["B=1", "A=2"],
+    WorkingDir: "/srv",
+    Shell: ["/bin/sh", "-ec"],
+    StopSignal: "9",
+    Volumes: { "/anon:rw": {}, "/covered": {} },
+  };
+  const HostConfig = {
+    PortBindings: {
+      "80/tcp": [{ HostIp: "0.0.0.0", HostPort: "8091" }],
+      "81/udp": [{ HostIp: "", HostPort: "0" }],
+    },
+    Binds: ["covered:/covered:rw"],
+    Mounts: [
+      {
+        Type: "bind",
+        Source: "/usr/share",
+        Target: "/host/",
+        ReadOnly: true,
+        BindOptions: { Propagation: "rprivate", ReadOnlyForceRecursive: true },
+      },
+    ],
+    Tmpfs: { "/scratch/": "size=1m,rw" },
+    ExtraHosts: ["a=192.0.2.1", "b:[2001:DB8::1]"],
+    Dns: ["192.0.2.53"],
+    CapAdd: ["net_admin", "CAP_CHOWN"],
+    CapDrop: ["mknod"],
+    Devices: [{ PathOnHost: "/dev/null", PathInContainer: "/dev/n", CgroupPermissions: "" }],
+    SecurityOpt: ["no-new-privileges:true"],
+    Ulimits: [{ Name: "nofile", Soft: 100, Hard: 200 }],
+    ContainerIDFile: "/tmp/id",
+  };
+  for (const NetworkMode of ["bridge", "host"]) {
+    const request = { ...Config, HostConfig: { ...HostConfig, NetworkMode } };
+    const created = await node.call("POST", `/containers/create?name=${NetworkMode}ed`, request);
+    expect(created.status, created.text).toBe(201);
+    expect(await node.get(`/containers/${NetworkMode}ed/json`)).toMatchObject({
+      Config: { ...Config, Env: expect.arrayContaining(Config.Env) },
+      HostConfig: request.HostConfig,
+      Mounts: expect.arrayContaining([expect.objectContaining({ Destination: "/anon:rw" })]),
+    });
+  }
+});
+
+test("a commit change may have several lines", async () => {
+  const image = await node.docker("commit", "-c", 'CMD ["true"]\nLABEL a=b', "box");
+  expect(await node.docker("inspect", "-f", "{{.Config.Cmd}} {{.Config.Labels}}", image)).toBe(
+    "[true] map[a:b]",
+  );
+});

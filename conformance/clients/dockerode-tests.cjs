@@ -43,6 +43,28 @@ const tests = {
     assert.deepEqual([await x, await y], ["out\n", "err\n"]);
     await c.remove();
   },
+  async streamsWithoutHijack() {
+    const c = await d.createContainer({ Image: image, Cmd: ["cat"], OpenStdin: true });
+    await c.start();
+    const exec = await c.exec({ Cmd: ["cat"], AttachStdin: true, AttachStdout: true });
+    const attached = await c.attach({ stream: true, stdin: true, stdout: true });
+    for (const stream of [attached, await exec.start({ stdin: true })]) {
+      const echoed = new Promise((resolve) => {
+        stream.on("data", (chunk) => String(chunk).includes("hello") && resolve());
+      });
+      stream.write("hello\n");
+      await echoed;
+    }
+    await c.remove({ force: true });
+  },
+  async buildWithBuildkit() {
+    const context = mkdtempSync(join(tmpdir(), "dockerode-"));
+    writeFileSync(join(context, "Dockerfile"), `FROM ${image}\nLABEL built=yes\n`);
+    await text(await d.buildImage({ context, src: ["Dockerfile"] }, { t: "kit", version: "2" }));
+    rmSync(context, { recursive: true });
+    assert.equal((await d.getImage("kit").inspect()).Config.Labels.built, "yes");
+    await d.getImage("kit").remove();
+  },
   async attachStdin() {
     const c = await d.createContainer({
       Image: image,

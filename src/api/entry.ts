@@ -16,11 +16,13 @@ import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { authorize } from "./access.ts";
+import { setTakeovers } from "./api-request.ts";
 import { type AuditedRequest, AuditRecord } from "./audit-record.ts";
+import { hasFormBody, moveFormToQuery } from "./form-body.ts";
 import { setScope } from "./request-scope.ts";
-import { getReference, type RouteTable } from "./route-table.ts";
+import { getReference, getTakeover, type RouteTable } from "./route-table.ts";
 import { TaskContainerProxy } from "./task-container-proxy.ts";
-import { returnBodyToSocket } from "./upgrades.ts";
+import { returnBodyToSocket } from "./upgrade-body.ts";
 import { UserContainers } from "./user-containers.ts";
 import { withoutVersion } from "./version.ts";
 
@@ -58,6 +60,7 @@ export class RequestEntry {
       callers.set(socket, caller);
       return caller;
     };
+    setTakeovers(server, (method, url) => getTakeover(this.#options.routes.match(method, url)));
     server.on("request", (request, response) =>
       this.handle(request, response, identify(request.socket)),
     );
@@ -121,8 +124,11 @@ export class RequestEntry {
   ): Promise<void> {
     const { request } = audited;
     const { match, node } = await this.#route(audited, audit, response);
-    if (match === null || node === null) return this.#options.dispatch(request, response);
-    await this.#proxy.forward(request, response, node, match.route);
+    if (match !== null && node !== null) {
+      return await this.#proxy.forward(request, response, node, match.route);
+    }
+    if (match?.route.isStream !== true && hasFormBody(request)) await moveFormToQuery(request);
+    this.#options.dispatch(request, response);
   }
 
   async #handleUpgrade(request: IncomingMessage, socket: Duplex, caller: Caller): Promise<void> {

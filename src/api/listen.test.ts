@@ -13,6 +13,7 @@ import { connect } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { silentLog } from "../lib/log.ts";
+import { setTakeovers } from "./api-request.ts";
 import { openListener } from "./listen.ts";
 import { type ApiServer, createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
@@ -63,6 +64,7 @@ test("responds to a plain HTTP client with dockerd's error", async () => {
 test("delivers output after the client half-closes the connection, as the Docker CLI does", async () => {
   const tls = { ca: pem("ca.crt"), cert: pem("server.crt"), key: pem("server.key") };
   const raw = await openListener({ host: "127.0.0.1", port: 0, tls }, () => {}, silentLog);
+  setTakeovers(raw, () => "on-upgrade");
   raw.on("upgrade", (_, socket) => {
     socket.write("HTTP/1.1 101 UPGRADED\r\n\r\n");
     socket.once("end", () => socket.end("late"));

@@ -1,10 +1,12 @@
 /** Opens the Engine API's listeners: Unix sockets, and TCP sockets with or without mutual TLS. */
 import { chmod, lstat, unlink } from "node:fs/promises";
-import { createServer, IncomingMessage, type Server } from "node:http";
+import { createServer, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import { connect, type Socket } from "node:net";
 import { errorMessage, failure } from "../lib/errors.ts";
+import { formatHostPort } from "../lib/ipv6.ts";
 import type { Log } from "../lib/log.ts";
+import { ApiRequest } from "./api-request.ts";
 import { headerBytesMax, headersTimeoutMs, idleConnectionMs, socketProbeMs } from "./limits.ts";
 
 export interface UnixSocket {
@@ -43,22 +45,6 @@ const tlsHandshake = 0x16;
 const plainHttpResponse =
   "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
 
-/** Node.js upgrades a connection only if the request also has `Connection: Upgrade`; dockerd's BuildKit routes do not require it. */
-class ApiRequest extends IncomingMessage {
-  declare requestsUpgrade?: boolean;
-
-  get upgrade(): boolean {
-    if (this.requestsUpgrade === true) return true;
-    const isBuildkit =
-      this.method === "POST" && /^(\/v[\d.]+)?\/(session|grpc)$/.test(this.url ?? "");
-    return isBuildkit && this.headers.upgrade === "h2c";
-  }
-
-  set upgrade(value: boolean) {
-    this.requestsUpgrade = value;
-  }
-}
-
 const options = {
   IncomingMessage: ApiRequest,
   maxHeaderSize: headerBytesMax,
@@ -67,6 +53,12 @@ const options = {
   // Disable the timeout, because archive uploads can take arbitrarily long.
   requestTimeout: 0,
 };
+
+/**
+ * Like Go, the daemon's own socket accepts lines that end without a carriage return, as scripts send
+ * them with `nc -U`. The listeners on the network and those of tasks keep Node's strict parser.
+ */
+const lenientOptions = { ...options, insecureHTTPParser: true };
 
 const mutualTls = {
   requestCert: true,
@@ -85,10 +77,12 @@ export async function openListener(
   endpoint: UnixSocket | TcpSocket | InheritedSocket,
   prepare: (server: Server) => void,
   log: Log,
+  parser: "strict" | "lenient" = "strict",
 ): Promise<Server> {
-  if ("path" in endpoint) return openUnix(endpoint, prepare, log);
+  const localOptions = parser === "lenient" ? lenientOptions : options;
+  if ("path" in endpoint) return openUnix(endpoint, createServer(localOptions), prepare, log);
   if ("fd" in endpoint) {
-    const server = createServer(options);
+    const server = createServer(localOptions);
     prepare(server);
     await startListening(server, `socket ${endpoint.fd}`, log, () =>
       server.listen({ fd: endpoint.fd }),
@@ -100,7 +94,7 @@ export async function openListener(
       ? createServer(options)
       : withPlainHttpError(createTlsServer({ ...options, ...endpoint.tls, ...mutualTls }));
   prepare(server);
-  await startListening(server, `${endpoint.host}:${endpoint.port}`, log, () =>
+  await startListening(server, formatHostPort(endpoint), log, () =>
     server.listen({ host: endpoint.host, port: endpoint.port }),
   );
   return server;
@@ -117,7 +111,9 @@ export async function openUserListener(
   // A renegotiation could replace the certificate of a connection that is already identified.
   server.on("secureConnection", (socket) => socket.disableRenegotiation());
   prepare(server);
-  await startListening(server, `${host}:${port}`, log, () => server.listen({ host, port }));
+  await startListening(server, formatHostPort({ host, port }), log, () =>
+    server.listen({ host, port }),
+  );
   return server;
 }
 
@@ -151,11 +147,11 @@ function withPlainHttpError<T extends Server | TlsServer>(server: T): T {
 
 async function openUnix(
   endpoint: UnixSocket,
+  server: Server,
   prepare: (server: Server) => void,
   log: Log,
 ): Promise<Server> {
   await removeStaleSocket(endpoint.path);
-  const server = createServer(options);
   prepare(server);
   await startListening(server, endpoint.path, log, () => {
     // Set the umask so that the file never exists with wider permissions. This is safe because

@@ -6,6 +6,7 @@ import type { FastifyInstance, RouteHandlerMethod } from "fastify";
 import createRouter from "find-my-way";
 import type { Operation } from "../backend/requests.ts";
 import type { Role } from "../model/user.ts";
+import type { Takeover } from "./api-request.ts";
 import { pathParameterLengthMax } from "./limits.ts";
 import type { UpgradeHandler } from "./upgrades.ts";
 import { withoutVersion } from "./version.ts";
@@ -32,6 +33,8 @@ export interface Route extends RouteDeclaration {
   readonly path: string;
   /** Handles a request that asks for a connection upgrade. Without it, the request is handled as plain HTTP. */
   readonly upgrade?: UpgradeHandler;
+  /** The route takes over the connection even if the request does not ask for an upgrade. */
+  readonly isStream?: true;
 }
 
 export interface RouteMatch {
@@ -43,6 +46,12 @@ export interface RouteMatch {
 /** Returns the name or ID in the path, or an empty string if the route has no single target. */
 export function getReference({ params }: RouteMatch): string {
   return params["id"] ?? params["name"] ?? params["*"] ?? "";
+}
+
+/** Returns when the route takes over its connection, or undefined if it never does. */
+export function getTakeover(match: RouteMatch | null): Takeover | undefined {
+  if (match?.route.upgrade === undefined) return undefined;
+  return match.route.isStream ? "always" : "on-upgrade";
 }
 
 /** The table and Fastify use the same router with these options, so both choose the same route. */

@@ -23,7 +23,7 @@ import {
   type UnixSocket,
   type UserSocket,
 } from "./listen.ts";
-import { sendFailure } from "./reply.ts";
+import { jsonType, sendFailure } from "./reply.ts";
 import { noteError } from "./request-scope.ts";
 import { RouteTable, routerOptions } from "./route-table.ts";
 import { buildRoutes } from "./routes/build.ts";
@@ -176,7 +176,7 @@ export function createApiServer(options: {
         entry.attach(server, identifyClient);
         limitConnections(server);
       };
-      servers.push(await openListener(endpoint, prepare, log));
+      servers.push(await openListener(endpoint, prepare, log, "lenient"));
     },
     async listenForUsers(endpoint, identify, limitConnections) {
       await app.ready();
@@ -257,6 +257,10 @@ function createApplication(log: Log): FastifyInstance {
       .header("docker-experimental", "false")
       .header("ostype", "linux")
       .header("server", `Shoal/${productVersion} (linux)`);
+    // Fastify refuses a malformed type. Like Go's, the handlers check the original where it matters.
+    if ((request.raw.headers["content-type"] ?? jsonType) !== jsonType) {
+      request.headers = { "content-type": "application/octet-stream" };
+    }
     // Drain any unread body, which would otherwise block the next request on this connection.
     reply.raw.once("finish", () => {
       if (!request.raw.readableEnded) request.raw.resume();

@@ -5,17 +5,20 @@ import type { IncomingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
 import type { Backend } from "../backend/backend.ts";
 import { failure } from "../lib/errors.ts";
+import { describeBody } from "./api-request.ts";
 import type { ApiContext } from "./context.ts";
+import { headersTimeoutMs } from "./limits.ts";
 import { openStream } from "./reply.ts";
 import { parseQuery, readJson } from "./request.ts";
 import { getBackend } from "./request-scope.ts";
 import type { RouteDeclaration, RouteTable } from "./route-table.ts";
+import { readBody, skipEmptyBody } from "./upgrade-body.ts";
 import { type StreamHandler, serveUpgrade, type UpgradeHandler } from "./upgrades.ts";
 import { parseApiVersion } from "./version.ts";
 
 /**
- * Adds a streaming route. A client that does not request an upgrade receives the output as the
- * response body.
+ * Adds a route that takes over the connection. A client that sends its input as the request body
+ * instead receives the output as the response body.
  */
 export function streamRoute(
   routes: RouteTable,
@@ -26,7 +29,8 @@ export function streamRoute(
 ): void {
   const { closing } = context;
   const upgrade = toUpgradeHandler(context, handler);
-  routes.add({ method: "POST", path, upgrade, ...declaration }, async (request, reply) => {
+  const route = { method: "POST", path, upgrade, isStream: true, ...declaration } as const;
+  routes.add(route, async (request, reply) => {
     await handler({
       backend: getBackend(request),
       pathParameter: (name) => (request.params as Readonly<Record<string, string>>)[name] ?? "",
@@ -35,12 +39,9 @@ export function streamRoute(
       json: () => readJson(request),
       open(contentType) {
         openStream(reply, contentType, closing);
-        const { headers } = request.raw;
-        const hasBody =
-          "transfer-encoding" in headers || Number(headers["content-length"] ?? 0) > 0;
         // A JSON body holds a client library's options, which Docker ignores. Any other body is
         // stdin.
-        const hasInput = hasBody && !/^application\/json\b/.test(headers["content-type"] ?? "");
+        const hasInput = describeBody(request.raw) === "other";
         return {
           input: hasInput && !request.raw.readableEnded ? request.raw : null,
           output: reply.raw,
@@ -77,7 +78,17 @@ export function http2Route(
     const { headers } = request;
     if (headers.upgrade?.toLowerCase() !== "h2c") return false;
     socket.write("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n");
-    serve(socket, headers, getBackend({ raw: request }));
+    const backend = getBackend({ raw: request });
+    if (describeBody(request) === "none") serve(socket, headers, backend);
+    else {
+      const deadline = setTimeout(() => socket.destroy(), headersTimeoutMs);
+      void readBody(request, socket)
+        .then(() => skipEmptyBody(request, socket))
+        .then(() => {
+          clearTimeout(deadline);
+          if (!socket.destroyed) serve(socket, headers, backend);
+        });
+    }
     return true;
   };
   routes.add({ method: "POST", path, upgrade, ...declaration }, async ({ headers }) => {

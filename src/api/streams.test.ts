@@ -177,7 +177,7 @@ describe("streams", () => {
 
   test("an unnecessary upgrade header does not cause a request to fail", async () => {
     const bytes = await served.raw(
-      "GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: x\r\n\r\n",
+      "GET /_ping HTTP/1.1\r\nHost: x\r\nConnection: Upgrade, HTTP2-Settings, close\r\nUpgrade: h2c\r\nHTTP2-Settings: x\r\n\r\n",
     );
     expect(bytes).toMatch(/^HTTP\/1\.1 200 OK/);
     expect(bytes).toMatch(/OK$/);

@@ -4,10 +4,12 @@
  */
 import { createServer, request, type Server } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
+import { text as readText } from "node:stream/consumers";
 import { afterEach, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { silentLog } from "../lib/log.ts";
+import { ApiRequest } from "./api-request.ts";
 import { RequestEntry } from "./entry.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
@@ -48,7 +50,7 @@ async function startForwardingNode(remote: Server): Promise<number> {
     dispatch: (_request, response) => response.end("here"),
     log: silentLog,
   });
-  const front = createServer();
+  const front = createServer({ IncomingMessage: ApiRequest });
   entry.attach(front, () => ({ kind: "unix-socket" }));
   return await listen(front);
 }
@@ -111,4 +113,18 @@ test("streams in both directions, and closes both sides when the client disconne
   expect(String(await new Promise((resolve) => socket.once("data", resolve)))).toBe("typed");
   socket.destroy();
   await ended;
+});
+
+test("a stream without an upgrade is forwarded as one, and the client receives status 200", async () => {
+  const remote = createServer();
+  remote.on("upgrade", (_incoming, socket, head) => {
+    socket.write(`HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n${head}`);
+    socket.pipe(socket);
+  });
+  const port = await startForwardingNode(remote);
+  const socket = connect({ port, host: "127.0.0.1", allowHalfOpen: true });
+  socket.end("POST /containers/web.1/attach?stream=1 HTTP/1.1\r\nHost: x\r\n\r\ntyped");
+  expect(await readText(socket)).toBe(
+    "HTTP/1.1 200 OK\r\nContent-Type: application/vnd.docker.raw-stream\r\n\r\ntyped",
+  );
 });

@@ -7,12 +7,14 @@ import {
   request as openRequest,
   type ServerResponse,
 } from "node:http";
-import type { Duplex } from "node:stream";
+import { type Duplex, Transform } from "node:stream";
 import { json } from "node:stream/consumers";
 import type { Operation } from "../backend/requests.ts";
 import type { ContainerLocation, TaskContainerLocator } from "../backend/services.ts";
 import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
+import { headerBytesMax } from "./limits.ts";
+import { plainStreamHead } from "./upgrades.ts";
 
 /** The number of execs whose node is remembered. The oldest entry is evicted first. */
 const execsMax = 10_000;
@@ -54,9 +56,7 @@ export class TaskContainerProxy {
 
   /** Forwards a request that upgrades its connection, and then copies bytes in both directions. */
   async tunnel(request: IncomingMessage, socket: Duplex, node: Node): Promise<void> {
-    const tunnel = await node.connect();
-    tunnel.write(serializeRequestHead(request));
-    pipeBothWays(socket, tunnel);
+    tunnelRequest(request, socket, await node.connect());
   }
 
   /** Forwards a plain HTTP request, and streams the response back. */
@@ -138,23 +138,58 @@ export function forwardableHeaders(headers: IncomingHttpHeaders): IncomingHttpHe
   );
 }
 
-/** Serializes the request line, with the possibly rewritten URL, and the original headers. */
-export function serializeRequestHead({ method, url, rawHeaders }: IncomingMessage): string {
-  const lines = [`${method} ${url} HTTP/1.1`];
-  for (let index = 0; index < rawHeaders.length; index += 2) {
-    lines.push(`${rawHeaders[index]}: ${rawHeaders[index + 1]}`);
-  }
-  return `${lines.join("\r\n")}\r\n\r\n`;
+/**
+ * Sends a request that takes over its connection, and then copies bytes in both directions. A
+ * half-close affects only one direction, and a full close of either connection closes the other.
+ */
+export function tunnelRequest(request: IncomingMessage, client: Duplex, tunnel: Duplex): void {
+  tunnel.write(serializeUpgradeRequest(request));
+  tunnel.on("error", () => client.destroy());
+  client.on("close", () => tunnel.destroy());
+  client.pipe(tunnel);
+  const response = "upgrade" in request.headers ? tunnel : tunnel.pipe(withPlainHead());
+  // Output that was received before the end of the tunnel must still reach the client.
+  tunnel.on("close", () => (tunnel.readableEnded ? closeWhenFlushed(client) : client.destroy()));
+  response.pipe(client);
 }
 
 /**
- * Copies bytes in both directions. A half-close affects only one direction, and a full close of
- * either connection closes the other.
+ * Serializes the request, with the possibly rewritten URL. It always asks for an upgrade, so that
+ * the other daemon never reads the client's stream as further requests.
  */
-export function pipeBothWays(client: Duplex, tunnel: Duplex): void {
-  tunnel.on("error", () => client.destroy());
-  client.on("close", () => tunnel.destroy());
-  tunnel.on("close", () => client.destroy());
-  client.pipe(tunnel);
-  tunnel.pipe(client);
+function serializeUpgradeRequest({ method, url, rawHeaders }: IncomingMessage): string {
+  const lines = [`${method} ${url} HTTP/1.1`, "Connection: Upgrade"];
+  for (let index = 0; index < rawHeaders.length; index += 2) {
+    const line = `${rawHeaders[index]}: ${rawHeaders[index + 1]}`;
+    if (!/^(connection: |upgrade: $)/i.test(line)) lines.push(line);
+  }
+  if (!lines.some((line) => /^upgrade: /i.test(line))) lines.push("Upgrade: tcp");
+  return `${lines.join("\r\n")}\r\n\r\n`;
+}
+
+/** Replaces the head of an upgrade response, for a client that did not ask for an upgrade. */
+function withPlainHead(): Transform {
+  let start: Buffer | null = Buffer.alloc(0);
+  return new Transform({
+    transform(chunk: Buffer, _encoding, done) {
+      if (start === null) return done(null, chunk);
+      start = Buffer.concat([start, chunk]);
+      const end = start.indexOf("\r\n\r\n");
+      if (end < 0 && start.byteLength <= headerBytesMax) return done();
+      const received = start;
+      start = null;
+      if (end < 0 || !received.subarray(0, 13).equals(Buffer.from("HTTP/1.1 101 "))) {
+        return done(null, received);
+      }
+      done(
+        null,
+        Buffer.concat([Buffer.from(`HTTP/1.1 ${plainStreamHead}`), received.subarray(end)]),
+      );
+    },
+  });
+}
+
+function closeWhenFlushed(client: Duplex): void {
+  if (client.writableFinished) client.destroy();
+  else client.once("finish", () => client.destroy());
 }

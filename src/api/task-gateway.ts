@@ -15,11 +15,12 @@ import type { Duplex, Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
+import { setTakeovers } from "./api-request.ts";
 import { parseQuery } from "./request.ts";
 import { RequestPacer } from "./request-pacer.ts";
-import type { RouteTable } from "./route-table.ts";
-import { forwardableHeaders, pipeBothWays, serializeRequestHead } from "./task-container-proxy.ts";
-import { returnBodyToSocket } from "./upgrades.ts";
+import { getTakeover, type RouteTable } from "./route-table.ts";
+import { forwardableHeaders, tunnelRequest } from "./task-container-proxy.ts";
+import { returnBodyToSocket } from "./upgrade-body.ts";
 
 const taskRequestsPerSecondMax = 50;
 /** The time that a manager has to start its response to a read, before the next manager is tried. */
@@ -52,6 +53,7 @@ export class TaskGateway {
   }
 
   attach(server: Server): void {
+    setTakeovers(server, (method, url) => getTakeover(this.#options.routes.match(method, url)));
     server.on("request", (request, response) => {
       this.#handle(request, response).catch((error: unknown) => {
         if (response.headersSent) return void response.destroy();
@@ -157,8 +159,7 @@ export class TaskGateway {
       await this.#pace();
       const connection = await this.#connect();
       if (socket.destroyed) return void connection.destroy();
-      connection.write(serializeRequestHead(request));
-      pipeBothWays(socket, connection);
+      tunnelRequest(request, socket, connection);
     } catch (error) {
       const { status, body } = toErrorResponse(error);
       socket.resume();

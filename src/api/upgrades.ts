@@ -1,18 +1,22 @@
 /**
  * Handles requests whose connection becomes a stream, which Docker calls hijacking. A client that
- * sends `Upgrade: tcp` receives status 101, followed by raw bytes in both directions.
+ * sends `Upgrade: tcp` receives status 101, and any other client 200, followed by raw bytes in both
+ * directions.
  */
 
 import type { IncomingMessage } from "node:http";
-import type { Duplex, Readable, Writable } from "node:stream";
+import { type Duplex, PassThrough, type Readable, type Writable } from "node:stream";
 import type { Backend } from "../backend/backend.ts";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
 import { delayOutput, losesEarlyOutput, padResponseHead } from "./held-output.ts";
-import { jsonBodyBytesMax } from "./limits.ts";
 import { parseQuery, type Query, readJsonBody } from "./request.ts";
+import { readBody, skipEmptyBody } from "./upgrade-body.ts";
 import { parseApiVersion } from "./version.ts";
+
+/** As in dockerd, the type is the same whether or not the output is framed. */
+export const plainStreamHead = "200 OK\r\nContent-Type: application/vnd.docker.raw-stream";
 
 /** The input and output streams of a client. */
 export interface ClientStream {
@@ -86,14 +90,20 @@ export async function serveUpgrade(
           stream.on("error", () => {});
           return { input: stream, output: stream };
         }
-        const head = `101 UPGRADED\r\nContent-Type: ${contentType}\r\nConnection: Upgrade\r\nUpgrade: tcp`;
+        const head =
+          "upgrade" in request.headers
+            ? `101 UPGRADED\r\nContent-Type: ${contentType}\r\nConnection: Upgrade\r\nUpgrade: tcp`
+            : plainStreamHead;
         const needsDelay = losesEarlyOutput(request.headers["user-agent"]);
         respond(needsDelay ? padResponseHead(head) : head);
-        return { input: socket, output: needsDelay ? delayOutput(socket) : socket };
+        return {
+          input: openInput(request, socket),
+          output: needsDelay ? delayOutput(socket) : socket,
+        };
       },
       sendEmpty(status) {
         respond(`${status} \r\nContent-Length: 0\r\nConnection: close`);
-        socket.end();
+        socket.resume().end();
       },
     });
   } catch (error) {
@@ -107,58 +117,13 @@ export async function serveUpgrade(
       `${isExpected ? httpStatusForCode(error.code) : 500} \r\nContent-Type: application/json\r\nContent-Length: ${length}\r\nConnection: close`,
       body,
     );
-    socket.end();
+    socket.resume().end();
   }
 }
 
-/**
- * Node 26 delivers the body of an upgrade request on the request, and earlier versions leave it in
- * the socket. This function moves it back to the socket, so that handlers and the proxy always read
- * it from there.
- */
-export function returnBodyToSocket(
-  request: IncomingMessage,
-  socket: Duplex,
-  done: () => void,
-): void {
-  if (!(Number(request.headers["content-length"]) > 0)) {
-    done();
-    return;
-  }
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  const onData = (chunk: Buffer): void => {
-    chunks.push(chunk);
-    bytes += chunk.byteLength;
-    // Stop here, because the handler will reject a body of this size.
-    if (bytes > jsonBodyBytesMax) finish();
-  };
-  const finish = (): void => {
-    request.off("data", onData).off("end", finish);
-    if (bytes > 0) socket.unshift(Buffer.concat(chunks));
-    done();
-  };
-  // A client that disconnects also closes the socket, which ends the request.
-  request.on("error", () => {});
-  request.on("data", onData).on("end", finish);
-}
-
-/** Reads the body of an upgrade request, which precedes the stream data on the socket. */
-async function readBody(request: IncomingMessage, socket: Duplex): Promise<readonly Uint8Array[]> {
-  const length = Number(request.headers["content-length"] ?? 0);
-  // Read one byte beyond the limit, so that an oversized body is detected.
-  const bytesToRead = Math.min(length, jsonBodyBytesMax + 1);
-  while (bytesToRead > 0) {
-    const bytes = socket.read(bytesToRead) as Buffer | null;
-    if (bytes !== null) return [bytes];
-    if (socket.destroyed || socket.readableEnded) break;
-    await new Promise<void>((resolve) => {
-      const done = () => {
-        socket.off("readable", done).off("end", done).off("close", done);
-        resolve();
-      };
-      socket.on("readable", done).on("end", done).on("close", done);
-    });
-  }
-  return [];
+function openInput(request: IncomingMessage, socket: Duplex): Readable {
+  if (!("transfer-encoding" in request.headers)) return socket;
+  const input = new PassThrough();
+  void skipEmptyBody(request, socket).then(() => socket.pipe(input));
+  return input;
 }

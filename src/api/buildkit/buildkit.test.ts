@@ -97,9 +97,17 @@ test.each([
   [{ cacheTo: [{ type: "gha", attributes: {} }] }, "--cache-to type=gha is not supported"],
   [{ outputs: [{ type: "x", attributes: {} }] }, "the output type=x is not supported"],
   [{ outputs: [{ type: "moby", attributes: { y: "1" } }] }, "the output option y=1"],
+  [{ outputs: [{ type: "tar", attributes: { load: "true" } }] }, "the output option load=true"],
 ])("rejects %j with an error that names it", async (build, message) => {
   expect((await runClientBuild(served.socketPath, { files, ...build })).error).toContain(message);
   expect(served.state.calls).toEqual([]);
+});
+
+test("the options that Compose 2 and buildx always send are accepted", async () => {
+  const attributes = { name: "x", load: "true", push: "false", "registry.insecure": "false" };
+  const options = { "attest:provenance": "disabled=true" };
+  const outputs = [{ type: "moby", attributes }];
+  expect((await runClientBuild(served.socketPath, { files, options, outputs })).error).toBeNull();
 });
 
 test("the builder reports its version and cache usage, and prunes its cache on request", async () => {

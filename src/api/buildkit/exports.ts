@@ -15,9 +15,10 @@ export interface Output {
 }
 /**
  * Attributes that are handled by the client or have no effect here. The image store always unpacks,
- * and an image has only one digest.
+ * and an image has only one digest and no attestations.
  */
 const ignoredAttributes = new Set([
+  "attestation-inline",
   "buildinfo",
   "buildinfo-attrs",
   "dest",
@@ -28,8 +29,13 @@ const ignoredAttributes = new Set([
 ]);
 /** Boolean attributes that are supported only with their default value. */
 const fixedBooleans: ReadonlyMap<string, boolean> = new Map([
+  ["force-compression", false],
   ["name-canonical", false],
+  ["oci-artifact", false],
   ["platform-split", false],
+  ["push-by-digest", false],
+  ["registry.insecure", false],
+  ["rewrite-timestamp", false],
   ["store", true],
 ]);
 
@@ -71,6 +77,8 @@ export function checkOutputs(outputs: readonly Output[]): void {
       if (ignoredAttributes.has(name) || name === "name" || name === "tar") continue;
       if (fixedBooleans.get(name) === isTrue(value)) continue;
       if (name === "push" && (type === "moby" || type === "image" || !isTrue(value))) continue;
+      // Compose 2 asks to load the image. The client itself loads an archive of the type docker.
+      if (name === "load" && ["moby", "image", "docker"].includes(type) === isTrue(value)) continue;
       // The layers in these archives are always uncompressed.
       const isArchive = type === "docker" || type === "oci";
       const isUncompressed = isArchive && attributes["compression"] === "uncompressed";

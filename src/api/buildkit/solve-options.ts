@@ -15,6 +15,8 @@ const informationalOptions =
   /^(frontend\.caps|cmdline|vcs:.*|local-sessionid:.*|input-metadata:.*)$/;
 /** Options that are supported only with values that have no effect. */
 const restrictedOptions: ReadonlyMap<string, RegExp> = new Map([
+  ["attest:provenance", /^disabled=(1|t|true)$/i],
+  ["attest:sbom", /^disabled=(1|t|true)$/i],
   ["contextkey", /^context$/],
   ["dockerfilekey", /^dockerfile$/],
   ["multi-platform", /^(0|f|false)$/i],

@@ -81,7 +81,11 @@ export async function runClientBuild(
     : null;
   const sessionConnection =
     call === null
-      ? await hijack(socketPath, "/v1.50/session", sessionHeaders)
+      ? // Like dockerode, send an empty chunked body, which must not be read as HTTP/2.
+        await hijack(socketPath, "/v1.50/session", {
+          ...sessionHeaders,
+          "transfer-encoding": "chunked",
+        })
       : tunnelConnection(call, () => call.end());
   const sessionServer = serveCalls(sessionConnection, createSessionServices(build, received));
   const ref = randomUUID();
