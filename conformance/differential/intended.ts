@@ -139,6 +139,11 @@ const newerDocker: readonly Intended[] = [
     rules: [{ key: /^hosts (<one-short>|box[\w.]*)$/, history: /network disconnect/ }],
   },
   {
+    difference: "`host-gateway` in `/etc/hosts` is always an address.",
+    reason: "dockerd 20.10 can write `<nil>`, which no program can use.",
+    rules: [{ key: /^hosts /, dockerd: /<nil>/, history: /host-gateway/ }],
+  },
+  {
     difference: "The link variable `ALIAS_PORT` prefers a TCP port to a lower UDP port.",
     reason: asDocker28,
     rules: [{ key: "env PEER_PORT", shoal: /^tcp:/, dockerd: /^udp:/ }],
@@ -222,6 +227,24 @@ const newerDocker: readonly Intended[] = [
 
 /** Consequences of Shoal's own runtime and storage. */
 const ownRuntime: readonly Intended[] = [
+  {
+    difference:
+      "The `LogConfig` of a task has `max-size` and `max-file` unless the service sets a size.",
+    reason: "Task logs have a default limit, so that they cannot fill the disk.",
+    rules: [
+      {
+        key: /^HostConfig\.LogConfig\.Config\.max-(size|file)$/,
+        dockerd: absent,
+        history: inService,
+      },
+      { key: "HostConfig.LogConfig.Config", shoal: absent, dockerd: "{}", history: inService },
+    ],
+  },
+  {
+    difference: "A commit has the mount point of the API socket with mode 644 instead of 755.",
+    reason: "The file is empty, and nothing can run it.",
+    rules: [{ key: /^files \/(var\/)?run\/docker\.sock$/, equalWithout: / (644|755) / }],
+  },
   {
     difference: "`Runtime` is `shoal-core`, and `GraphDriver` has other paths and no `LowerDir`.",
     reason: "Shoal has its own runtime and data layout.",
@@ -403,6 +426,20 @@ const ownNetworks: readonly Intended[] = [
     rules: [
       { key: /^NetworkSettings\.Ports\.\d+\/\w+\.1\.Host(Ip|Port)$/, shoal: absent },
       { key: /^line .* -> \[::\]:/, shoal: absent, command: /^docker port/ },
+    ],
+  },
+  {
+    difference:
+      "A task that has a published port and no network of its own has its host name in `/etc/hosts`.",
+    reason: "Many programs look up their own host name when they start.",
+    rules: [
+      {
+        key: /^hosts /,
+        dockerd: absent,
+        shoal: /^<eth1>$/,
+        unless: createdWith(/--network/),
+        history: /service .*(-p |--publish)/,
+      },
     ],
   },
   {
