@@ -113,7 +113,14 @@ test("cAdvisor finds the mount ID of a container", async () => {
 
 test.each(["blocking", "non-blocking"])("journald gets each line in %s mode", async (mode) => {
   const socket = "/run/systemd/journal/socket";
-  const options = ["--log-driver", "journald", "--log-opt", `mode=${mode}`, "--log-opt", "tag=t"];
+  const options = [
+    "--log-driver",
+    "journald",
+    "--log-opt",
+    `mode=${mode}`,
+    "--log-opt",
+    "tag={{.Hostname}}",
+  ];
   await node.inside("rm", "-f", socket);
   await expect(run(options, "true")).rejects.toThrow("journald is not enabled on this host");
   await node.inside("mkdir", "-p", dirname(socket));
@@ -127,7 +134,12 @@ test.each(["blocking", "non-blocking"])("journald gets each line in %s mode", as
   );
   await run(options, "echo hello >&2");
   expect((await entry).split("\n")).toEqual(
-    expect.arrayContaining(["MESSAGE=hello", "PRIORITY=3", "SYSLOG_IDENTIFIER=t"]),
+    expect.arrayContaining([
+      "MESSAGE=hello",
+      "PRIORITY=3",
+      `SYSLOG_IDENTIFIER=${await node.inside("hostname")}`,
+      expect.stringMatching(/^SYSLOG_TIMESTAMP=2/),
+    ]),
   );
 });
 

@@ -41,6 +41,7 @@ test.each([
   ["fluentd", "", { receiver: { kind: "tcp", host: "127.0.0.1", port: 24_224 }, retriesMax: null }],
   ["fluentd", "fluentd-address=localhost:1", { receiver: { host: "localhost", port: 1 } }],
   ["fluentd", "fluentd-address=:1", { receiver: { host: "127.0.0.1", port: 1 } }],
+  ["fluentd", "fluentd-read-timeout=1.5s", { readTimeoutMs: 1_500 }],
   ["fluentd", "fluentd-async=true", { mode: "non-blocking", maxBufferBytes: 8 * 2 ** 20 }],
   ["fluentd", "fluentd-retry-wait=2s fluentd-max-retries=3", { retryWaitMs: 2_000, retriesMax: 2 }],
 ])("%s with %j", (name, options, expected) => {

@@ -24,9 +24,9 @@ const earlierTags = [
     "fedcba987654 sha256:fedcba9876543210 busybox:1",
   ],
   ['json.Hostname/{{printf "%s split" .DaemonName}}', "json.Hostname/docker split"],
-  ['{{printf "%s/%s" (print .ID) .DaemonName}}', "0123456789ab/docker"],
 ] as const;
 const fullTags = [
+  ['{{printf "%s/%s" (upper .ID) .DaemonName}}', "0123456789AB/docker"],
   ["{{.Hostname}}", "node1"],
   ["{{.Command}}", "sh -c sleep 1"],
   ["{{.ContainerName}} {{.ContainerID}}", "/shop_web.2.task 0123456789abcdef"],

@@ -35,7 +35,18 @@ test.each([
 });
 
 const driverWith = (pattern: string) => ({ name: "json-file", options: { "env-regex": pattern } });
-const container = { id: "", name: "", imageId: "", imageRef: "", labels: {}, env: ["A=1", "B=2"] };
+const container = {
+  id: "",
+  name: "",
+  imageId: "",
+  imageRef: "",
+  labels: {},
+  env: ["A=1", "B=2"],
+  entrypoint: [],
+  args: [],
+  createdAt: 0,
+  logPath: "",
+};
 
 test("a log pattern selects variables, and an invalid one is rejected", async () => {
   expect(await logDetails(driverWith("(?i)^a$"), container)).toEqual({ A: "1" });
