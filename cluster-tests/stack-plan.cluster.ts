@@ -98,6 +98,20 @@ test("a stack from the Docker CLI is planned, updated, exported and rolled back"
   await waitForMode("two");
 }, 90_000);
 
+test("the plan after the Docker CLI is empty, although that has ignored depends_on", async () => {
+  const idle = "image: docker.io/library/busybox, deploy: {replicas: 0}";
+  const write = (keys: string) => writeStack(`services: {a: {${idle}, ${keys}}, b: {${idle}}}`);
+  const never = "--resolve-image=never";
+  const planOf = (path: string) => shoal("stack", "plan", never, "-c", path, "order");
+  await node.docker("stack", "deploy", "-d", never, "-c", write("depends_on: [b]"), "order");
+  expect(await planOf(write("depends_on: [b]"))).toMatchObject({
+    code: 0,
+    out: expect.stringContaining("has ignored depends_on"),
+  });
+  await shoal("stack", "deploy", never, "-c", write(""), "order");
+  expect(await planOf(write("depends_on: [b]"))).toMatchObject({ code: 2 });
+});
+
 test("a plan reports a moved tag, and pruning keeps the image for a rollback", async () => {
   const path = writeStack("services: {app: {image: app, deploy: {replicas: 0}}}");
   const importImage = (version: number) =>

@@ -2,12 +2,13 @@
 import { type DeployOptions, getImage, toStackRequest } from "../../deploy/deploy-plan.ts";
 import { type DeployClient, Deployment } from "../../deploy/deployment.ts";
 import { failure } from "../../lib/errors.ts";
-import type { DeploymentJson, PlanJson } from "../../model/stack-plan.ts";
+import type { DeploymentJson, PlanJson, RevisionJson } from "../../model/stack-plan.ts";
 import type { DesiredStack } from "../../specs/stack/desired-stack.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import { DaemonError } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";
 import { registryAuthHeader } from "../registry-auth.ts";
+import { findImpliedChanges, withoutChanges } from "./implied-labels.ts";
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;
@@ -31,12 +32,18 @@ export async function planStack(
 ): Promise<PlanJson> {
   const { body } = await prepare(cli, stack, options);
   const query = { values: options.showValues ? "1" : null };
-  return await cli
+  const plan = await cli
     .engine()
     .unversionedJson<PlanJson>("POST", stackPath(stack.name, "plan"), { body, query })
     .catch((error: unknown) => {
       throw isUnknownRoute(error) ? unsupportedError("plans") : error;
     });
+  const implied = findImpliedChanges(plan, stack);
+  if (implied.length === 0) return plan;
+  // If the services are those of the latest revision, it is the file that has gained the key.
+  const path = stackPath(stack.name, "history");
+  const latest = (await cli.engine().unversionedJson<RevisionJson[]>("GET", path)).at(-1);
+  return latest === undefined || latest.Edited ? withoutChanges(plan, implied) : plan;
 }
 
 export async function deployStack(

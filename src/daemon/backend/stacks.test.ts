@@ -405,3 +405,29 @@ test("an export names the settings that a stack file cannot express", async () =
   await swarm.update("st_web", withContainer({ groups: [] }));
   expect(await swarm.plan(web("environment: [A=1, B=1]"))).toMatchObject({ HasChanges: true });
 });
+
+test.for(["docker.io/library/busybox", "busybox", "docker.io/shop/web:1"])(
+  "an export spells the image %s as the file did, until it is changed",
+  async (image) => {
+    const swarm = new StackFixture();
+    const exportWith = async (change: (stored: string) => string) => {
+      await swarm.update("st_web", (spec) => {
+        const { container } = spec.task;
+        return {
+          ...spec,
+          task: { ...spec.task, container: { ...container, image: change(container.image) } },
+        };
+      });
+      const { File } = await swarm.backend.stacks.file("st", true);
+      expect(await swarm.plan(File)).toMatchObject({ HasChanges: false });
+      return /image: "?([^"\n]+)/.exec(File)?.[1];
+    };
+    await swarm.deploy(`services: {web: {image: ${image}}}`);
+    expect(await exportWith((stored) => stored)).toBe(image);
+    const digest = `@sha256:${"1".repeat(64)}`;
+    expect(await exportWith((stored) => stored + digest)).toMatch(
+      new RegExp(`^${image}(:latest)?${digest}$`),
+    );
+    expect(await exportWith(() => "other:2")).toBe("other:2");
+  },
+);

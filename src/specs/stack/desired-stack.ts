@@ -5,7 +5,7 @@
 import type { ServiceSpecJson } from "../engine-types.ts";
 import { bodyLabelWarnings } from "./label-warnings.ts";
 import { fileBody, networkBody } from "./request-bodies.ts";
-import { getObjectName, networkNames, serviceSpec } from "./services.ts";
+import { dependencyLabels, getObjectName, networkNames, serviceSpec } from "./services.ts";
 import { externalName, type Stack } from "./stack.ts";
 import { YamlNode } from "./yaml-node.ts";
 
@@ -35,6 +35,8 @@ export interface DesiredStack {
   readonly usedFileKinds: readonly FileKind[];
   /** The service specs. Their references to secrets and configs have no IDs yet. */
   readonly services: readonly ServiceSpecJson[];
+  /** The names of the services whose label `shoal.depends_on` comes from the key `depends_on`. */
+  readonly servicesWithDependsOn: readonly string[];
   /** Warnings about `shoal.*` labels of networks, secrets and configs that have no effect. */
   readonly warnings: readonly string[];
 }
@@ -83,6 +85,9 @@ export function toDesiredStack(
     files,
     usedFileKinds: fileKinds.filter((kind) => Object.keys(stack.file[`${kind}s`]).length > 0),
     services,
+    servicesWithDependsOn: serviceEntries
+      .filter(([, service]) => Object.keys(dependencyLabels(service)).length > 0)
+      .map(([key]) => stack.scopedName(key)),
     warnings: [
       ...networks.flatMap((network) => bodyLabelWarnings("network", network.name, network.body)),
       ...files.flatMap((file) => bodyLabelWarnings(file.kind, file.name, file.body)),

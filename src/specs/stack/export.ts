@@ -5,6 +5,7 @@ import type { NetworkSpec } from "../../model/network.ts";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { ContainerSpec, FileReference, Mount } from "../../model/task.ts";
+import { normalizeImageReference } from "../service-values.ts";
 import { imageLabel, stackLabel } from "./stack.ts";
 import { type Dict, isDict } from "./yaml-node.ts";
 
@@ -41,6 +42,7 @@ export class StackExport {
       }),
     ]);
     const service = compact({
+      image: spellImage(spec),
       ...describeContainer(container),
       ports: spec.ports.map(({ target, published, protocol, mode }) =>
         compact({ target, published: published || null, protocol, mode }),
@@ -132,6 +134,16 @@ export class StackExport {
   }
 }
 
+/** Spells the image as the deployed file did, because a deployment stores that text in a label. */
+function spellImage({ labels, task: { container } }: ServiceSpec): string {
+  const written = labels[imageLabel] ?? "";
+  const normalized = normalizeImageReference(written);
+  if (normalized === container.image) return written;
+  if (!container.image.startsWith(`${normalized}@`)) return container.image;
+  const tag = normalized.endsWith(":latest") && !written.endsWith(":latest") ? ":latest" : "";
+  return `${written}${tag}${container.image.slice(normalized.length)}`;
+}
+
 function describeContainer(container: ContainerSpec): Dict {
   const { health, dns } = container;
   const variables = container.env.map((entry) => {
@@ -139,7 +151,6 @@ function describeContainer(container: ContainerSpec): Dict {
     return [name, value];
   });
   return {
-    image: container.image,
     entrypoint: container.command,
     command: container.args,
     environment: Object.fromEntries(variables),

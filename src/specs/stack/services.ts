@@ -98,7 +98,7 @@ export function getObjectName(stack: Stack, definition: YamlNode, key: string): 
  * Converts `depends_on` to the label that the managers read. A label that the user set explicitly
  * takes precedence.
  */
-function dependencyLabels(service: YamlNode): Record<string, string> {
+export function dependencyLabels(service: YamlNode): Record<string, string> {
   const entries = service
     .child("depends_on")
     .entries()
