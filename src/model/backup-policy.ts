@@ -9,7 +9,7 @@ import type { BackupMode } from "./volume-backup.ts";
 
 export interface BackupPolicy {
   readonly secretName: string;
-  /** A cron expression in UTC, or `off`. */
+  /** A cron expression, or `off`. As in a crontab, it begins with `CRON_TZ=ZONE` unless it is in UTC. */
   readonly schedule: string;
   readonly retention: BackupRetention | null;
   readonly mode: BackupMode;
@@ -24,9 +24,12 @@ const scheduleHorizonMs: number = 5 * 366 * 24 * 3_600_000;
 export function readBackupPolicy(labels: Labels): BackupPolicy | null {
   const secretName = readLabel(shoalLabels.backup, labels);
   if (secretName === null) return null;
+  const schedule = readLabel(shoalLabels.backupSchedule, labels);
+  const timeZone = readLabel(shoalLabels.backupTimeZone, labels);
   return {
     secretName,
-    schedule: readLabel(shoalLabels.backupSchedule, labels),
+    schedule:
+      schedule === "off" || timeZone === "UTC" ? schedule : `CRON_TZ=${timeZone} ${schedule}`,
     retention: readLabel(shoalLabels.backupKeep, labels),
     mode: readLabel(shoalLabels.backupMode, labels),
     checkPercent: readLabel(shoalLabels.backupCheck, labels),
@@ -35,40 +38,51 @@ export function readBackupPolicy(labels: Labels): BackupPolicy | null {
 
 /** Throws ShoalError("invalid") if the schedule is invalid, or if a label would have no effect. */
 export function validateBackupLabels(labels: Labels): void {
-  const { backupSchedule, backupKeep, backupMode, backupCheck } = shoalLabels;
+  const { backupSchedule, backupTimeZone, backupKeep, backupMode, backupCheck } = shoalLabels;
   const policy = readBackupPolicy(labels);
   if (policy === null) {
-    for (const definition of [backupSchedule, backupKeep, backupMode, backupCheck]) {
+    for (const definition of [
+      backupSchedule,
+      backupTimeZone,
+      backupKeep,
+      backupMode,
+      backupCheck,
+    ]) {
       const text = labelText(definition, labels);
       if (text === undefined) continue;
       throw invalidLabel(definition.key, text, "it requires the label shoal.backup=SECRET");
     }
   } else if (policy.schedule !== "off") {
     const epoch = 0 as InstantMs;
-    const schedule = parseBackupSchedule(policy.schedule);
+    const text = readLabel(backupSchedule, labels);
+    const schedule = parseBackupSchedule(text, readLabel(backupTimeZone, labels));
     if (nextDueTime(schedule, epoch, after(epoch, scheduleHorizonMs)) !== null) return;
-    throw invalidLabel(backupSchedule.key, policy.schedule, "this date never occurs");
+    throw invalidLabel(backupSchedule.key, text, "this date never occurs");
   }
 }
 
 /** Returns the first scheduled time after `from`, or null if the schedule is off or invalid. */
 export function nextBackupTime(schedule: string, from: InstantMs | null): InstantMs | null {
   if (from === null) return null;
+  const [, timeZone = "UTC", text = schedule] = /^CRON_TZ=(\S+) (.*)$/s.exec(schedule) ?? [];
   try {
-    return nextDueTime(parseBackupSchedule(schedule), from, after(from, scheduleHorizonMs));
+    return nextDueTime(parseBackupSchedule(text, timeZone), from, after(from, scheduleHorizonMs));
   } catch {
     return null;
   }
 }
 
-function parseBackupSchedule(text: string): Schedule {
+function parseBackupSchedule(text: string, timeZone: string): Schedule {
   try {
     // A leader of an earlier release would make no backups with a macro.
     if (text.trim().split(/\s+/).length !== 5) {
       const reason = "expected five fields: minute, hour, day, month, day of week";
       throw invalidLabel(scheduleLabel, text, reason);
     }
-    return parseSchedule({ [scheduleLabel]: text }) as Schedule;
+    return parseSchedule({
+      [scheduleLabel]: text,
+      [shoalLabels.scheduleTimeZone.key]: timeZone,
+    }) as Schedule;
   } catch (error) {
     const { key } = shoalLabels.backupSchedule;
     throw failure("invalid", errorMessage(error).replace(scheduleLabel, key), error);

@@ -76,6 +76,7 @@ interface LabelValues {
   backupKeep: BackupRetention | null;
   backupMode: "pause" | "stop" | "live";
   backupSchedule: string;
+  backupTimeZone: string;
   build: string | null;
   canary: parse.CanarySize | null;
   canaryCheck: string | null;
@@ -200,6 +201,16 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     fallback: "30 2 * * *",
     change: "live",
     level: featureLevels.storage,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.storage,
+  }),
+  backupTimeZone: label({
+    key: "shoal.backup.schedule.timezone",
+    targets: ["volume"],
+    parser: parse.text,
+    fallback: "UTC",
+    change: "live",
+    level: featureLevels.teams,
     withOlderManager: "refused",
     nodeLevel: featureLevels.storage,
   }),

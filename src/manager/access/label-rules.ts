@@ -22,6 +22,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   backupKeep: "admin",
   backupMode: "admin",
   backupSchedule: "admin",
+  backupTimeZone: "admin",
   build: "admin",
   canary: "free",
   canaryCheck: (text, context) => requireOwnServices(text, "shoal.canary.check", context),
