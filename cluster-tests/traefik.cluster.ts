@@ -55,6 +55,7 @@ describe.skipIf(program === "")(`Traefik${skipped}`, () => {
       ...["busybox", "chroot", "/host", program, "--global.checkNewVersion=false"],
       ...["--providers.swarm.exposedByDefault=false", "--providers.swarm.refreshSeconds=1"],
       "--providers.providersThrottleDuration=100ms",
+      "--serversTransport.maxIdleConnsPerHost=-1",
       "--serversTransport.forwardingTimeouts.dialTimeout=1s",
       ...ways.map(({ name, port }) => `--entryPoints.${name}.address=:${port}`),
     );

@@ -6,6 +6,8 @@ services:
     command:
       - --providers.swarm.exposedByDefault=false
       - --providers.swarm.network=proxy
+      # Each request gets its own connection, so that canaries and readiness checks apply to it.
+      - --serversTransport.maxIdleConnsPerHost=-1
       - --entryPoints.web.address=:80
       - --entryPoints.web.http.redirections.entryPoint.to=websecure
       - --entryPoints.websecure.address=:443

@@ -74,6 +74,11 @@ export function decideAccess(
   // Only an admin can create a service without a stack label, so its name can be trusted.
   const stack = client.stack ?? /^([^_]+)_/.exec(client.serviceName)?.[1];
   const sources = [client.serviceName, ...(stack === undefined ? [] : [`${stack}_*`])];
+  // As in `depends_on`, a service of the target's own stack can be named without the stack's prefix.
+  const prefix = `${target.stack}_`;
+  if (client.stack === target.stack && target.stack && client.serviceName.startsWith(prefix)) {
+    sources.push(client.serviceName.slice(prefix.length));
+  }
   return { kind: "rules", rules: sources.flatMap((source) => target.rules?.get(source) ?? []) };
 }
 

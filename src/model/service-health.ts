@@ -15,6 +15,10 @@ export type HealthState =
   | "restarting"
   /** A task cannot be placed or started. */
   | "waiting"
+  /** A task runs, but fails its readiness check. */
+  | "not-ready"
+  /** The tasks run, but the network policy refuses their proxy. */
+  | "unreachable"
   | "crash-loop"
   /** The restart policy does not replace a failed task. */
   | "given-up"
@@ -36,6 +40,8 @@ export const healthStates: Readonly<Record<HealthState, HealthSeverity>> = {
   held: "notice",
   restarting: "notice",
   waiting: "problem",
+  "not-ready": "problem",
+  unreachable: "problem",
   "crash-loop": "problem",
   "given-up": "problem",
   "update-failed": "problem",

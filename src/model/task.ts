@@ -307,6 +307,8 @@ export interface Task extends Stored {
    * tasks may be deleted.
    */
   readonly pastFailures?: readonly PastFailure[];
+  /** When the first of the slot's tasks ended, if they have kept ending soon after their start. */
+  readonly failingSince?: InstantMs;
   /**
    * The location of the slot's data when this task was placed, or when it was created if it is not
    * placed yet. Absent if the slot had no data.

@@ -11,7 +11,9 @@ export function verdictText(name: string, health: ServiceHealthJson): string {
   const { State, Summary, Error: error, Advice } = health;
   const lines = [
     `${name}: ${State.replaceAll("-", " ")}: ${Summary}`,
-    ...(error === "" ? [] : [`${State === "waiting" ? "Reason" : "Last error"}: ${error}`]),
+    ...(error === ""
+      ? []
+      : [`${["waiting", "not-ready"].includes(State) ? "Reason" : "Last error"}: ${error}`]),
     ...(Advice === "" ? [] : [`Next step: ${Advice}`]),
     ...(health.Warning === undefined ? [] : [`Warning: ${health.Warning}`]),
   ];

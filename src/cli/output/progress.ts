@@ -128,6 +128,8 @@ function showTasks(
     lines.set("overall progress", "waiting for new tasks");
     return false;
   }
+  if (!isGlobal && service.UpdateStatus?.State !== "updating")
+    fillVacantSlots(current, desiredCount);
   const running = [...current].filter(
     ([key, task]) =>
       (isGlobal || Number(key) <= desiredCount) &&
@@ -148,6 +150,19 @@ function showTasks(
     }
   }
   return running === desiredCount;
+}
+
+/** Moves the tasks in higher slots to the vacant lower ones, which scaling or a blue-green update leaves. */
+function fillVacantSlots(current: Map<string, TaskJson>, desiredCount: number): void {
+  const isWanted = (task?: TaskJson) =>
+    task !== undefined && !terminalStates.includes(task.DesiredState);
+  const higher = [...current.values()]
+    .filter((task) => (task.Slot ?? 0) > desiredCount && isWanted(task))
+    .sort((a, b) => (b.Slot ?? 0) - (a.Slot ?? 0));
+  for (let slot = 1; slot <= desiredCount; slot += 1) {
+    const task = isWanted(current.get(String(slot))) ? undefined : higher.pop();
+    if (task !== undefined) current.set(String(slot), task);
+  }
 }
 
 /** Shows job progress, and returns whether the job is complete. */

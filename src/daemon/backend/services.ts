@@ -18,7 +18,9 @@ import {
 import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { assessServices } from "../../manager/health/service-health.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
+import { policyWarnings } from "../../manager/network-policy/refused-clients.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
+import { connectionPoolWarnings } from "../../manager/proxies.ts";
 import { restrictionText } from "../../manager/raft-disk/messages.ts";
 import {
   labelChangeWarnings,
@@ -83,7 +85,10 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
         if (spec === null) throw failure("invalid", "service update: the spec is missing");
         refuseLocalNetworks(options.localNetworks, view, spec);
         const updated = updateService(view, reference, version, spec, now, registryAuthFrom);
-        return { ...updated, warnings: collectWarnings(view, spec) };
+        return {
+          ...updated,
+          warnings: collectWarnings(view, spec, updated.group),
+        };
       });
       return { warnings };
     },
@@ -132,7 +137,7 @@ export function decideCreation(
 ): { readonly id: string; readonly group: ActionGroup; readonly warnings: string[] } {
   refuseLocalNetworks(localNetworks, view, spec);
   const created = createService(view, withName(view, spec, random), random, clock.now());
-  return { ...created, warnings: collectWarnings(view, spec) };
+  return { ...created, warnings: collectWarnings(view, spec, created.group) };
 }
 
 function buildExplanation(view: View, task: Task, now: InstantMs): TaskExplanation {
@@ -151,7 +156,14 @@ function buildExplanation(view: View, task: Task, now: InstantMs): TaskExplanati
   };
 }
 
-function collectWarnings(view: View, spec: ServiceSpec): string[] {
+/** The written spec is used, because it refers to its networks by ID. */
+function trafficWarnings(view: View, [action]: ActionGroup): string[] {
+  if (action?.table !== "services" || action.kind !== "put") return [];
+  const { spec } = action.row;
+  return [...policyWarnings(spec, view), ...connectionPoolWarnings(view, spec)];
+}
+
+function collectWarnings(view: View, spec: ServiceSpec, group: ActionGroup): string[] {
   const constraints = parseConstraints(spec.task.placement?.constraints ?? []);
   return [
     ...serviceLabelWarnings(view, spec),
@@ -160,5 +172,6 @@ function collectWarnings(view: View, spec: ServiceSpec): string[] {
     ...labelChangeWarnings(spec, view),
     ...missingSecretWarnings(spec, view),
     ...blockedNodeWarnings(spec, view),
+    ...trafficWarnings(view, group),
   ];
 }

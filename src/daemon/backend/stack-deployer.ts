@@ -178,7 +178,10 @@ export class StackDeployer {
       latestRevision: latest?.number ?? null,
       recordsRevision:
         managersHaveLevel(view, featureLevels.delivery) && names.size > 0 && !repeatsLatest,
-      warnings: [...(selection.warnings ?? []), ...(yield* collectWarnings(view, rehearsed))],
+      warnings: [
+        ...(selection.warnings ?? []),
+        ...(yield* collectWarnings(view, scratch.view(), rehearsed)),
+      ],
     };
   }
 

@@ -22,6 +22,8 @@ export function findTaskByContainer(view: View, reference: string): Task | null 
   const exact = tasks.find((task) => task.status.containerId === name || taskName(task) === name);
   if (exact !== undefined) return exact;
   const inSlot = tasks.filter((task) => `${task.serviceName}.${formatSlot(task)}` === name);
+  const successors = inSlot.some(isWanted) ? [] : findSuccessors(view, tasks, name);
+  if (successors.length > 0) return currentTask(view, successors, name);
   if (inSlot.length > 0) return currentTask(view, inSlot, name);
   if (!/^[0-9a-f]+$/.test(name)) return null;
   const [firstMatch, secondMatch] = tasks.filter((task) =>
@@ -33,6 +35,28 @@ export function findTaskByContainer(view: View, reference: string): Task | null 
   return firstMatch ?? null;
 }
 
+/**
+ * A blue-green update leaves the tasks in the slots above the number of replicas. In their order,
+ * these stand for the vacant slots below, so that `web.1` works after every update.
+ */
+function findSuccessors(view: View, tasks: readonly Task[], name: string): readonly Task[] {
+  const [, serviceName, number] = /^(.+)\.([1-9]\d*)$/.exec(name) ?? [];
+  const own = tasks.filter((task) => task.serviceName === serviceName && isWanted(task));
+  const service = own[0] && view.table("services").get(own[0].serviceId);
+  // The field is null, and not absent, once the service has had canaries.
+  if (service?.canary === undefined || service.spec.mode.kind !== "replicated") return [];
+  const { replicas } = service.spec.mode;
+  if (Number(number) > replicas) return [];
+  const slots = [...new Set(own.map(({ slot }) => slot))].sort((a, b) => a - b);
+  const vacantBefore = Number(number) - 1 - slots.filter((slot) => slot < Number(number)).length;
+  const successor = slots.filter((slot) => slot > replicas)[vacantBefore];
+  return own.filter(({ slot }) => slot === successor);
+}
+
+function isWanted({ desired }: Task): boolean {
+  return isBefore(desired, "shutdown");
+}
+
 /** A task on a node that is down keeps its last reported state, so that state says nothing about it. */
 function currentTask(view: View, tasks: readonly Task[], name: string): Task | null {
   const isReachable = ({ nodeId }: Task) => view.table("nodes").get(nodeId ?? "")?.state !== "down";
@@ -40,7 +64,7 @@ function currentTask(view: View, tasks: readonly Task[], name: string): Task | n
     (task) =>
       task.status.containerId !== null && !isTerminal(task.status.state) && isReachable(task),
   );
-  const wanted = live.filter(({ desired }) => isBefore(desired, "shutdown"));
+  const wanted = live.filter(isWanted);
   const matches = wanted.length > 0 ? wanted : live;
   if (matches.length > 1) {
     throw failure(

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { runToCompletion } from "../../lib/steps.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { RestartPolicy } from "../../model/task.ts";
+import { updateRow } from "../../store/actions.ts";
 import { createService } from "../control/services.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { placementController } from "../placement/placement.ts";
@@ -88,3 +89,36 @@ test.for([5, 0])(
     expect(assess()).toMatchObject({ state: "healthy", summary: expect.stringMatching(/failed/) });
   },
 );
+
+test("a crash loop shows its age, which survives scaling and ends with a recovery", async () => {
+  const { fixture, assess } = start({}, ends("failed", 12_000));
+  await fixture.clock.advance(10.5 * 60_000);
+  expect(assess().summary).toMatch(/^failing for 10 min, failed \d+ times in the last \d min/);
+  const [service] = fixture.store.view().table("services").all();
+  if (service)
+    fixture.updateService(service.id, { ...service.spec, mode: { ...two, replicas: 3 } });
+  await fixture.clock.advance(6 * 60_000);
+  expect(assess().summary).toMatch(/^failing for 16 min/);
+  fixture.plan = ends("failed", 3_600_000);
+  await fixture.clock.advance(60_000);
+  fixture.plan = ends("failed", 12_000);
+  await fixture.clock.advance(3_600_000 + 60_000);
+  expect(assess()).toMatchObject({
+    state: "crash-loop",
+    summary: expect.stringMatching(/^failed/),
+  });
+});
+
+test("a task that runs but is not ready is not reported as one that cannot start", async () => {
+  const { fixture, assess } = start({}, healthyPlan);
+  await fixture.clock.advance(5_000);
+  const [task] = fixture.store.view().table("tasks").all();
+  const unready = { error: "not ready: GET /ready: status 503", isUnready: true };
+  if (task)
+    fixture.proposer.commit([updateRow("tasks", task, { status: { ...task.status, ...unready } })]);
+  expect(assess()).toMatchObject({
+    state: "not-ready",
+    summary: "a task runs but is not ready, 1 of 2 tasks receive connections",
+    error: unready.error,
+  });
+});

@@ -2,6 +2,7 @@
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { heldMessagePrefix } from "../../model/canary.ts";
+import { hasAllowFrom } from "../../model/network-policy.ts";
 import { describeBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
@@ -9,8 +10,13 @@ import type { ServiceHealth } from "../../model/service-health.ts";
 import type { Task } from "../../model/task.ts";
 import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
 import type { View } from "../../store/types.ts";
+import {
+  findRefusedProxy,
+  formatNames,
+  surveyOwnStack,
+} from "../network-policy/refused-clients.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
-import { surveyTasks, type TaskSurvey } from "./task-survey.ts";
+import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
 /** How long a verdict is reused while the service and its tasks are unchanged. */
 const cacheMs = 1_000;
@@ -57,7 +63,7 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
   const verdict = isJob(service.spec)
     ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
-    : judgeService(service, survey, wanted, now);
+    : withPolicy(judgeService(service, survey, wanted, now), service, view);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
   const health = { error: null, advice: null, ...verdict, ...counts, skippedRuns, nextRunAt };
   verdicts.set(service, { stamp, at: now, health });
@@ -129,6 +135,21 @@ function judgeService(
   return { state: "healthy", summary, error: describeEnd(lastFailure) };
 }
 
+/** Running tasks are not healthy from a client's point of view if the network policy refuses it. */
+function withPolicy(verdict: Verdict, { spec }: Service, view: View): Verdict {
+  if (verdict.state !== "healthy") return verdict;
+  const proxy = findRefusedProxy(view, spec);
+  if (proxy !== null) {
+    const summary = `${proxy.reason}, ${verdict.summary}`;
+    return { state: "unreachable", summary, advice: `To allow them, ${proxy.advice}.` };
+  }
+  if (!hasAllowFrom(spec.labels)) return verdict;
+  const { allowed, refused } = surveyOwnStack(view, spec);
+  if (allowed.length > 0 || refused.length === 0) return verdict;
+  const note = `shoal.allow-from refuses the rest of its stack (${formatNames(refused)})`;
+  return { ...verdict, summary: `${verdict.summary}; ${note}` };
+}
+
 function judgeJob(
   { spec, job }: Service,
   survey: TaskSurvey,
@@ -182,6 +203,7 @@ function findTrouble(
     const summary = `a task waits for a node with a condition, ${count}`;
     return { state: "waiting", summary, error: blocked.status.error, advice: conditionAdvice };
   }
+  if (isUnready(blocked)) return judgeReadiness(name, survey, blocked, now);
   const isUnplaceable = blocked.status.error?.startsWith("no suitable node") === true;
   if (!isUnplaceable && now - blocked.status.at < waitToleranceMs) return null;
   return {
@@ -194,10 +216,40 @@ function findTrouble(
   };
 }
 
-function describeFailures({ failures, firstFailureAt }: TaskSurvey, now: InstantMs): string {
+/** Most tasks are not ready for a moment after their start, which is no problem. */
+function judgeReadiness(
+  name: string,
+  survey: TaskSurvey,
+  { status }: Task,
+  now: InstantMs,
+): Verdict | null {
+  const { unready, running } = survey;
+  if (unready === 0) return null;
+  if (status.state !== "running" && now - status.at < waitToleranceMs) return null;
+  const subject = unready === 1 ? "a task runs but is" : `${unready} tasks run but are`;
+  return {
+    state: "not-ready",
+    summary: `${subject} not ready, ${running} of ${survey.live} tasks receive connections`,
+    error: status.error,
+    advice: `A task receives connections once its check shoal.ready passes. Read its output with "docker service logs ${name}".`,
+  };
+}
+
+function describeFailures(survey: TaskSurvey, now: InstantMs): string {
+  const { failures, firstFailureAt, loopingSince } = survey;
   const times = failures === 1 ? "once" : `${failures} times`;
   const minutes = Math.max(1, Math.ceil((now - (firstFailureAt ?? now)) / 60_000));
-  return `failed ${times} in ${minutes} min`;
+  // Only the latest failures are recorded, so their period does not show the age of a loop.
+  const loopMinutes = Math.floor((now - (loopingSince ?? now)) / 60_000);
+  if (loopMinutes <= minutes) return `failed ${times} in ${minutes} min`;
+  return `failing for ${formatMinutes(loopMinutes)}, failed ${times} in the last ${minutes} min`;
+}
+
+function formatMinutes(minutes: number): string {
+  if (minutes < 120) return `${minutes} min`;
+  return minutes < 48 * 60
+    ? `${Math.floor(minutes / 60)} h`
+    : `${Math.floor(minutes / 1_440)} days`;
 }
 
 function describeRollback(message: string): string {

@@ -3,7 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import { isJob, type Service } from "../../model/service.ts";
-import type { Task } from "../../model/task.ts";
+import { notReadyPrefix, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
@@ -26,10 +26,14 @@ export interface TaskSurvey {
   completed: number;
   /** A live task that reports why it cannot continue. */
   blocked: Task | null;
+  /** The number of slots whose task fails its readiness check. */
+  unready: number;
   /** The most recent failure in a slot that the restart policy has given up, and the number of such slots. */
   abandoned: Task | null;
   abandonedSlots: number;
   loopingSlots: number;
+  /** When the oldest crash loop began. It can be long before `firstFailureAt`. */
+  loopingSince: InstantMs | null;
   /** The number of recent failures, the time of the first one, and the task of the last one. */
   failures: number;
   firstFailureAt: InstantMs | null;
@@ -50,7 +54,9 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
     blocked: null,
     abandoned: null,
     abandonedSlots: 0,
+    unready: 0,
     loopingSlots: 0,
+    loopingSince: null,
     failures: 0,
     firstFailureAt: null,
     lastFailure: null,
@@ -97,11 +103,15 @@ function noteLiveSlot(
   for (const task of live) {
     const { status, startNotBefore } = task;
     if (task === serving) continue;
-    if (status.error && !isTerminal(status.state)) survey.blocked ??= task;
+    if (status.error && !isTerminal(status.state)) {
+      // A task that cannot run at all is the more urgent one.
+      if (survey.blocked === null || isUnready(survey.blocked)) survey.blocked = task;
+    }
     if (startNotBefore !== null && startNotBefore > now) {
       survey.nextStartAt = earliest(survey.nextStartAt, startNotBefore);
     }
   }
+  if (serving === undefined && live.some(isUnready)) survey.unready += 1;
   survey.hasLostNode ||= serving === undefined && suspended.length > 0;
 }
 
@@ -152,7 +162,16 @@ function noteFailures(
       task.meta.createdAt >= Math.max(...times) &&
       now - (task.runningAt ?? now) > stableMs,
   );
-  if (times.size >= loopFailuresMin && live.length > 0 && !hasRecovered) survey.loopingSlots += 1;
+  if (times.size < loopFailuresMin || live.length === 0 || hasRecovered) return;
+  survey.loopingSlots += 1;
+  for (const { failingSince } of live) {
+    if (failingSince !== undefined)
+      survey.loopingSince = earliest(survey.loopingSince, failingSince);
+  }
+}
+
+export function isUnready({ status }: Task): boolean {
+  return status.error?.startsWith(notReadyPrefix) === true;
 }
 
 function earliest(current: InstantMs | null, at: InstantMs): InstantMs {

@@ -30,11 +30,15 @@ export function withCurrentPolicy(view: View, task: Task): Task {
 }
 
 /** Returns a node that runs a task of the service, but whose release cannot enforce a policy. */
-export function findOutdatedNode(view: View, serviceId: string): Node | undefined {
+export function findOutdatedNode(
+  view: View,
+  serviceId: string,
+  level: number = shoalLabels.allowFrom.nodeLevel ?? 0,
+): Node | undefined {
   for (const task of view.table("tasks").by("service", serviceId)) {
     const node = isOnNode(task) ? view.table("nodes").get(task.nodeId ?? "") : undefined;
     if (node === undefined || node.state === "down") continue;
-    if (isBelowLevel(node, shoalLabels.allowFrom.nodeLevel ?? 0)) return node;
+    if (isBelowLevel(node, level)) return node;
   }
   return undefined;
 }

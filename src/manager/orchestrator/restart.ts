@@ -100,6 +100,7 @@ export function createSuccessor(
     startNotBefore,
     waitsFor,
     pastFailures: inheritedFailures(slot?.newest ?? null, context),
+    failingSince: findFailingSince(slot?.newest ?? null, context),
     data: dataLocation(context.service, target.slot, view),
     isCanary: context.isCanary,
   } as const;
@@ -120,6 +121,16 @@ function inheritedFailures(
   return [...pastFailures, ...ownFailure]
     .filter(({ at }) => after(at, failureWindowMs) > now)
     .slice(-pastFailuresMax);
+}
+
+/** Returns when the series of failures began that the successor of `task` continues, if there is one. */
+function findFailingSince(task: Task | null, context: ReconcileContext): InstantMs | undefined {
+  if (task === null || context.isDirty(task)) return undefined;
+  const hasExited =
+    isFailure(task) || (task.status.state === "complete" && task.jobIteration === undefined);
+  const end = hasExited ? endedAt(task) : context.now;
+  const hasRecovered = end - (task.runningAt ?? end) > failureWindowMs;
+  return (hasRecovered ? undefined : task.failingSince) ?? (hasExited ? end : undefined);
 }
 
 /** Returns when a task ended, preferring the time at which a manager stored the status. */

@@ -37,6 +37,7 @@ export interface NewTask {
   readonly startNotBefore: InstantMs | null;
   readonly waitsFor: string | null;
   readonly pastFailures?: readonly PastFailure[];
+  readonly failingSince?: InstantMs | undefined;
   readonly replaces?: string;
   readonly withdrawnFrom?: readonly string[];
   readonly data?: DataLocation | null;
@@ -61,6 +62,7 @@ export function createTask(
     startNotBefore,
     waitsFor,
     pastFailures = [],
+    failingSince,
     replaces,
     withdrawnFrom,
     data,
@@ -85,6 +87,7 @@ export function createTask(
     ...(replaces === undefined ? {} : { replaces }),
     ...(withdrawnFrom === undefined ? {} : { withdrawnFrom }),
     ...(pastFailures.length === 0 ? {} : { pastFailures }),
+    ...(failingSince === undefined ? {} : { failingSince }),
     ...(data == null ? {} : { data }),
     ...(isCanary && { isCanary }),
     status: {

@@ -9,6 +9,8 @@ import { getStack } from "../../model/user.ts";
 import { mountedVolumes } from "../../model/volume-declarations.ts";
 import { writtenMounts } from "../../model/volume-writers.ts";
 import type { View } from "../../store/types.ts";
+import { policyWarnings } from "../network-policy/refused-clients.ts";
+import { connectionPoolWarnings } from "../proxies.ts";
 import { findVolume, nodeName } from "../volumes/lookup.ts";
 import { findListedCopies } from "../volumes/node-lists.ts";
 import { listServiceRevisions } from "./service-revisions.ts";
@@ -147,4 +149,11 @@ export function findIgnoredNetworkChanges(existing: NetworkSpec, desired: Networ
   return [
     `network ${existing.name} already exists with different settings (${paths.join(", ")}) and is not changed; remove it first to apply them`,
   ];
+}
+
+/** Returns the warnings about the traffic to a service. `after` contains the written service. */
+export function findTrafficWarnings(before: View, after: View, id: string): readonly string[] {
+  const spec = after.table("services").get(id)?.spec;
+  if (spec === undefined) return [];
+  return [...policyWarnings(spec, before, after), ...connectionPoolWarnings(after, spec)];
 }

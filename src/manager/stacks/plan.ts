@@ -24,6 +24,7 @@ import {
   findIgnoredNetworkChanges,
   findMovedTag,
   findReplacedVolumes,
+  findTrafficWarnings,
   findUndoneScaling,
 } from "./plan-warnings.ts";
 import {
@@ -84,20 +85,25 @@ export function* computePlan(
     Services: services.sort((a, b) => (a.Name < b.Name ? -1 : 1)),
     Objects: objects,
     Warnings: [
-      ...(yield* collectWarnings(view, rehearsed)),
+      ...(yield* collectWarnings(view, written, rehearsed)),
       ...(yield* describeEvictions(view, outcome, context.user)),
     ],
   };
 }
 
-/** Returns the warnings about settings that have no effect. */
-export function* collectWarnings(view: View, steps: readonly RehearsedStep[]): Steps<string[]> {
+/** Returns the warnings about settings that have no effect. `written` contains the steps' writes. */
+export function* collectWarnings(
+  view: View,
+  written: View,
+  steps: readonly RehearsedStep[],
+): Steps<string[]> {
   const warnings: string[] = [];
   for (const { step, id } of steps) {
     const add = (texts: readonly string[]) =>
       warnings.push(...texts.map((text) => `${step.kind} ${step.name}: ${text}`));
     if (step.kind === "service") {
       add(serviceLabelWarnings(view, step.spec));
+      add(findTrafficWarnings(view, written, id));
       add(constraintWarnings(parseConstraints(step.spec.task.placement?.constraints ?? [])));
     } else if (step.kind !== "remove-service") add(labelWarnings(step.kind, step.spec.labels));
     const network = step.kind === "network" ? view.table("networks").get(id) : undefined;
