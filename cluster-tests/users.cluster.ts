@@ -120,6 +120,41 @@ test("a deployer deploys and updates a stack, and reads its logs", async () => {
     .toContain("version 2");
 });
 
+test("a second team has its own service web on the shared network", async () => {
+  await shoal(..."user create cy --role deployer --stack pay --share network:proxy".split(" "));
+  await importContext("cy", first, "cy");
+  const web = { image: "busybox", command: "sleep 1d", stop_signal: "KILL", networks: ["proxy"] };
+  await writeFile(
+    path("pay.yml"),
+    JSON.stringify({ services: { web }, networks: { proxy: { external: true } } }),
+  );
+  await mustDocker(
+    "cy",
+    ..."stack deploy -d --resolve-image never -c".split(" "),
+    path("pay.yml"),
+    "pay",
+  );
+  await swarm.converged(first, "pay_web", 1);
+  const resolve = async (context: string, task: string, name: string) => {
+    const { out } = await docker(context, "exec", task, "nslookup", "-type=a", `${name}.`);
+    return [...out.matchAll(/^Address: (10\.\S+)/gm)].map(([, address]) => address);
+  };
+  for (const [context, service] of [
+    ["cy", "pay_web"],
+    ["ana", "shop_web"],
+  ] as const) {
+    const own = await until(`${service} to resolve`, async () => {
+      const addresses = await resolve(context, `${service}.1`, `tasks.${service}.proxy`);
+      return addresses.length === 1 ? addresses : null;
+    });
+    expect(await resolve(context, `${service}.1`, "tasks.web.proxy")).toEqual(own);
+  }
+  const virtualIps = await resolve("ana", "shop_web.1", "pay_web");
+  expect(virtualIps).toHaveLength(1);
+  expect(await resolve("cy", "pay_web.1", "web")).toEqual(virtualIps);
+  await mustDocker("cy", "stack", "rm", "pay");
+});
+
 test("exec and copy are forwarded to the worker for the user's own stack only, with one audit entry each", async () => {
   const since = String(Date.now() / 1000);
   const input = { env: userEnv, input: "from stdin" };

@@ -22,6 +22,13 @@ export interface CountedService {
   readonly heldTasks: readonly TaskSpec[];
 }
 
+/** Returns the amount of a resource that one task uses. */
+export function measureTask({ limits, reservations }: TaskSpec, resource: QuotaResource): number {
+  if (resource === "tasks") return 1;
+  // A reservation above the limit still keeps other stacks from using those resources.
+  return Math.max(limits?.[resource] ?? 0, reservations?.[resource] ?? 0);
+}
+
 /** Returns the total usage of services: each one's limits multiplied by its number of tasks. */
 export function computeUsage(services: Iterable<CountedService>, nodeCount: number): QuotaUsage {
   const usage = { nanoCpus: 0, memoryBytes: 0, tasks: 0 };
@@ -29,9 +36,7 @@ export function computeUsage(services: Iterable<CountedService>, nodeCount: numb
     const [replicas, canaries] = [countReplicas(spec, nodeCount), countCanaries(spec)];
     usage.tasks += replicas + canaries;
     for (const resource of ["nanoCpus", "memoryBytes"] as const) {
-      // A reservation above the limit still keeps other stacks from using those resources.
-      const measure = ({ limits, reservations }: TaskSpec) =>
-        Math.max(limits?.[resource] ?? 0, reservations?.[resource] ?? 0);
+      const measure = (task: TaskSpec) => measureTask(task, resource);
       const amount = measure(spec.task);
       const largest = heldTasks.reduce((max, task) => Math.max(max, measure(task)), amount);
       usage[resource] += replicas * largest + canaries * amount;

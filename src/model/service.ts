@@ -192,6 +192,11 @@ export interface Service extends Stored {
   readonly delegations?: Readonly<Record<string, string>>;
   /** The IDs of the shared networks on which a deployer chose the service's aliases and hostname. */
   readonly scopedNetworks?: readonly string[];
+  /**
+   * The user whose rights limit an automatic rollback, because that user began or aborted the update.
+   * Null or absent for an admin.
+   */
+  readonly updatedBy?: string | null;
   /** True while a rebalance that a user requested still has tasks to move. */
   readonly isRebalancing?: boolean;
 }

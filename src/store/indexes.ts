@@ -113,6 +113,16 @@ export const tableIndexes: TableIndexes = {
     // The observed state, which lets controllers find new and pending tasks without scanning
     // running ones.
     state: { unique: null, indexValues: (row: Task) => [row.status.state] },
+    // The stack of a task that has been told to stop and has not ended. Its service may be gone.
+    stopping: {
+      unique: null,
+      indexValues: (row: Task) => {
+        const stack = getStack(row.serviceLabels);
+        return stack !== undefined && isTerminal(row.desired) && !isTerminal(row.status.state)
+          ? [stack]
+          : [];
+      },
+    },
     exclusive: { unique: null, indexValues: exclusiveKeys },
     // The volumes that a task writes to, until it has both ended and been replaced.
     "writes-volume": {

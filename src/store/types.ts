@@ -94,6 +94,7 @@ export interface Indexes {
     | "rebalances";
   tasks:
     | "service"
+    | "stopping"
     | "node"
     | "network"
     | "slot"

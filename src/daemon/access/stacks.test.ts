@@ -123,3 +123,37 @@ test("the audit log names the objects and fields that a deployment and its rollb
   ]);
   expect(JSON.stringify(fixture.audit)).not.toMatch(new RegExp(`${marker}|${btoa(marker)}|/srv`));
 });
+
+test("plans, rollbacks and exports do not name another stack's network", async () => {
+  const service = aServiceBody("shop", "b");
+  const attached = {
+    ...service,
+    TaskTemplate: { ...service.TaskTemplate, Networks: [{ Target: "blog_a" }] },
+  };
+  const path = "/shoal/v1/stacks/shop";
+  await fixture.call("root", "POST", `${path}/deploy`, { Services: [attached] });
+  const { Id, IPAM } = JSON.parse((await fixture.call("root", "GET", "/networks/blog_a")).text);
+  const replies = [
+    await send("plan?values=1", { Services: [service] }),
+    await fixture.call("deployer", "POST", "/shoal/v1/services/shop_b/plan?values=1", service),
+    await fixture.call("deployer", "GET", `${path}/file?export=1`),
+    await send("deploy", { Services: [service] }),
+    await send("rollback/plan?to=1&values=1", {}),
+    await send("rollback?to=1", {}),
+    await fixture.call("deployer", "POST", "/shoal/v1/services/shop_b/rollback?to=1"),
+    await send("plan", { Networks: [{ Name: "shop_n", Labels, Driver: "overlay", IPAM }] }),
+  ];
+  expect(replies.map(({ status }) => status >= 400)).toEqual([
+    false,
+    false,
+    false,
+    false,
+    true,
+    true,
+    true,
+    true,
+  ]);
+  expect(replies[0]?.text).toContain(Id);
+  expect(replies.at(-1)?.text).toContain("another stack");
+  expect(replies.filter(({ text }) => text.includes("blog"))).toEqual([]);
+});

@@ -153,7 +153,9 @@ export class StackDeployer {
     }
     if (message !== "") requireLevel(view, featureLevels.delivery, "revisions");
     const context = this.createContext(stack);
-    const scratch = yield* ScratchStore.copy(view, context.now, false);
+    // Only quotas depend on the tasks.
+    const hasQuota = view.table("quotas").by("stack", stack).next().done !== true;
+    const scratch = yield* ScratchStore.copy(view, context.now, hasQuota);
     const rehearsed = yield* rehearseSteps(scratch, steps, context);
     const names = listServiceNames(steps);
     const latest = listStackRevisions(view, stack).at(-1);

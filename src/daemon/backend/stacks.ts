@@ -6,7 +6,7 @@ import { failure } from "../../lib/errors.ts";
 import { restrictView } from "../../manager/access/visibility.ts";
 import { lookUp } from "../../manager/control/lookup.ts";
 import { requireLevel } from "../../manager/feature-levels.ts";
-import { decideStep, listSteps } from "../../manager/stacks/deployment-steps.ts";
+import { decideStep, listSteps, visibleRows } from "../../manager/stacks/deployment-steps.ts";
 import { describeStepError } from "../../manager/stacks/rehearsal.ts";
 import {
   computeOutcome,
@@ -110,7 +110,7 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
         requireServices(view, name);
         const latest = listStackRevisions(view, name).findLast(({ state }) => state === "written");
         if (isExport || latest?.file == null) {
-          const { text, warnings } = yield* exportStack(view, name);
+          const { text, warnings } = yield* exportStack(visibleRows(view, user), name);
           return {
             File: text,
             Source: "export",

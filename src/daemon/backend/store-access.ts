@@ -97,7 +97,8 @@ export function createStoreAccess(
           const reviewed = group.filter(({ table }) => table !== "stackRevisions");
           const checks = review?.(view, reviewed) ?? [];
           const history = updateHistory(view, decision, userName, clock.now());
-          const actions = [...checks, ...group, ...enforceQuotas(view, group), ...history];
+          const quotas = enforceQuotas(view, group, decision.revisionSource !== undefined);
+          const actions = [...checks, ...group, ...quotas, ...history];
           return { decision, actions };
         },
         async ({ decision, actions }) => {

@@ -89,7 +89,7 @@ function checkAction(user: UserSpec, view: View, action: Action): void {
     const { spec, canary } = action.row;
     checkService(user, view, service, spec);
     if (canary?.phase === "aborting" && service?.canary?.phase !== "aborting") {
-      checkAbort(user, view, spec, canary.stableSpec);
+      checkRestoredSettings(user, view, spec, canary.stableSpec);
     }
   } else if (action.table === "networks") {
     // Attaching a service rewrites the network's row unchanged.
@@ -125,10 +125,15 @@ export function checkService(
 }
 
 /**
- * Checks the settings that an abort of canaries would restore, because an admin may have removed
+ * Checks the settings that an abort of canaries or an automatic rollback would restore, because an admin may have removed
  * them. Unchanged settings pass, so that an operator can stop a bad update of any service.
  */
-function checkAbort(user: UserSpec, view: View, current: ServiceSpec, stable: ServiceSpec): void {
+export function checkRestoredSettings(
+  user: UserSpec,
+  view: View,
+  current: ServiceSpec,
+  stable: ServiceSpec,
+): void {
   const context = checkOwnership(user, view, "service", current, stable);
   const [from, to] = [withSortedMounts(current), withSortedMounts(stable)];
   const container = pickChanged(from.task.container, to.task.container);
@@ -279,7 +284,8 @@ function checkOwnership(
   return context;
 }
 
-function isOperationalChange(before: ServiceSpec, after: ServiceSpec): boolean {
+/** Returns true if only the scale or the counter of forced updates differs. */
+export function isOperationalChange(before: ServiceSpec, after: ServiceSpec): boolean {
   // Earlier releases stored no endpoint mode unless the client named one.
   const normalize = (spec: ServiceSpec) => ({
     ...withSortedMounts(spec),

@@ -1,6 +1,7 @@
 /** Records in a service's row what depends on who wrote it, for decisions that are made later. */
 import type { UserSpec } from "../../model/user.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import { recordAuthor } from "./automatic-rollback.ts";
 import { recordDelegation } from "./delegation.ts";
 import { recordScopedNetworks } from "./names.ts";
 
@@ -18,6 +19,7 @@ export function withAccessRecords(
       ...action,
       row: {
         ...row,
+        ...recordAuthor(before, row, writer),
         ...recordDelegation(view, before, row, writer),
         ...recordScopedNetworks(view, before, row, writer),
       },

@@ -7,6 +7,7 @@ import {
   type CountedService,
   computeUsage,
   countTasks,
+  measureTask,
   type Quota,
   type QuotaLimits,
   type QuotaResource,
@@ -18,6 +19,9 @@ import { isTerminal } from "../../model/task-state.ts";
 import { AccessDenied, getStack } from "../../model/user.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import { isSameTaskSpec } from "../orchestrator/dirty.ts";
+
+type ServiceRow = Omit<Service, "meta">;
 
 const noLimits: QuotaLimits = { nanoCpus: null, memoryBytes: null, tasks: null };
 const formats: Readonly<Record<QuotaResource, (amount: number) => string>> = {
@@ -85,15 +89,33 @@ export function removeQuota(view: View, stack: string): ActionGroup {
   throw failure("not-found", `stack ${stack} has no quota`);
 }
 
-export function computeStackUsage(view: View, stack: string): QuotaUsage {
+/** Returns what the services of a stack use once their updates have ended. */
+export function computeSpecUsage(view: View, stack: string): QuotaUsage {
   return computeUsage(listServices(view, stack).values(), view.table("nodes").size);
+}
+
+/** Returns the usage of a stack, including the old tasks that its updates have not replaced yet. */
+export function computeStackUsage(view: View, stack: string): QuotaUsage {
+  const usage = { ...computeSpecUsage(view, stack) };
+  for (const service of view.table("services").by("stack", stack)) {
+    for (const resource of quotaResources)
+      usage[resource] += measureOldTasks(view, service, resource);
+  }
+  return usage;
+}
+
+export function formatAmount(resource: QuotaResource, amount: number): string {
+  return formats[resource](amount);
 }
 
 /**
  * Throws if the group makes a stack exceed its quota. Returns actions that rewrite the affected
  * quotas, so that two concurrent changes cannot both use the same remainder.
+ *
+ * The old tasks of unfinished updates count too. A deployment is judged by its end state, so it
+ * counts only those of paused updates, and placement/quota-gate.ts delays its new tasks instead.
  */
-export function enforceQuotas(view: View, group: ActionGroup): ActionGroup {
+export function enforceQuotas(view: View, group: ActionGroup, isDeployment = false): ActionGroup {
   if (view.table("quotas").size === 0) return [];
   const written = group.flatMap((action) =>
     action.table === "services" && action.kind === "put" ? [action.row] : [],
@@ -102,32 +124,90 @@ export function enforceQuotas(view: View, group: ActionGroup): ActionGroup {
   return [...stacks].flatMap((stack) => {
     const [quota] = view.table("quotas").by("stack", stack);
     if (quota === undefined) return [];
-    const before = listServices(view, stack);
-    const after = new Map(before);
-    const nodeCount = view.table("nodes").size;
-    for (const service of written) {
-      const { id, spec } = service;
-      if (getStack(spec.labels) !== stack) continue;
-      requireLimits(quota, before.get(id)?.spec, spec, nodeCount);
-      after.set(id, toCountedService(view, service));
+    const rows = written.filter(({ spec }) => getStack(spec.labels) === stack);
+    const current = new Map(
+      [...view.table("services").by("stack", stack)].map((row) => [row.id, row]),
+    );
+    for (const { id, spec } of rows) {
+      requireLimits(quota, current.get(id)?.spec, spec, view.table("nodes").size);
     }
-    const oldUsage = computeUsage(before.values(), nodeCount);
-    const newUsage = computeUsage(after.values(), nodeCount);
-    const grown = quotaResources.filter((resource) => newUsage[resource] > oldUsage[resource]);
+    const { usage, grown } = measureGrowth(view, stack, rows);
+    const after = new Map<string, ServiceRow>([
+      ...current,
+      ...rows.map((row) => [row.id, row] as const),
+    ]);
+    const unfinished = [...after.values()].filter(({ id, spec, updateStatus, isUpdatePaused }) => {
+      // This write begins the update, which is how a service trades large tasks for more small ones.
+      if (!isSameTaskSpec(spec.task, (current.get(id)?.spec ?? spec).task)) return false;
+      return (
+        !isDeployment || isUpdatePaused === true || updateStatus?.state.endsWith("paused") === true
+      );
+    });
     for (const resource of grown) {
       const limit = quota.limits[resource];
-      if (limit === null || newUsage[resource] <= limit) continue;
+      if (limit === null) continue;
+      const old = unfinished
+        .map((row) => ({ name: row.spec.name, amount: measureOldTasks(view, row, resource) }))
+        .filter(({ amount }) => amount > 0);
+      const total = old.reduce((sum, { amount }) => sum + amount, usage[resource]);
+      if (total <= limit) continue;
       const format = formats[resource];
       const hasCanaries = [...after.values()].some(({ spec }) => usesCanaryLabels(spec.labels));
       const canaryNote = hasCanaries ? " (canaries count as additional tasks)" : "";
+      const advice =
+        usage[resource] > limit
+          ? "use less"
+          : `the old tasks of ${old.map(({ name }) => name).join(", ")} count until they are replaced, so finish that update first`;
       throw new AccessDenied(
         "forbidden",
         "quota",
-        `stack ${stack} would exceed its quota: it would use ${format(newUsage[resource])}, and the quota is ${format(limit)}${canaryNote}; use less, or ask an admin to raise it with \`shoal quota set\``,
+        `stack ${stack} would exceed its quota: it would use ${format(total)}, and the quota is ${format(limit)}${canaryNote}; ${advice}, or ask an admin to raise it with \`shoal quota set\``,
       );
     }
     return grown.length === 0 ? [] : [updateRow("quotas", quota, {})];
   });
+}
+
+/** Returns why the leader must not restore `spec`, because the stack has used its room since, or null. */
+export function findQuotaExcess(view: View, service: Service, spec: ServiceSpec): string | null {
+  const stack = getStack(spec.labels) ?? "";
+  const [quota] = view.table("quotas").by("stack", stack);
+  if (quota === undefined) return null;
+  const { usage, grown } = measureGrowth(view, stack, [
+    { ...service, spec, previousSpec: null, canary: null },
+  ]);
+  for (const resource of grown) {
+    const limit = quota.limits[resource];
+    if (limit === null || usage[resource] <= limit) continue;
+    return `stack ${stack} would use ${formats[resource](usage[resource])}, and its quota is ${formats[resource](limit)}`;
+  }
+  return null;
+}
+
+/** Returns the usage of a stack after `rows` are written, and the resources of which it then uses more. */
+function measureGrowth(view: View, stack: string, rows: readonly ServiceRow[]) {
+  const nodeCount = view.table("nodes").size;
+  const services = listServices(view, stack);
+  const oldUsage = computeUsage(services.values(), nodeCount);
+  for (const row of rows) services.set(row.id, toCountedService(view, row));
+  const usage = computeUsage(services.values(), nodeCount);
+  return {
+    usage,
+    grown: quotaResources.filter((resource) => usage[resource] > oldUsage[resource]),
+  };
+}
+
+/** Returns how much more the tasks of a service use than its spec accounts for. */
+function measureOldTasks(view: View, service: ServiceRow, resource: QuotaResource): number {
+  const { spec, heldTasks } = toCountedService(view, service);
+  if (resource === "tasks" || heldTasks.length > 0) return 0;
+  const counted = measureTask(spec.task, resource);
+  let excess = 0;
+  for (const task of view.table("tasks").by("service", service.id)) {
+    if (isTerminal(task.desired) || isTerminal(task.status.state)) continue;
+    excess += Math.max(0, measureTask(task.spec, resource) - counted);
+  }
+  return excess;
 }
 
 /** Rejects a service without a limit, unless it predates the quota and does not grow. */
@@ -165,7 +245,7 @@ function listServices(view: View, stack: string): Map<string, CountedService> {
 }
 
 /** While canaries hold an update, scaling adds tasks with the old spec, and an abort restores it. */
-function toCountedService(view: View, service: Omit<Service, "meta">): CountedService {
+function toCountedService(view: View, service: ServiceRow): CountedService {
   const { id, spec, previousSpec, updateStatus, canary = null } = service;
   if (canary === null && !usesCanaryLabels(spec.labels)) return { spec, heldTasks: [] };
   const heldTasks = [...view.table("tasks").by("service", id)]

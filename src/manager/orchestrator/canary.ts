@@ -204,7 +204,7 @@ function finishAbort(
   const message = `canaries aborted: ${abortReason}`;
   const blocker = rollbackBlocker({
     ...context,
-    service: { ...service, previousSpec: stableSpec },
+    service: { ...service, previousSpec: { ...stableSpec, mode: service.spec.mode } },
   });
   if (blocker !== null) {
     const updateStatus = { ...status, state: "paused", message: `${message}; ${blocker}` } as const;

@@ -10,6 +10,7 @@ import { defaultUpdate } from "../../model/defaults.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
   type Service,
+  type ServiceSpec,
   specVersionOfThisWrite,
   type UpdateConfig,
   type UpdateState,
@@ -19,6 +20,8 @@ import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { findMissingRight } from "../access/automatic-rollback.ts";
+import { findQuotaExcess } from "../control/quotas.ts";
 import { awaitsVolumeMove } from "../volumes/lookup.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
@@ -386,17 +389,28 @@ function applyFailureAction(
  * Returns the reason why the service cannot roll back, or null. Tasks cannot run if the previous
  * spec's secrets or configs were removed.
  */
-export function rollbackBlocker({
-  service: { previousSpec },
-  view,
-}: ReconcileContext): string | null {
+export function rollbackBlocker({ service, view }: ReconcileContext): string | null {
+  const { previousSpec } = service;
   if (previousSpec === null) return "there is no previous spec to roll back to";
   const { secrets, configs } = previousSpec.task.container;
   const secret = secrets.find(({ id }) => view.table("secrets").get(id) === undefined);
   const config = configs.find(({ id }) => view.table("configs").get(id) === undefined);
-  if (secret === undefined && config === undefined) return null;
+  if (secret === undefined && config === undefined) return findRefusal(service, previousSpec, view);
   const missing = secret === undefined ? `config ${config?.name}` : `secret ${secret.name}`;
   return `the previous spec uses ${missing}, which was removed`;
+}
+
+/** Applies the checks that the same rollback would have to pass as a user's request. */
+function findRefusal(service: Service, spec: ServiceSpec, view: View): string | null {
+  const command = `"docker service rollback ${spec.name}"`;
+  const missingRight = findMissingRight(view, service, spec);
+  if (missingRight !== null)
+    return `${missingRight}; deploy a working spec, or ask an admin to run ${command}`;
+  const excess = findQuotaExcess(view, service, spec);
+  return (
+    excess &&
+    `with the previous spec, ${excess}; deploy a working spec, or make room and run ${command}`
+  );
 }
 
 function startUpdate(context: ReconcileContext): Action {

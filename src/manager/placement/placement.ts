@@ -38,6 +38,7 @@ import {
   shortTaskName,
   stopVictims,
 } from "./priorities.ts";
+import { openQuotaGate } from "./quota-gate.ts";
 
 /**
  * The controller has a single key, because tasks compete for the same nodes and must be placed
@@ -64,6 +65,7 @@ function isRelevantChange(change: Change, view: View): boolean {
   const affectsPlacement =
     (change.table === "nodes" && nodeDiffers(change.before, change.after)) ||
     change.table === "volumes" ||
+    change.table === "quotas" ||
     (change.table === "services" && priorityDiffers(change.before, change.after)) ||
     (change.table === "services" && hasAllowFrom(change.before?.spec.labels ?? {})) ||
     (change.table === "services" &&
@@ -136,19 +138,20 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   const tasks = new Map<string, Task>();
   const volumesByTask = new Map<string, readonly ManagedVolume[]>();
   const volumesBeingPlaced = new Set<ManagedVolume>();
+  const passQuota = yield* openQuotaGate(view, pendingTasks);
   yield* eachInSteps(pendingTasks, (row) => {
     const task = withCurrentData(row, view);
     tasks.set(task.id, task);
     const plan = planVolumePlacement(task, view);
     const candidate = withCurrentPolicy(view, plan?.kind === "bind" ? plan.task : task);
     const hold = plan?.kind === "wait" ? plan : findHold(candidate, view);
-    if (hold?.kind === "wait") {
-      if (task.status.error !== hold.reason)
-        groups.push([setPendingReason(task, hold.reason, now)]);
+    const reason = hold?.kind === "wait" ? hold.reason : passQuota(task);
+    if (reason !== null) {
+      if (task.status.error !== reason) groups.push([setPendingReason(task, reason, now)]);
       return;
     }
     if (plan?.kind === "bind") volumesByTask.set(task.id, plan.volumes);
-    placeable.push(hold === null ? candidate : { ...candidate, nodeId: hold.nodeId });
+    placeable.push(hold?.kind === "pin" ? { ...candidate, nodeId: hold.nodeId } : candidate);
   });
   const prioritySchedule = hasPriorities(view)
     ? yield* scheduleWithPriorities(view, placeable, now)

@@ -23,7 +23,7 @@ import { getStack, stackLabel, type UserSpec } from "../../model/user.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { checkFile, checkNetwork, checkService, prepareServiceSpec } from "../access/check.ts";
-import { restrictView } from "../access/visibility.ts";
+import { isVisible, restrictView } from "../access/visibility.ts";
 import { lookUp } from "../control/lookup.ts";
 import { createNetwork } from "../control/networks.ts";
 import { isOnTrial, isUnaccepted } from "../control/rollback-target.ts";
@@ -247,6 +247,7 @@ function decideService(
     origin === "revision" && before !== null && isOnTrial(before) ? before.canary : null;
   const stored = origin === "update" ? undefined : (stable?.stableSpec ?? before?.spec);
   if (stored !== undefined) spec = withStoredValues(spec, stored);
+  if (user !== null && origin === "revision") spec = hideForeignNetworks(view, user, spec);
   if (user !== null) spec = prepareServiceSpec(user, view, before, spec);
   checkNetworks(view, spec);
   if (stored !== undefined) spec = keepEquivalentParts(withNetworkIds(view, spec), stored);
@@ -279,7 +280,7 @@ export function isUnscheduledJob(step: DeploymentStep): boolean {
   return step.kind === "service" && isJob(step.spec) && !(scheduleLabel in step.spec.labels);
 }
 
-function visibleRows(view: View, user: UserSpec | null): View {
+export function visibleRows(view: View, user: UserSpec | null): View {
   return user === null ? view : restrictView(view, user);
 }
 
@@ -293,6 +294,16 @@ function withFileIds(view: View, spec: ServiceSpec): ServiceSpec {
     });
   const container = { ...task.container, secrets: resolve("secret"), configs: resolve("config") };
   return { ...spec, task: { ...task, container } };
+}
+
+/** A revision names its networks, but a user may know only the ID of another stack's. */
+function hideForeignNetworks(view: View, user: UserSpec, spec: ServiceSpec): ServiceSpec {
+  const networks = spec.task.networks.map((attachment) => {
+    const [network] = view.table("networks").by("name", attachment.target.toLowerCase());
+    const isHidden = network !== undefined && !isVisible(user, view, "networks", network);
+    return isHidden ? { ...attachment, target: network.id } : attachment;
+  });
+  return { ...spec, task: { ...spec.task, networks } };
 }
 
 function withNetworkIds(view: View, spec: ServiceSpec): ServiceSpec {

@@ -19,7 +19,12 @@ import { serviceLabelWarnings } from "../label-warnings.ts";
 import { describeEvictions } from "../rehearsal/outcomes.ts";
 import { labelChangeWarnings } from "../volumes/protection-warnings.ts";
 import { writerWarnings } from "../volumes/writer-warnings.ts";
-import { type DeploymentStep, listFileChanges, type StepContext } from "./deployment-steps.ts";
+import {
+  type DeploymentStep,
+  listFileChanges,
+  type StepContext,
+  visibleRows,
+} from "./deployment-steps.ts";
 import {
   findIgnoredNetworkChanges,
   findMovedTag,
@@ -140,7 +145,9 @@ function describeService(
   context: PlanContext,
 ): ServicePlanJson {
   const name = (after ?? before)?.spec.name ?? "";
-  const comparable = (view: View, { spec }: Service) => normalizeSpec(archiveSpec(view, spec));
+  // A network that the user cannot see keeps its ID.
+  const comparable = (view: View, { spec }: Service) =>
+    normalizeSpec(archiveSpec(visibleRows(view, context.user), spec));
   const isSame = before !== null && after !== null && isEquivalentSpec(before.spec, after.spec);
   const warnings: PlanWarningJson[] = [];
   if (after !== null) {

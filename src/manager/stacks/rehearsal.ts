@@ -169,7 +169,7 @@ function rehearseStep(
     const decision = decideStep(view, step, context);
     const { group } = decision;
     if (group.length === 0) return { ...decision, step };
-    checkWrite(view, group, context.user, context.now);
+    checkWrite(view, group, context.user, context.now, context.stack !== null);
     if (!scratch.write([group])) throw failure("conflict", "it conflicts with an existing object");
     return { ...decision, step };
   } catch (error) {
@@ -183,9 +183,10 @@ export function checkWrite(
   group: ActionGroup,
   user: UserSpec | null,
   now: InstantMs,
+  isDeployment = false,
 ): void {
   if (user !== null) checkActions(user, view, group);
-  enforceQuotas(view, group);
+  enforceQuotas(view, group, isDeployment);
   const bytes = encodeBody({ proposalId: "", at: now, groups: [group] }).byteLength;
   if (bytes <= entryBytesMax) return;
   throw failure(

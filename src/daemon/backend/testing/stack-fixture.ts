@@ -22,6 +22,7 @@ import type { DeploymentJson, PlanJson } from "../../../model/stack-plan.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import { aNetwork } from "../../../model/testing/rows.ts";
+import type { UserSpec } from "../../../model/user.ts";
 import { toDesiredStack } from "../../../specs/stack/desired-stack.ts";
 import { createStack } from "../../../specs/stack/stack.ts";
 import { readStack } from "../../../specs/stack/stack-file.ts";
@@ -55,6 +56,7 @@ export function defineStack(text: string, prune = false): StackDefinition {
 export class StackFixture {
   readonly cluster: ClusterFixture;
   readonly backend: ReturnType<typeof createClusterBackend>;
+  readonly #options: ClusterBackendOptions;
 
   constructor(seed = 1) {
     const controllers = [...orchestratorControllers, allocatorController];
@@ -79,12 +81,25 @@ export class StackFixture {
       },
     };
     this.cluster = cluster;
-    this.backend = createClusterBackend({
+    this.#options = {
       swarm: { manager: () => manager, managerOrNull: () => manager } as unknown as SwarmNode,
       clock,
       random: createTestRandom(seed + 1_000),
       localNetworks: { all: () => [] },
-    } as unknown as ClusterBackendOptions);
+    } as unknown as ClusterBackendOptions;
+    this.backend = createClusterBackend(this.#options);
+  }
+
+  /** Stores the user, and returns a backend whose stack operations have that user's rights. */
+  addUser(user: UserSpec): StackFixture["backend"] {
+    this.cluster.proposer.commit([
+      insertRow("users", { id: user.name, spec: user, certificates: [] }),
+    ]);
+    return createClusterBackend({
+      ...this.#options,
+      random: createTestRandom(9_000),
+      hooks: { user },
+    });
   }
 
   plan(text: string, prune = false): Promise<PlanJson> {
