@@ -292,84 +292,89 @@ const clients = [
 ];
 for (const { name, command, args, probe } of clients) {
   const found = spawnSync(command, [...args, args.length === 0 ? "--version" : "version"]);
-  const isHere = found.status === 0 && probe.test(String(found.stdout));
-  describe.skipIf(!isHere)(`${name}${isHere ? "" : " (SKIPPED: it is not installed)"}`, () => {
-    const builds = async (context: string, ...options: readonly string[]) =>
-      await run(command, [...args, "build", "--progress", "plain", ...options, context], {
-        env: { DOCKER_HOST: `unix://${node.socket}`, DOCKER_BUILDKIT: "1" },
-      });
+  const hasClient = found.status === 0 && probe.test(String(found.stdout));
+  // Only the buildx plugin has the commands of some tests.
+  const isApplicable = args.length > 0;
+  describe.skipIf(!hasClient)(
+    `${name}${hasClient ? "" : " (SKIPPED: it is not installed)"}`,
+    () => {
+      const builds = async (context: string, ...options: readonly string[]) =>
+        await run(command, [...args, "build", "--progress", "plain", ...options, context], {
+          env: { DOCKER_HOST: `unix://${node.socket}`, DOCKER_BUILDKIT: "1" },
+        });
 
-    test("builds with progress output, options and outputs", async () => {
-      const Dockerfile = `FROM busybox
+      test("builds with progress output, options and outputs", async () => {
+        const Dockerfile = `FROM busybox
 COPY d grüße /d/
 RUN --mount=type=secret,id=key cat /run/secrets/key > /k
 RUN --network=none echo said
 `;
-      const folder = await contextOf({ Dockerfile, ...files, grüße: "", secret: "s3" });
-      const secret = ["--secret", `id=key,src=${join(folder, "secret")}`];
-      const first = await builds(folder, "-t", "by:x", "--label", `by=${name}`, ...secret);
-      expect(first.code, first.err).toBe(0);
-      expect(first.err).toMatch(/#\d+ \[4\/4\] RUN --network=none echo said\n/);
-      expect(first.err).toMatch(/#\d+ \S+ said\n/);
-      expect(first.err).toContain("naming to docker.io/library/by:x done");
-      expect(await node.docker("run", "--rm", "by:x", "cat", "/k", "/d/two")).toBe("s32");
-      const again = await builds(folder, ...secret);
-      expect(again.err.match(/CACHED/g), again.err).toHaveLength(4);
-      const out = join(folder, "out");
-      const exported = await builds(folder, ...secret, "-o", out);
-      expect(exported.code, exported.err).toBe(0);
-      expect(await readFile(join(out, "d/one.txt"), "utf8")).toBe("1\n");
-    }, 120_000);
-
-    test.skipIf(args.length === 0)(
-      "checks a Dockerfile without building it",
-      async () => {
-        const folder = await contextOf({ Dockerfile: "FROM nowhere\nCMD sleep 1\n" });
-        const { code, out, err } = await builds(folder, "--check");
-        expect(code).toBe(1);
-        expect(out + err).toContain("WARNING: JSONArgsRecommended");
-        expect(out + err).toContain("   2 | >>> CMD sleep 1");
-      },
-      60_000,
-    );
-
-    test.skipIf(args.length === 0)(
-      "lists the targets and arguments of a Dockerfile",
-      async () => {
-        const Dockerfile = "ARG V=1\n# tools is for others\nFROM a:$V AS tools\nFROM tools\n";
-        const folder = await contextOf({ Dockerfile });
-        const targets = await builds(folder, "--call=targets");
-        expect(targets.out, targets.err).toMatch(/tools +is for others\n\(default\)/);
-        const outline = await builds(folder, "--call=outline");
-        expect(outline.out, outline.err).toMatch(/V +1/);
-      },
-      60_000,
-    );
-
-    test.skipIf(args.length === 0)(
-      "exports its cache to a directory and imports it again",
-      async () => {
-        const folder = await contextOf({ Dockerfile: "FROM busybox\nRUN date +%N >/made\n" });
-        const cache = await contextOf({});
-        const first = await builds(folder, "--cache-to", `type=local,dest=${cache}`);
+        const folder = await contextOf({ Dockerfile, ...files, grüße: "", secret: "s3" });
+        const secret = ["--secret", `id=key,src=${join(folder, "secret")}`];
+        const first = await builds(folder, "-t", "by:x", "--label", `by=${name}`, ...secret);
         expect(first.code, first.err).toBe(0);
-        await node.docker("builder", "prune", "--all", "--force");
-        const again = await builds(folder, "--cache-from", `type=local,src=${cache}`);
-        expect(again.err).toMatch(/\[2\/2\] RUN[\s\S]*CACHED/);
-        expect(await node.docker("images", "--quiet", "build-cache")).toBe("");
-      },
-      120_000,
-    );
+        expect(first.err).toMatch(/#\d+ \[4\/4\] RUN --network=none echo said\n/);
+        expect(first.err).toMatch(/#\d+ \S+ said\n/);
+        expect(first.err).toContain("naming to docker.io/library/by:x done");
+        expect(await node.docker("run", "--rm", "by:x", "cat", "/k", "/d/two")).toBe("s32");
+        const again = await builds(folder, ...secret);
+        expect(again.err.match(/CACHED/g), again.err).toHaveLength(4);
+        const out = join(folder, "out");
+        const exported = await builds(folder, ...secret, "-o", out);
+        expect(exported.code, exported.err).toBe(0);
+        expect(await readFile(join(out, "d/one.txt"), "utf8")).toBe("1\n");
+      }, 120_000);
 
-    test("reports why a build failed", async () => {
-      const folder = await contextOf({ Dockerfile: "FROM busybox\n\nRUN exit 7\n" });
-      const { code, err } = await builds(folder);
-      expect(code).toBe(1);
-      const reason = 'process "/bin/sh -c exit 7" did not complete successfully: exit code: 7';
-      expect(err).toContain(reason);
-      if (args.length > 0) expect(err).toContain("   3 | >>> RUN exit 7");
-    }, 60_000);
-  });
+      test.runIf(isApplicable)(
+        "checks a Dockerfile without building it",
+        async () => {
+          const folder = await contextOf({ Dockerfile: "FROM nowhere\nCMD sleep 1\n" });
+          const { code, out, err } = await builds(folder, "--check");
+          expect(code).toBe(1);
+          expect(out + err).toContain("WARNING: JSONArgsRecommended");
+          expect(out + err).toContain("   2 | >>> CMD sleep 1");
+        },
+        60_000,
+      );
+
+      test.runIf(isApplicable)(
+        "lists the targets and arguments of a Dockerfile",
+        async () => {
+          const Dockerfile = "ARG V=1\n# tools is for others\nFROM a:$V AS tools\nFROM tools\n";
+          const folder = await contextOf({ Dockerfile });
+          const targets = await builds(folder, "--call=targets");
+          expect(targets.out, targets.err).toMatch(/tools +is for others\n\(default\)/);
+          const outline = await builds(folder, "--call=outline");
+          expect(outline.out, outline.err).toMatch(/V +1/);
+        },
+        60_000,
+      );
+
+      test.runIf(isApplicable)(
+        "exports its cache to a directory and imports it again",
+        async () => {
+          const folder = await contextOf({ Dockerfile: "FROM busybox\nRUN date +%N >/made\n" });
+          const cache = await contextOf({});
+          const first = await builds(folder, "--cache-to", `type=local,dest=${cache}`);
+          expect(first.code, first.err).toBe(0);
+          await node.docker("builder", "prune", "--all", "--force");
+          const again = await builds(folder, "--cache-from", `type=local,src=${cache}`);
+          expect(again.err).toMatch(/\[2\/2\] RUN[\s\S]*CACHED/);
+          expect(await node.docker("images", "--quiet", "build-cache")).toBe("");
+        },
+        120_000,
+      );
+
+      test("reports why a build failed", async () => {
+        const folder = await contextOf({ Dockerfile: "FROM busybox\n\nRUN exit 7\n" });
+        const { code, err } = await builds(folder);
+        expect(code).toBe(1);
+        const reason = 'process "/bin/sh -c exit 7" did not complete successfully: exit code: 7';
+        expect(err).toContain(reason);
+        if (args.length > 0) expect(err).toContain("   3 | >>> RUN exit 7");
+      }, 60_000);
+    },
+  );
 }
 
 test("an image built on a manager runs on every node without a registry", async () => {

@@ -48,9 +48,9 @@ afterAll(async () => {
 });
 
 for (const client of clients) {
-  const found = there.get(client.name) === true;
-  test.skipIf(!found)(
-    `${client.name}${found ? "" : ` (SKIPPED: ${client.missing})`}: up, scaled, one killed, down`,
+  const hasClient = there.get(client.name) === true;
+  test.skipIf(!hasClient)(
+    `${client.name}${hasClient ? "" : ` (SKIPPED: ${client.missing})`}: up, scaled, one killed, down`,
     async () => {
       const [program = "", ...args] = client.command;
       const compose = async (...words: string[]): Promise<string> => {

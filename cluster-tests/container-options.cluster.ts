@@ -197,14 +197,14 @@ const runners: Record<keyof typeof kernelRows, (row: Row, fields: Fields) => Pro
 describe.each(Object.entries(runners))("%s", (operation, runner) => {
   for (const row of kernelRows[operation as keyof typeof kernelRows]) {
     const paths = Object.keys(row.set);
-    const lacks = row.needs !== undefined && !features[row.needs];
+    const hasFeature = row.needs === undefined || features[row.needs];
     const run = (fields: Fields) =>
       runner(row, fields).catch((error: unknown) => {
         if (error instanceof Refusal) return error.message;
         throw error;
       });
-    test.skipIf(lacks)(
-      `${paths.join(", ")}${lacks ? ` [SKIPPED: this machine lacks ${row.needs}]` : ""}`,
+    test.skipIf(!hasFeature)(
+      `${paths.join(", ")}${hasFeature ? "" : ` [SKIPPED: this machine lacks ${row.needs}]`}`,
       async () => {
         // Run the controls first, so that they cannot see what the full run leaves on the node.
         for (const omitted of row.noControl ? [] : paths) {

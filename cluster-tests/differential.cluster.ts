@@ -4,9 +4,10 @@ import { missingFor } from "../conformance/clients/engines.ts";
 import { runDifferential } from "../conformance/differential/run.ts";
 
 const missing = missingFor("dockerd");
-if (missing !== null) process.stderr.write(`SKIPPED: the differential test, because ${missing}\n`);
+const hasDockerd = missing === null;
+if (!hasDockerd) process.stderr.write(`SKIPPED: the differential test, because ${missing}\n`);
 
-test.skipIf(missing !== null)("Shoal and dockerd differ only as documented", async () => {
+test.skipIf(!hasDockerd)("Shoal and dockerd differ only as documented", async () => {
   const lines: string[] = [];
   const settings = { from: 1, seeds: 12, jobs: 1, shrinkMax: 0 };
   const summary = await runDifferential(settings, (line) => lines.push(line));

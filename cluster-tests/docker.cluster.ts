@@ -52,10 +52,10 @@ afterAll(async () => {
   expect(existsSync(storage)).toBe(false);
 }, 120_000);
 
-test.skipIf(found.length > 0)(
-  "SKIPPED: the Docker CLI is not installed; install it with `apt-get install docker.io`",
-  (context) => context.skip(),
-);
+if (found.length === 0) {
+  test("the Docker CLI's commands", (context) =>
+    context.skip("not applicable: there is no Docker CLI"));
+}
 
 test.each(found)(
   "%s: at least 300 commands have the expected output and exit code",

@@ -18,6 +18,7 @@ const lacking = compressions.filter((tool) => {
     return true;
   }
 });
+const hasTool = (tool: string) => !lacking.includes(tool);
 const options = { force: true, prune: true };
 
 describe.skipIf(missing !== null)(`image archives (needs: ${missing})`, () => {
@@ -44,7 +45,7 @@ describe.skipIf(missing !== null)(`image archives (needs: ${missing})`, () => {
     execFileSync(tool, ["-c"], { input: bytes, maxBuffer: 2 ** 30 });
 
   for (const tool of compressions) {
-    test.skipIf(lacking.includes(tool))(`an archive by ${tool}`, () => takes(tool));
+    test.skipIf(!hasTool(tool))(`an archive by ${tool}`, () => takes(tool));
   }
 
   async function takes(tool: string): Promise<void> {

@@ -11,8 +11,8 @@ import { webCommand } from "./lib/swarm.ts";
 import { testSwarm } from "./lib/test-swarm.ts";
 
 const traefik = (await run("sh", ["-c", "command -v traefik"])).out.trim();
-const canRun = traefik !== "" && existsSync("/usr/bin/pebble");
-const skipped = canRun ? "" : " (SKIPPED: it needs traefik 3 and pebble)";
+const hasPrograms = traefik !== "" && existsSync("/usr/bin/pebble");
+const skipped = hasPrograms ? "" : " (SKIPPED: it needs traefik 3 and pebble)";
 const domain = "shop.example.com";
 
 /** Returns the serial number of the certificate for the domain, or null if Pebble did not issue it. */
@@ -28,7 +28,7 @@ function fetchSerial(host: string): Promise<string | null> {
   });
 }
 
-describe.skipIf(!canRun)(`the Traefik example${skipped}`, () => {
+describe.skipIf(!hasPrograms)(`the Traefik example${skipped}`, () => {
   const swarm = testSwarm("edge", 1, 1);
   const services = new Services(swarm);
   const volumes = new ManagedVolumes(swarm);

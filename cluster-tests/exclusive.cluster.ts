@@ -1,17 +1,16 @@
 /**
  * Verifies that the tasks of an exclusive service never write to a shared file at the same time.
  * Each task appends its ID to one file on the host, which all three managers can reach.
- * `EXCLUSIVE_LEASE=30` sets the lease in seconds and adds the slower faults.
+ * `script/test --long` adds the slower faults, and `EXCLUSIVE_LEASE=30` sets the lease in seconds.
  */
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { programs, run, until } from "./lib/command.ts";
+import { isLong, programs, run, until } from "./lib/command.ts";
 import { pidsOf } from "./lib/kill.ts";
 import { Services } from "./lib/services.ts";
 import { Swarm } from "./lib/swarm.ts";
 
-const isLongRun = process.env["EXCLUSIVE_LEASE"] !== undefined;
 const leaseSeconds = Number(process.env["EXCLUSIVE_LEASE"] ?? 10);
 const failoverMsMax = 30_000 + 2_500 * leaseSeconds;
 const testOptions = { timeout: 60_000 + 2 * failoverMsMax };
@@ -152,31 +151,33 @@ const faults: readonly Fault[] = [
   },
 ];
 
-test.for(faults.filter(({ isSlow }) => isLongRun || isSlow !== true))(
-  "a task stops before its replacement starts when $name",
-  testOptions,
-  async ({ target, inject }) => {
-    const roles = await findRoles();
-    const services = new Services(swarm, roles.observer);
-    const name = await startWriter(services, `${leaseSeconds}s`, roles[target]);
-    const injectedAt = performance.now();
-    const undo = await inject(roles[target], roles.leader);
-    try {
-      await untilWriters(name, 2);
-    } finally {
-      undo?.();
-    }
-    expect(performance.now() - injectedAt).toBeGreaterThan(leaseSeconds * 1_000);
-    await swarm.machine("heal");
-    await findRoles();
-    const [replacement] = await services.settled(name, 1);
-    const original = (await services.rows(name)).find(({ ID }) => ID !== replacement?.ID);
-    expect(original?.Status.Err).toContain("lease expired");
-    await services.remove(name);
-    await services.containersGone(name);
-    expect(await readWriters(name)).toEqual([original?.ID, replacement?.ID]);
-  },
-);
+for (const { name: fault, target, inject, isSlow } of faults) {
+  test.runIf(isLong || isSlow !== true)(
+    `a task stops before its replacement starts when ${fault}`,
+    testOptions,
+    async () => {
+      const roles = await findRoles();
+      const services = new Services(swarm, roles.observer);
+      const name = await startWriter(services, `${leaseSeconds}s`, roles[target]);
+      const injectedAt = performance.now();
+      const undo = await inject(roles[target], roles.leader);
+      try {
+        await untilWriters(name, 2);
+      } finally {
+        undo?.();
+      }
+      expect(performance.now() - injectedAt).toBeGreaterThan(leaseSeconds * 1_000);
+      await swarm.machine("heal");
+      await findRoles();
+      const [replacement] = await services.settled(name, 1);
+      const original = (await services.rows(name)).find(({ ID }) => ID !== replacement?.ID);
+      expect(original?.Status.Err).toContain("lease expired");
+      await services.remove(name);
+      await services.containersGone(name);
+      expect(await readWriters(name)).toEqual([original?.ID, replacement?.ID]);
+    },
+  );
+}
 
 test("a task without a lease is replaced only after its node is fenced", testOptions, async () => {
   const { leader, follower } = await findRoles();

@@ -27,7 +27,7 @@ test("each shoal command that a message names exists", async () => {
 });
 
 const skipped = hasDockerd ? "" : " (SKIPPED: dockerd is not installed)";
-if (isLong) describe.skipIf(!hasDockerd)(`advice in a swarm${skipped}`, defineSwarmTests);
+describe.runIf(isLong && hasDockerd)(`advice in a swarm${skipped}`, defineSwarmTests);
 
 function defineSwarmTests(): void {
   let manager: DockerHost;

@@ -145,7 +145,7 @@ describe.skipIf(!hasDockerd)(`a host without a swarm${skipped}`, () => {
   });
 });
 
-if (isLong) describe.skipIf(!hasDockerd)(`less common services${skipped}`, defineSwarmTests);
+describe.runIf(isLong && hasDockerd)(`less common services${skipped}`, defineSwarmTests);
 
 function defineSwarmTests(): void {
   let manager: DockerHost;

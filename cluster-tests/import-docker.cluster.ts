@@ -14,10 +14,8 @@ import { buildPostgres, hasPostgres } from "./lib/postgres-image.ts";
 type Engine = "docker" | "shoal";
 
 const traefik = (await run("sh", ["-c", "command -v traefik"])).out.trim();
-const canRun = hasDockerd && hasPostgres;
-const title = `shoal import docker${canRun ? "" : " (SKIPPED: needs dockerd and PostgreSQL 15)"}`;
-/** Registers a test only in the long form. */
-const longTest = (name: string, body: () => Promise<void>) => isLong && test(name, body);
+const hasPrograms = hasDockerd && hasPostgres;
+const title = `shoal import docker${hasPrograms ? "" : " (SKIPPED: needs dockerd and PostgreSQL 15)"}`;
 const secretMarker = randomBytes(12).toString("hex");
 const secret = Buffer.concat([randomBytes(400_000), Buffer.from(secretMarker)]);
 const secretDigest = createHash("sha256").update(secret).digest("hex");
@@ -202,7 +200,7 @@ async function deployStack(): Promise<void> {
     await manager.docker("node", "update", "--label-add", "disk=ssd", name);
 }
 
-describe.skipIf(!canRun)(title, { timeout: isLong ? 1_800_000 : 180_000 }, () => {
+describe.skipIf(!hasPrograms)(title, { timeout: isLong ? 1_800_000 : 180_000 }, () => {
   let originalSpecs = "";
 
   beforeAll(async () => {
@@ -276,7 +274,7 @@ describe.skipIf(!canRun)(title, { timeout: isLong ? 1_800_000 : 180_000 }, () =>
     expect(await readDockerSpecs()).toBe(originalSpecs);
   });
 
-  longTest("a switch that is killed at any step can go back", async () => {
+  test.runIf(isLong)("a switch that is killed at any step can go back", async () => {
     for (const step of [
       "Sharing",
       "Stopping",
@@ -291,20 +289,26 @@ describe.skipIf(!canRun)(title, { timeout: isLong ? 1_800_000 : 180_000 }, () =>
     }
   });
 
-  longTest("a node that stops responding ends the switch before Shoal starts", async () => {
-    const frozen = hosts[2] as DockerHost;
-    const { code, out, err } = await manager.import(["switch", "shop", "--timeout=10s"], (line) => {
-      if (line.startsWith("Waiting for every")) void frozen.signalDockerd("STOP");
-    });
-    await frozen.signalDockerd("CONT");
-    expect([code, err]).toEqual([
-      1,
-      expect.stringContaining("dockerd on import3 does not respond"),
-    ]);
-    expect(out).not.toContain("Starting group shop in Shoal");
-    await runImport("back", "shop");
-    await expectStackIn("docker");
-  });
+  test.runIf(isLong)(
+    "a node that stops responding ends the switch before Shoal starts",
+    async () => {
+      const frozen = hosts[2] as DockerHost;
+      const { code, out, err } = await manager.import(
+        ["switch", "shop", "--timeout=10s"],
+        (line) => {
+          if (line.startsWith("Waiting for every")) void frozen.signalDockerd("STOP");
+        },
+      );
+      await frozen.signalDockerd("CONT");
+      expect([code, err]).toEqual([
+        1,
+        expect.stringContaining("dockerd on import3 does not respond"),
+      ]);
+      expect(out).not.toContain("Starting group shop in Shoal");
+      await runImport("back", "shop");
+      await expectStackIn("docker");
+    },
+  );
 
   test("a killed switch continues, and finish hands the volumes over", async () => {
     await runWithKills(/^Starting group/, "switch", "shop");

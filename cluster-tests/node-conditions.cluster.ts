@@ -23,7 +23,7 @@ const cases = [
   { kind: "memory-pressure", fault: ["memory-pressure"], cause: /processes outside containers/ },
   { kind: "process-ids", fault: ["no-pids"], cause: /\d+ of \d+ process IDs are free/ },
   { kind: "clock-offset", fault: ["clock", "+3h"], cause: /3 hours ahead of the other nodes/ },
-].filter(({ kind }) => isLong || kind === "disk-full" || kind === "process-ids");
+];
 
 const swarm = isLong ? new SickSwarm("sick", 3, 2) : new SickSwarm("sick", 1, 1);
 
@@ -47,7 +47,8 @@ beforeAll(async () => {
 afterAll(() => swarm.destroy(), 180_000);
 
 describe.for(cases)("$kind", ({ kind, fault, cause }) => {
-  test.for(isLong ? swarm.machines : swarm.workers)(
+  const isShort = kind === "disk-full" || kind === "process-ids";
+  test.runIf(isLong || isShort).for(isLong ? swarm.machines : swarm.workers)(
     "on %s, an update completes, a killed task is replaced, and docker info names the cause",
     { timeout: holdMs + 240_000 },
     (sick) =>

@@ -44,9 +44,9 @@ afterAll(async () => {
  * packages.
  */
 for (const { caller, program, commandsMin } of callers) {
-  const there = ["/usr/bin", "/usr/sbin"].some((path) => existsSync(join(path, program)));
-  test.skipIf(!there)(
-    `${caller}${there ? "" : ` (SKIPPED: ${program} is not installed)`}: run, exec, log and remove, with each command's output`,
+  const hasProgram = ["/usr/bin", "/usr/sbin"].some((path) => existsSync(join(path, program)));
+  test.skipIf(!hasProgram)(
+    `${caller}${hasProgram ? "" : ` (SKIPPED: ${program} is not installed)`}: run, exec, log and remove, with each command's output`,
     async () => {
       const own = join(folder, caller);
       await mkdir(own);

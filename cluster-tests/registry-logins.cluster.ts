@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { hashSync } from "bcryptjs";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { programs, run, until } from "./lib/command.ts";
 import { busyboxTar, Swarm } from "./lib/swarm.ts";
 
@@ -54,6 +54,21 @@ beforeAll(async () => {
   await docker("rmi", image);
   await swarm.docker(newcomer, "swarm", "leave");
 });
+// Each test starts without logins, services or pulled images, and with the first password.
+afterEach(async () => {
+  await setPassword("first-password");
+  for (const scope of [[], ["--stack", "shop"]])
+    await shoal("", "registry", "logout", host, ...scope);
+  for (const id of (await docker("service", "ls", "-q")).split("\n").filter(Boolean)) {
+    await docker("service", "rm", id);
+  }
+  await until(
+    "the manager's containers to be gone",
+    async () => (await docker("ps", "-aq")) === "" || null,
+  );
+  for (const id of (await docker("images", "-aq")).split("\n").filter(Boolean))
+    await docker("rmi", "-f", id);
+});
 afterAll(async () => {
   registry?.kill("SIGKILL");
   await swarm.destroy();
@@ -101,7 +116,7 @@ test("a refused login of the stack is followed by the swarm's credential helper"
   });
   expect(error).toContain("the registry refused the login of stack shop");
   expect(error).toContain("docker-credential-test is not installed");
-  const output = JSON.stringify({ Username: "ci", Secret: "second-password" });
+  const output = JSON.stringify({ Username: "ci", Secret: "first-password" });
   const script = `#!/bin/sh\n[ "$1 $(cat)" = "get ${host}" ] && echo '${output}'\n`;
   await writeFile(path("bin/docker-credential-test"), script, { mode: 0o755 });
   await swarm.converged(manager, "helped", 1);

@@ -3,7 +3,7 @@
  * the first is lost. Uses two real daemons and the Docker CLI.
  */
 import { existsSync } from "node:fs";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { until } from "./lib/command.ts";
 import { LoneNode } from "./lib/lone-node.ts";
 
@@ -35,7 +35,8 @@ describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
     return JSON.parse(said).repositories;
   };
 
-  test("images pushed before and after swarm init survive the loss of the manager that received them", async () => {
+  // Push one image before `swarm init` and one after it.
+  beforeAll(async () => {
     await first.loadBusybox();
     for (const name of ["before", "after"]) {
       await docker(first, "tag", "busybox", `${registry}/team/${name}:1`);
@@ -50,7 +51,14 @@ describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
       const files = await second.inside("ls", `${second.dataRoot}/images/blobs/sha256`);
       return (await repositories()).length === 2 && files.split("\n").length === 3 ? true : null;
     });
+  });
+
+  test("images pushed before and after swarm init survive the loss of the manager that received them", async () => {
     await first.stop("KILL");
+    onTestFinished(async () => {
+      await first.start("--registry", registry);
+      await until("a majority", () => second.docker("node", "ls"));
+    }, 60_000);
     for (const name of ["before", "after"]) {
       const image = `${registry}/team/${name}:1`;
       await docker(second, "pull", "--quiet", image);
@@ -65,8 +73,6 @@ describe.skipIf(!isRoot)("the registries of two managers (needs root)", () => {
   const hasClients = ["skopeo", "podman"].every((name) => existsSync(`/usr/bin/${name}`));
 
   test.skipIf(!hasClients)("skopeo and podman pull and push (needs both)", async () => {
-    await first.start("--registry", registry);
-    await until("a majority", () => second.docker("node", "ls"));
     const layout = `oci:${second.folder}/layout:1`;
     await second.inside(
       "skopeo",

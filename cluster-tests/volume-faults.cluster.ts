@@ -177,7 +177,11 @@ async function checkRows(name: string, holder: string): Promise<void> {
 function listCases<P extends string>(faults: Record<P, readonly string[]>) {
   return (Object.keys(faults) as P[])
     .flatMap((phase) => faults[phase].map((fault) => ({ phase, fault })))
-    .filter(({ phase, fault }) => isLong || shortForm.includes(`${phase}/${fault}`));
+    .map(({ phase, fault }) => ({
+      phase,
+      fault,
+      isShort: shortForm.includes(`${phase}/${fault}`),
+    }));
 }
 
 /** Returns the pattern of the reason for which the move fails, or null if it must succeed. */
@@ -193,91 +197,97 @@ function expectFailure(phase: Phase, fault: string): RegExp | null {
   return /is down|connect|has not responded for 20s|it was killed/;
 }
 
-test.for(listCases(moveFaults))(
-  "$fault in the phase $phase",
-  { timeout: 180_000 },
-  async ({ phase, fault }) => {
-    const roles = await findRoles();
-    const { source, target } = roles;
-    const limit = `shoal.volume.max-downtime=${limitOf(phase)}s`;
-    const { name, services, gate } = await startWriter(roles, fault, limit);
-    await holdMoveIn(phase, name, target, gate);
-    const repair = await inject(fault, roles, name);
-    await Promise.all([gate.close(), rm(stopGate, { force: true })]);
-    const reason = expectFailure(phase, fault);
-    const unblock = () => swarm.docker(target, "rm", "-f", `${name}-blocker`);
-    if (phase === "activating" && reason === null) await unblock();
+for (const { phase, fault, isShort } of listCases(moveFaults)) {
+  test.runIf(isLong || isShort)(
+    `${fault} in the phase ${phase}`,
+    { timeout: 180_000 },
+    async () => {
+      const roles = await findRoles();
+      const { source, target } = roles;
+      const limit = `shoal.volume.max-downtime=${limitOf(phase)}s`;
+      const { name, services, gate } = await startWriter(roles, fault, limit);
+      await holdMoveIn(phase, name, target, gate);
+      const repair = await inject(fault, roles, name);
+      await Promise.all([gate.close(), rm(stopGate, { force: true })]);
+      const reason = expectFailure(phase, fault);
+      const unblock = () => swarm.docker(target, "rm", "-f", `${name}-blocker`);
+      if (phase === "activating" && reason === null) await unblock();
 
-    const ended = await volumes.until(
-      name,
-      ({ Transfer, State }) => Transfer === null && State !== "activating",
-      120_000,
-    );
-    // A daemon may be back before the leader has missed it.
-    const mayEitherHappen = fault.endsWith("restarts") && phase !== "activating";
-    if (!mayEitherHappen) expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
-    if (ended.Node === source)
-      expect(await volumes.shoal("service", "explain", name)).toMatch(reason ?? /connect/);
-    for (const { Seconds } of ended.Pauses ?? []) expect(Seconds).toBeLessThan(limitOf(phase) + 10);
-    const needsRepair = fault === "source dies" ? ended.Node === source : fault.endsWith("full");
-    if (needsRepair) await repair();
-    await services.placedOn(name, [ended.Node], 60_000);
-    await checkRows(name, ended.Node);
-    if (!needsRepair) await repair();
-
-    if (phase === "activating" && reason !== null) {
-      await unblock();
-      await swarm.docker(target, "volume", "rm", name);
-    }
-    const other = ended.Node === source ? target : source;
-    await until(
-      "the other copy to be gone",
-      async () => !existsSync(volumes.dataDirectory(other, name)) || null,
-    );
-    await services.remove(name);
-  },
-);
-
-test.for(listCases(standbyFaults))(
-  "$fault while a standby update is $phase",
-  { timeout: 180_000 },
-  async ({ phase, fault }) => {
-    const roles = await findRoles();
-    const { source, target } = roles;
-    const { name, services, gate } = await startWriter(roles, fault, "shoal.volume.standby=5s");
-    const [task] = await services.settled(name, 1);
-    const isPaused = async () =>
-      (await services.containers(source)).some(({ State }) => State === "paused");
-    await gate.holdWhen(async () => (await isPaused()) === (phase === "paused"));
-    const repair = await inject(fault, roles, name);
-    // A cut link must end the pause even if the pass hangs too.
-    if (phase === "live") await gate.close();
-    await until("the task to be resumed", async () => !(await isPaused()) || null, 35_000);
-    await gate.close();
-    await checkRows(name, source);
-    if (!fault.endsWith("restarts")) {
-      await volumes.until(name, ({ Notice }) =>
-        /was not updated: .*(connect|responded|killed)/.test(Notice),
+      const ended = await volumes.until(
+        name,
+        ({ Transfer, State }) => Transfer === null && State !== "activating",
+        120_000,
       );
-    }
-    await repair();
+      // A daemon may be back before the leader has missed it.
+      const mayEitherHappen = fault.endsWith("restarts") && phase !== "activating";
+      if (!mayEitherHappen)
+        expect(ended.Node, ended.Notice).toBe(reason === null ? target : source);
+      if (ended.Node === source)
+        expect(await volumes.shoal("service", "explain", name)).toMatch(reason ?? /connect/);
+      for (const { Seconds } of ended.Pauses ?? [])
+        expect(Seconds).toBeLessThan(limitOf(phase) + 10);
+      const needsRepair = fault === "source dies" ? ended.Node === source : fault.endsWith("full");
+      if (needsRepair) await repair();
+      await services.placedOn(name, [ended.Node], 60_000);
+      await checkRows(name, ended.Node);
+      if (!needsRepair) await repair();
 
-    const acknowledged = await readLines(join(shared, name));
-    const repairedAt = Date.now();
-    const updated = await volumes.until(
-      name,
-      ({ Standby }) => Date.parse(Standby?.TakenAt ?? "") > repairedAt,
-      90_000,
-    );
-    expect(updated.Pauses?.at(-1)?.Cause).toBe("standby");
-    // Earlier cases have left copies too, so the directories are selected by their records.
-    const records = `grep -lw ${name} ${volumes.directory(target)}/.copies/*/volume.json`;
-    const copies = `for record in $(${records}); do cat $(dirname $record)/_data/rows; done`;
-    expect((await must("sh", ["-c", copies])).split("\n")).toEqual(
-      expect.arrayContaining([...acknowledged]),
-    );
-    expect((await services.settled(name, 1))[0]?.ID).toBe(task?.ID);
-    await services.remove(name);
-    await volumes.shoal("volume", "forget", name);
-  },
-);
+      if (phase === "activating" && reason !== null) {
+        await unblock();
+        await swarm.docker(target, "volume", "rm", name);
+      }
+      const other = ended.Node === source ? target : source;
+      await until(
+        "the other copy to be gone",
+        async () => !existsSync(volumes.dataDirectory(other, name)) || null,
+      );
+      await services.remove(name);
+    },
+  );
+}
+
+for (const { phase, fault, isShort } of listCases(standbyFaults)) {
+  test.runIf(isLong || isShort)(
+    `${fault} while a standby update is ${phase}`,
+    { timeout: 180_000 },
+    async () => {
+      const roles = await findRoles();
+      const { source, target } = roles;
+      const { name, services, gate } = await startWriter(roles, fault, "shoal.volume.standby=5s");
+      const [task] = await services.settled(name, 1);
+      const isPaused = async () =>
+        (await services.containers(source)).some(({ State }) => State === "paused");
+      await gate.holdWhen(async () => (await isPaused()) === (phase === "paused"));
+      const repair = await inject(fault, roles, name);
+      // A cut link must end the pause even if the pass hangs too.
+      if (phase === "live") await gate.close();
+      await until("the task to be resumed", async () => !(await isPaused()) || null, 35_000);
+      await gate.close();
+      await checkRows(name, source);
+      if (!fault.endsWith("restarts")) {
+        await volumes.until(name, ({ Notice }) =>
+          /was not updated: .*(connect|responded|killed)/.test(Notice),
+        );
+      }
+      await repair();
+
+      const acknowledged = await readLines(join(shared, name));
+      const repairedAt = Date.now();
+      const updated = await volumes.until(
+        name,
+        ({ Standby }) => Date.parse(Standby?.TakenAt ?? "") > repairedAt,
+        90_000,
+      );
+      expect(updated.Pauses?.at(-1)?.Cause).toBe("standby");
+      // Earlier cases have left copies too, so the directories are selected by their records.
+      const records = `grep -lw ${name} ${volumes.directory(target)}/.copies/*/volume.json`;
+      const copies = `for record in $(${records}); do cat $(dirname $record)/_data/rows; done`;
+      expect((await must("sh", ["-c", copies])).split("\n")).toEqual(
+        expect.arrayContaining([...acknowledged]),
+      );
+      expect((await services.settled(name, 1))[0]?.ID).toBe(task?.ID);
+      await services.remove(name);
+      await volumes.shoal("volume", "forget", name);
+    },
+  );
+}

@@ -11,7 +11,8 @@ import { runQuorum } from "./quorum.ts";
 
 const missing = missingData();
 
-describe.skipIf(missing !== null)(
+const hasSharedData = missing === null;
+describe.skipIf(!hasSharedData)(
   `outside data${missing === null ? "" : ` [SKIPPED: ${missing}]`}`,
   () => {
     const sets: readonly [string, string, number, number, (text: string) => Outcome][] = [

@@ -5,6 +5,10 @@ cd "$ROOT"
 say() { printf '%s\n' "$*" >&2; }
 die() { printf 'shoal: %s\n' "$*" >&2; exit 1; }
 
+# Holds a Docker CLI that script/setup installed because the one on PATH is too old.
+docker_cache=$ROOT/node_modules/.cache/docker-cli
+PATH=$docker_cache/path:$PATH
+
 # Compiles the native core unless it is newer than its sources.
 build_core() {
   local core=native/target/release/shoal-core newest

@@ -16,6 +16,10 @@ const broken = [];
 const unsteady = [];
 /** Rust tests that could not run on this machine. */
 const skips = [];
+/** The number of skipped TypeScript tests by reason. */
+const skipCounts = new Map();
+/** Skipped TypeScript tests whose reason conformance/test-skips.ts does not list. */
+const unlistedSkips = [];
 /** Each failed test with the first line of why: repeated at the end, as the output above is long. */
 const failures = [];
 
@@ -60,7 +64,11 @@ const firstLine = (text = "") => text.split("\n", 1)[0];
 function vitestOnce(name, args) {
   const folder = mkdtempSync(join(tmpdir(), "shoal-test-"));
   const file = join(folder, "result.json");
-  const { status } = run(name, "node_modules/.bin/vitest", ["run", ...args, "--reporter=default", "--reporter=json", `--outputFile.json=${file}`]);
+  const skipsFile = join(folder, "skips.json");
+  const reporters = ["default", "json", "./conformance/skip-reporter.ts"].map((reporter) => `--reporter=${reporter}`);
+  const { status } = run(name, "node_modules/.bin/vitest", ["run", ...args, "--includeTaskLocation", ...reporters, `--outputFile.json=${file}`], {
+    env: { ...process.env, SHOAL_SKIPS_FILE: skipsFile },
+  });
   try {
     const result = JSON.parse(readFileSync(file, "utf8"));
     const counts = { passed: result.numPassedTests, failed: result.numFailedTests, skipped: result.numPendingTests + result.numTodoTests };
@@ -70,6 +78,12 @@ function vitestOnce(name, args) {
       const tests = file.assertionResults.filter((one) => one.status === "failed");
       if (tests.length === 0) failures.push(`${groups[index]}: ${firstLine(file.message)}`);
       for (const test of tests) failures.push(`${groups[index]}: ${test.fullName}: ${firstLine(test.failureMessages[0])}`);
+    }
+    // A name pattern skips the tests that were not asked for.
+    const skipped = args.includes("--testNamePattern") ? [] : JSON.parse(readFileSync(skipsFile, "utf8"));
+    for (const { name: test, reason } of skipped) {
+      if (reason === null) unlistedSkips.push(test);
+      else skipCounts.set(reason, (skipCounts.get(reason) ?? 0) + 1);
     }
     return { status, counts, groups };
   } catch (error) {
@@ -152,8 +166,15 @@ if (kind === "hosts") {
 if (sum.passed === 0) broken.push("no test ran");
 if (unsteady.length > unsteadyMax) broken.push(`${unsteady.length} groups of tests are unsteady`);
 if (skips.length > 0) process.stdout.write(`\nskipped Rust tests:\n${skips.map(({ name, reason }) => `  ${name}: ${reason}\n`).join("")}`);
+if (skipCounts.size > 0) process.stdout.write(`\nskipped TypeScript tests:\n${[...skipCounts].map(([reason, count]) => `  ${count} because ${reason}\n`).join("")}`);
+if (unlistedSkips.length > 0) {
+  process.stdout.write(`\nskipped for a reason that conformance/test-skips.ts does not list:\n${unlistedSkips.map((test) => `  ${test}\n`).join("")}`);
+  broken.push(`${unlistedSkips.length} tests were skipped without a listed reason`);
+}
 if (failures.length > 0) process.stdout.write(`\nfailed at least once (SHOAL_TEST_SEED=${process.env.SHOAL_TEST_SEED}):\n${failures.map((one) => `  ${one}\n`).join("")}`);
 for (const group of unsteady) process.stdout.write(`\nunsteady: ${group} failed and then passed when it ran again with the same seed\n`);
 if (broken.length > 0) process.stdout.write(`\nred: ${broken.join("; ")}\n`);
+const log = process.env.SHOAL_TEST_LOG;
+if (log && (broken.length > 0 || failures.length > 0)) process.stdout.write(`\nthe log of this run is kept in ${log}\n`);
 process.stdout.write(`\n${sum.passed} passed, ${Math.max(sum.failed, broken.length > 0 ? 1 : 0)} failed, ${sum.skipped} skipped\n`);
-process.exit(broken.length > 0 || sum.failed > 0 ? 1 : 0);
+process.exitCode = broken.length > 0 || sum.failed > 0 ? 1 : 0;

@@ -344,7 +344,8 @@ function drop(events: Mutable[], unwanted: (event: Mutable) => boolean): void {
   events.splice(0, events.length, ...kept);
 }
 
-describe.skipIf(missing !== null)(
+const hasSharedData = missing === null;
+describe.skipIf(!hasSharedData)(
   `etcd's example${missing === null ? "" : ` [SKIPPED: ${missing}]`}`,
   () => {
     test("is accepted with all 4,888 events", () => {

@@ -141,9 +141,9 @@ test("a formatted history can be parsed again", () => {
 });
 
 describe("the sample logs", () => {
-  const there = existsSync(join(folder, "EXPECTED.txt"));
-  test.skipIf(!there)(
-    `have their verdicts${there ? "" : ` [SKIPPED: ${folder} is missing; set SHOAL_SHARED]`}`,
+  const hasSharedData = existsSync(join(folder, "EXPECTED.txt"));
+  test.skipIf(!hasSharedData)(
+    `have their verdicts${hasSharedData ? "" : ` [SKIPPED: ${folder} is missing; set SHOAL_SHARED]`}`,
     () => {
       const expected = new Map(
         readFileSync(join(folder, "EXPECTED.txt"), "utf8")

@@ -30,10 +30,7 @@ const limitMs = 50_000;
 const silenceSeedsMax = 40;
 const silenceLimitMs = 180_000;
 /** The first exclusive mutants are caught in a few seeds. `ALL_MUTANTS=1` also runs the others. */
-const exclusiveSample = exclusiveMutants.slice(
-  0,
-  process.env["ALL_MUTANTS"] === "1" ? undefined : 2,
-);
+const exclusiveSampleSize = 2;
 const exclusiveSeedsMax = 150;
 
 let base = "";
@@ -115,15 +112,21 @@ test.each(silenceMutants)("$name is caught", { timeout: silenceLimitMs }, async 
   });
 });
 
-test.each(exclusiveSample)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
-  const folder = join(base, mutant.name);
-  createMutatedCopy(original, mutant, folder);
-  const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "exclusive");
-  expect(verdict).toMatchObject({
-    kind: "caught",
-    message: expect.stringMatching(exclusiveViolation),
-  });
-});
+for (const [index, mutant] of exclusiveMutants.entries()) {
+  test.runIf(index < exclusiveSampleSize || process.env["ALL_MUTANTS"] === "1")(
+    `${mutant.name} is caught`,
+    { timeout: silenceLimitMs },
+    async () => {
+      const folder = join(base, mutant.name);
+      createMutatedCopy(original, mutant, folder);
+      const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "exclusive");
+      expect(verdict).toMatchObject({
+        kind: "caught",
+        message: expect.stringMatching(exclusiveViolation),
+      });
+    },
+  );
+}
 
 test.each(volumeMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
   const folder = join(base, mutant.name);

@@ -28,12 +28,9 @@ test.runIf(count >= 200)("the seeds cover every kind of fault", () => {
   expect(total["clusters healed"]).toBeGreaterThan(count * 0.8);
 });
 
-test.runIf(corpus.length > 0).each(corpus)(
-  "regression seed $seed: $description",
-  async ({ seed }) => {
-    expect((await runRaftSeed(seed)).violation, reproduceHint(seed)).toBeNull();
-  },
-);
+test.each(corpus)("regression seed $seed: $description", async ({ seed }) => {
+  expect((await runRaftSeed(seed)).violation, reproduceHint(seed)).toBeNull();
+});
 
 function reproduceHint(seed: number): string {
   return `reproduce: script/sim --from ${seed} --seeds 1`;

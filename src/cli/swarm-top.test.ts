@@ -122,9 +122,9 @@ complete_it ser; complete_it service ls --fi`,
   fish: `complete -C "shoal ser" | cut -f1; complete -C "shoal service ls --fi" | cut -f1`,
 };
 for (const [shell, script] of Object.entries(shells)) {
-  const isThere = spawnSync(shell, ["-c", "true"]).status === 0;
-  test.skipIf(!isThere)(
-    `${shell} completes commands and flags${isThere ? "" : ` (SKIPPED: no ${shell})`}`,
+  const hasShell = spawnSync(shell, ["-c", "true"]).status === 0;
+  test.skipIf(!hasShell)(
+    `${shell} completes commands and flags${hasShell ? "" : ` (SKIPPED: no ${shell})`}`,
     async () => {
       const { out } = await runCli(["completion", shell], {});
       const { stdout, stderr } = spawnSync(shell, ["-c", `${out}\n${script}\n`]);

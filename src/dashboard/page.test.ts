@@ -11,7 +11,7 @@ import { ids } from "../api/testing/fake-state.ts";
 import { largeClusterState, type ServedDashboard, serveDashboard } from "./testing/serve.ts";
 
 const hasBrowser = spawnSync("chromium", ["--version"]).status === 0;
-const isBuilt = existsSync("dist/src/dashboard/page/main.js");
+const hasBuiltPage = existsSync("dist/src/dashboard/page/main.js");
 if (!hasBrowser) process.stdout.write("SKIPPED: the dashboard's page, as there is no chromium\n");
 /** An optional directory in which to save screenshots. */
 const pictures = process.env["SHOAL_PICTURES"];
@@ -22,7 +22,7 @@ const fits = "document.documentElement.scrollWidth <= 390";
 /** The timeout for each test. The browser is slow when other tests run in parallel. */
 const timeoutMs = 90_000;
 
-describe.skipIf(!hasBrowser || !isBuilt)("in a browser", { timeout: timeoutMs }, () => {
+describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeoutMs }, () => {
   let dashboard: ServedDashboard;
   let browser: Browser;
   beforeAll(async () => {

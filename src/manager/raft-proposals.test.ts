@@ -1,9 +1,10 @@
 // Checks that a proposal is resent until it is applied, and that its caller never gets a result
 // that may be wrong. The tests use a scripted core and a manual clock.
+
 import { expect, test } from "vitest";
 import type { ProposeResult, RaftCore } from "../raft/types.ts";
 import { insertRow } from "../store/actions.ts";
-import type { Committed } from "../store/types.ts";
+import type { ActionGroup, Committed } from "../store/types.ts";
 import { decodeBody } from "../wire/codec.ts";
 import {
   entryBytesMax,
@@ -47,9 +48,7 @@ class Bench {
   }
 }
 
-const groups = [{ actions: [insertRow("nodes", testNode("n1"))] }] as unknown as Parameters<
-  Proposals["propose"]
->[0];
+const groups: readonly ActionGroup[] = [[insertRow("nodes", testNode("n1"))]];
 
 test("resolves when its entry is applied, and leaves no timer", async () => {
   const bench = new Bench();

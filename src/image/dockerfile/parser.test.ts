@@ -12,7 +12,8 @@ import { decodeSourceText } from "./source-text.ts";
 
 const data = join(process.env["SHOAL_SHARED"] ?? "../shared", "data/dockerfile");
 const folder = existsSync(data) ? data : "";
-const missing = folder === "" ? " (skipped: no shared/data/dockerfile beside the project)" : "";
+const hasSharedData = folder !== "";
+const missing = !hasSharedData ? " (skipped: no shared/data/dockerfile beside the project)" : "";
 const cases = (name: string) => (folder === "" ? ["none"] : readdirSync(join(folder, name)));
 const read = (...path: readonly string[]) => readFileSync(join(folder, ...path));
 
@@ -34,11 +35,11 @@ function quoted(text: string): string {
 }
 
 describe(`BuildKit's Dockerfiles${missing}`, () => {
-  test.skipIf(missing !== "").each(cases("testfiles"))("%s", (name) => {
+  test.skipIf(!hasSharedData).each(cases("testfiles"))("%s", (name) => {
     const { nodes } = parseFile(decodeSourceText(read("testfiles", name, "Dockerfile")));
     expect(`${nodes.map(printed).join("\n")}\n`).toBe(String(read("testfiles", name, "result")));
   });
-  test.skipIf(missing !== "").each(cases("testfiles-negative"))("rejects %s", (name) => {
+  test.skipIf(!hasSharedData).each(cases("testfiles-negative"))("rejects %s", (name) => {
     const text = decodeSourceText(read("testfiles-negative", name, "Dockerfile"));
     expect(() => parseFile(text)).toThrow();
   });
@@ -46,7 +47,7 @@ describe(`BuildKit's Dockerfiles${missing}`, () => {
 
 describe(`BuildKit's expansions${missing}`, () => {
   const lines = (name: string) => (folder === "" ? [] : String(read(name)).split("\n"));
-  test.skipIf(missing !== "")("expands variables in words", () => {
+  test.skipIf(!hasSharedData)("expands variables in words", () => {
     const variables = new Map(
       Object.entries({ PWD: "/home", SHELL: "bash", KOREAN: "한국어", NULL: "" }),
     );
@@ -59,7 +60,7 @@ describe(`BuildKit's expansions${missing}`, () => {
     }
     expect(wrong).toEqual([]);
   });
-  test.skipIf(missing !== "")("splits lines into words", () => {
+  test.skipIf(!hasSharedData)("splits lines into words", () => {
     const variables = new Map<string, string>();
     const wrong: string[] = [];
     for (const line of lines("wordsTest")) {

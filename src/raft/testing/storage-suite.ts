@@ -282,7 +282,8 @@ export function storageSuite(name: string, createFixture: () => Promise<StorageF
       for (let round = 0; round < 20; round += 1) {
         const current = await reopen();
         const currentFixture = fixture;
-        if (currentFixture?.losePower === undefined) return context.skip();
+        if (currentFixture?.losePower === undefined)
+          return context.skip("not applicable: this storage cannot lose power");
         const before = await current.load();
         const from = (before.entries.at(-1)?.index ?? before.snapshot?.index ?? 0) + 1;
         let acknowledged = from - 1;
@@ -319,7 +320,8 @@ export function storageSuite(name: string, createFixture: () => Promise<StorageF
 
     test("a failure is permanent, and no later save is acknowledged", async (context) => {
       const first = await reopen();
-      if (fixture?.failNext === undefined) return context.skip();
+      if (fixture?.failNext === undefined)
+        return context.skip("not applicable: this storage cannot fail");
       await first.load();
       await first.save({
         hardState: makeHardState(1, null, 0),

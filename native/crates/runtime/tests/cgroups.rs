@@ -109,7 +109,43 @@ fn the_kernel_reports_the_configured_limits() {
             assert_eq!(group.read("cpu.cfs_period_us"), period.to_string());
             assert_eq!(group.read("cpu.cfs_quota_us"), quota.to_string());
         }
+    } else {
+        check_v2_limits(&group);
     }
+}
+
+/// Checks the limits of `the_kernel_reports_the_configured_limits` on cgroup v2, and updates them.
+fn check_v2_limits(group: &Group) {
+    let check = |files: &[(&str, &str)]| {
+        for (file, want) in files {
+            assert_eq!(group.read(file), *want, "{file}");
+        }
+    };
+    let update = |json: &str| {
+        let changed = resources(json);
+        group.driver.update(&group.path, &changed).expect(json);
+    };
+    // Unlike v1, v2 limits the swap alone, and has a weight instead of shares.
+    check(&[
+        ("memory.max", "33554432"),
+        ("memory.low", "25165824"),
+        ("memory.swap.max", "16777216"),
+        ("cpu.weight", "17"),
+        ("cpu.max", "500000 1000000"),
+        ("cpu.max.burst", "1000"),
+        ("cpuset.cpus", "0"),
+        ("cpuset.mems", "0"),
+        ("pids.max", "20"),
+    ]);
+    update(r#"{"memory":{"limit":62914560,"swap":83886080},"cpu":{"period":20000,"quota":5000}}"#);
+    check(&[
+        ("memory.max", "62914560"),
+        ("memory.swap.max", "20971520"),
+        ("cpu.max", "5000 20000"),
+    ]);
+    update(r#"{"memory":{"limit":-1},"pids":{"limit":-1},"cpu":{"quota":-1,"burst":0}}"#);
+    check(&[("memory.max", "max"), ("pids.max", "max")]);
+    assert!(group.read("cpu.max").starts_with("max "));
 }
 
 #[test]
