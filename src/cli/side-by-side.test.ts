@@ -58,7 +58,7 @@ const cases: readonly string[] = [
   "swarm join-token -q manager",
   "swarm join-token boss",
   "swarm ca",
-  "swarm init --cert-expiry x",
+  "swarm init --dispatcher-heartbeat x",
   "service create --limit-memory x img",
   "service create --limit-cpu x img",
   "service create --mount type=x img",
