@@ -20,12 +20,14 @@ const textLengthMax = 256;
 const changesMax = 500;
 /** The time for which a connection's further requests with a refused certificate are not recorded. */
 const repeatedFailureMs = 10_000;
+/** The time after a refused ping in which the same caller's requests count as the same command. */
+const afterPingMs = 2_000;
 /** The time that a handler has to finish after its client has disconnected. */
 const abandonedRequestMs = 60_000;
 /** The query parameters that name the target of `/commit`, `/images/get` and the create routes. */
 const targetParameters = ["container", "names", "fromImage", "name", "t"];
 
-/** The last recorded authentication failure of each connection. */
+/** The last recorded authentication failure of each connection, and the last refused ping of each log. */
 const authenticationFailures = new WeakMap<object, { readonly key: string; readonly at: number }>();
 
 interface Target {
@@ -132,9 +134,16 @@ export class AuditRecord {
   #isRepeatedFailure(): boolean {
     const { request, caller } = this.#audited;
     const [now, key] = [this.#clock.now(), JSON.stringify([caller, this.#missing])];
-    const last = authenticationFailures.get(request.socket);
-    if (last?.key === key && Math.abs(now - last.at) < repeatedFailureMs) return true;
+    const follows = (scope: object, intervalMs: number) => {
+      const last = authenticationFailures.get(scope);
+      return last?.key === key && Math.abs(now - last.at) < intervalMs;
+    };
+    if (follows(request.socket, repeatedFailureMs)) return true;
+    // Some clients begin a command with a ping, and open another connection for its requests.
+    const isPing = this.#audited.path === "/_ping";
+    if (!isPing && follows(this.#backend.audit, afterPingMs)) return true;
     authenticationFailures.set(request.socket, { key, at: now });
+    if (isPing) authenticationFailures.set(this.#backend.audit, { key, at: now });
     return false;
   }
 

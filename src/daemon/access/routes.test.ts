@@ -307,3 +307,14 @@ test.each([
   const reply = await fixture.call("root", "POST", "/shoal/v1/users/create", spec);
   expect(reply).toMatchObject({ status, text: expect.stringContaining(message) });
 });
+
+test("a command with a revoked certificate has one audit entry, also on several connections", async () => {
+  fixture.reset();
+  await fixture.call("root", "POST", "/shoal/v1/users/operator/revoke");
+  fixture.audit.length = 0;
+  await fixture.call("operator", "HEAD", "/_ping");
+  await Promise.all(
+    ["/services", "/tasks", "/nodes"].map((path) => fixture.call("operator", "GET", path)),
+  );
+  expect(fixture.audit).toMatchObject([{ User: "operator", Status: 401 }]);
+});
