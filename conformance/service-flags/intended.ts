@@ -110,6 +110,24 @@ export const intendedDifferences: readonly IntendedDifference[] = [
       "The Docker CLI crashes, for example for --replicas-max-per-node on a service without placement settings.",
     explains: ({ path }, { docker }) => path === "refusal" && /^panic: /.test(docker.refusal ?? ""),
   },
+  {
+    reason: "With --with-registry-auth, an image ID needs no credentials. Docker refuses it.",
+    explains: ({ path }, { docker }) =>
+      path === "refusal" && /cannot specify 64-byte hexadecimal/.test(docker.refusal ?? ""),
+  },
+  {
+    reason:
+      "An update pins its image, and sorts and deduplicates DNS settings, as Docker 28 does. Docker 29.5 does not pin, and has another order.",
+    explains: ({ path, docker, shoal }, { generated, dockerVersion }) => {
+      if (dockerVersion === 28 || generated.verb !== "update") return false;
+      if (/DNSConfig\.\w+$/.test(path)) {
+        return isDeepStrictEqual(unique(docker).sort(), unique(shoal).sort());
+      }
+      if (!has(generated, "image")) return false;
+      if (path.endsWith(".Image")) return String(shoal).startsWith(`${docker}@`);
+      return /\.Placement(\.Platforms)?$/.test(path);
+    },
+  },
 ];
 
 function has({ flags }: Case, flag: string): boolean {

@@ -90,6 +90,8 @@ async function compareAll(cases: readonly Case[]): Promise<string> {
   const intended = new Map<string, number>();
   const count = (reason: string) => void intended.set(reason, (intended.get(reason) ?? 0) + 1);
   for (const generated of cases) {
+    // Docker 29 no longer reads the deprecated location of the networks.
+    if (dockerVersion > 28) delete generated.existing.Networks;
     const report = await compareCase(pair, generated, dockerVersion, count);
     if (report !== null && reports.push(report) === 30) break;
   }
