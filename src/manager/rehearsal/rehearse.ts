@@ -13,11 +13,17 @@ import { tableNames } from "../../store/definitions.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Change, Store, StoreSnapshot, View } from "../../store/types.ts";
 import { controlRollout } from "../control/rollouts.ts";
+import { isLive } from "../orchestrator/slots.ts";
 import { IdealNodes, type NodeOptions } from "./ideal-nodes.ts";
 import { IdealVolumes } from "./ideal-volumes.ts";
 import { longestWaitMs, rehearsedTasksMax } from "./limits.ts";
 import { isShortened, shorten, shortenWrites } from "./shorten.ts";
 import { SimulatedLoop } from "./simulated-loop.ts";
+
+/** The time between two writes of a command, by which the tasks of the first one stay ahead. */
+const commitMs = 2;
+/** Further writes happen at the same time, so that the scheduler places their tasks together. */
+const spacedWritesMax = 10;
 
 /** Computes one write of a command from the current rows, as the backend does. */
 export type Write = (view: View, now: InstantMs) => ActionGroup;
@@ -56,7 +62,10 @@ export function* rehearse(
 ): Steps<Rehearsal> {
   const run = new Run(yield* copyStore(view), options);
   yield* run.start();
-  for (const write of writes) yield* run.submit(write);
+  for (const [index, write] of writes.entries()) {
+    yield* run.submit(write);
+    if (index < spacedWritesMax) run.pause(commitMs);
+  }
   yield* run.settle();
   while (yield* run.promote()) yield* run.settle();
   return run.result();
@@ -137,6 +146,10 @@ class Run {
     yield* this.#loop.pass();
   }
 
+  pause(durationMs: number): void {
+    this.#loop.skip(durationMs);
+  }
+
   /** Runs until no task has changed for longer than any controller waits. */
   *settle(): Steps {
     const { untilTasks = Number.POSITIVE_INFINITY } = this.#options;
@@ -194,13 +207,21 @@ class Run {
 
   #record(change: Change): void {
     if (change.table === "services" && change.after !== null) {
-      this.#progressAt = this.#loop.now();
-      if (change.before?.specVersion !== change.after.specVersion)
-        this.#undone.add(change.after.id);
+      const { before, after: service } = change;
+      if (before?.specVersion !== service.specVersion) this.#undone.add(service.id);
+      // Canaries that wait for a blocked node renew their deadline forever, which is no progress.
+      const hasAdvanced =
+        before?.specVersion !== service.specVersion ||
+        before.updateStatus?.message !== service.updateStatus?.message;
+      if (hasAdvanced) this.#progressAt = this.#loop.now();
     }
-    if (change.table !== "tasks" || change.after === null) return;
+    if (change.table !== "tasks") return;
     this.#progressAt = this.#loop.now();
-    const { before, after: task } = change;
+    const { before } = change;
+    // The pending tasks of a removed service are deleted without being stopped first.
+    const task =
+      change.after ?? (before && isLive(before) ? { ...before, desired: "remove" as const } : null);
+    if (task === null) return;
     if (before !== null && !this.#created.has(task.id)) {
       this.#changed.set(task.id, task);
       return;

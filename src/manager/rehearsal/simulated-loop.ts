@@ -3,7 +3,7 @@
  * controller-loop.ts, all controllers of a pass read the same rows, and a conflict repeats the key.
  * Unlike there, no decision depends on how long the work takes.
  */
-import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
+import { after, type Clock, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { ActionGroup, GroupResult, Store } from "../../store/types.ts";
@@ -80,6 +80,11 @@ export class SimulatedLoop {
     else reports.push(report);
   }
 
+  /** Moves the clock forward. What becomes due meanwhile happens in the next `advance`. */
+  skip(durationMs: number): void {
+    this.#now = after(this.#now, durationMs);
+  }
+
   hasWork(): boolean {
     return this.#queues.some(({ ready }) => ready.size > 0);
   }
@@ -124,14 +129,15 @@ export class SimulatedLoop {
     for (const at of this.#reports.keys()) next = Math.min(next, at);
     for (const { timers } of this.#queues)
       for (const at of timers.values()) next = Math.min(next, at);
-    return Number.isFinite(next) ? (Math.max(next, this.#now) as InstantMs) : null;
+    return Number.isFinite(next) ? (next as InstantMs) : null;
   }
 
   /** Moves the clock to `nextTime`, and stores the reports that are due then. */
   *advance(progressAt: InstantMs): Steps {
-    const now = this.nextTime() ?? this.#now;
-    const reports = this.#reports.get(now) ?? [];
-    this.#reports.delete(now);
+    const dueAt = this.nextTime() ?? this.#now;
+    const reports = this.#reports.get(dueAt) ?? [];
+    this.#reports.delete(dueAt);
+    const now = laterInstant(dueAt, this.#now);
     this.#now = now;
     this.#isPollingSlowly = reports.length === 0 && now - progressAt >= idlePollMs;
     for (const { ready, timers } of this.#queues) {
