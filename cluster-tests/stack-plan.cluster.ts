@@ -133,6 +133,10 @@ test("a plan exits with 1 for a task that would not fit, and for an invalid serv
   const big =
     "services: {big: {image: busybox, deploy: {resources: {reservations: {cpus: '999'}}}}}";
   expect(await plan(writeStack(big), 1)).toMatchObject({ Fits: false });
+  expect(await shoal("service", "update", "--dry-run", "--reserve-cpu", "999", "st_web")).toMatchObject({
+    code: 1,
+    out: expect.stringContaining("would not fit"),
+  });
   const conflict = writeStack(
     "services:\n  other:\n    image: busybox\n    ports: ['90:80', '90:81']",
   );

@@ -124,7 +124,7 @@ class PriorityPlan implements PrioritySchedule {
       const victims =
         unplaceableGroups.has(key) || task.replaces !== undefined
           ? null
-          : this.#findVictims(task, priority);
+          : yield* this.#findVictims(task, priority);
       if (victims === null) {
         unplaceableGroups.add(key);
         this.unplaced.push({ taskId, reason });
@@ -189,10 +189,11 @@ class PriorityPlan implements PrioritySchedule {
    * Returns the fewest, lowest-priority tasks whose eviction makes room for `task` on one node.
    * Returns null if no eviction would help.
    */
-  #findVictims(task: Task, priority: number): readonly Task[] | null {
+  *#findVictims(task: Task, priority: number): Steps<readonly Task[] | null> {
     let best: readonly Task[] | null = null;
     for (const planned of this.#plannedNodes.values()) {
       if (task.nodeId !== null && task.nodeId !== planned.node.id) continue;
+      yield;
       const victims = this.#findVictimsOnNode(planned, task, priority);
       if (victims !== null && (best === null || this.#isCheaperEviction(victims, best)))
         best = victims;

@@ -8,10 +8,18 @@ import { progressDeadlineMs } from "../orchestrator/limits.ts";
 export const rehearsedTasksMax = 50_000;
 /** The maximum number of batches in which an update or a job is rehearsed. */
 export const batchesMax = 100;
+const batchesMin = 10;
+/** Each batch of an update reads all of its tasks. This limits the product of the two numbers. */
+const batchTasksMax = 100_000;
 /** The maximum real time of one rehearsal. */
 export const rehearsalMsMax: number = 60_000;
 /** The maximum number of concurrent rehearsals. Each one holds a copy of the store. */
 export const concurrentRehearsalsMax = 2;
+
+/** Returns the number of batches in which the updates of this many tasks are rehearsed. */
+export function batchesFor(taskCount: number): number {
+  return Math.max(batchesMin, Math.min(batchesMax, Math.floor(batchTasksMax / taskCount)));
+}
 
 /**
  * Returns for how much simulated time without any change a rehearsal continues. It exceeds the

@@ -5,18 +5,23 @@ import type { Steps } from "../../lib/steps.ts";
 import type { Task } from "../../model/task.ts";
 import type { PlannedMove } from "../../scheduler/rebalance.ts";
 import type { View } from "../../store/types.ts";
-import { requestRebalance } from "../placement/rebalance.ts";
+import { clusterMovesMax, requestRebalance } from "../placement/rebalance.ts";
 import { rehearse } from "./rehearse.ts";
 
-/** Returns up to `movesMax` moves of these services, in the order in which they would start. */
+/** Each round of moves reads all tasks. This limits the product of the moves and the tasks. */
+const moveTasksMax = 2_000_000;
+
+/** Returns the first moves of these services, in the order in which they would start. */
 export function* predictMoves(
   view: View,
   serviceIds: ReadonlySet<string>,
-  movesMax: number,
+  shownMax: number,
   random: Random,
   now: InstantMs,
 ): Steps<readonly PlannedMove[]> {
   if (serviceIds.size === 0) return [];
+  const affordable = Math.floor(moveTasksMax / view.table("tasks").size);
+  const movesMax = Math.min(shownMax, Math.max(clusterMovesMax, affordable));
   const request = (rows: View) => requestRebalance(rows, serviceIds);
   const options = { now, random, untilTasks: movesMax };
   const { created, explanations } = yield* rehearse(view, [request], options);

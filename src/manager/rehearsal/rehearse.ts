@@ -16,8 +16,8 @@ import { controlRollout } from "../control/rollouts.ts";
 import { isLive } from "../orchestrator/slots.ts";
 import { IdealNodes, type NodeOptions } from "./ideal-nodes.ts";
 import { IdealVolumes } from "./ideal-volumes.ts";
-import { longestWaitMs, rehearsedTasksMax } from "./limits.ts";
-import { isShortened, shorten, shortenWrites } from "./shorten.ts";
+import { batchesFor, longestWaitMs, rehearsedTasksMax } from "./limits.ts";
+import { isShortened, type Size, shorten, shortenWrites } from "./shorten.ts";
 import { SimulatedLoop } from "./simulated-loop.ts";
 
 /** The time between two writes of a command, by which the tasks of the first one stay ahead. */
@@ -33,6 +33,8 @@ export interface RehearsalOptions extends NodeOptions {
   readonly random: Random;
   /** Selects the services whose held canaries a user promotes once nothing else happens. */
   readonly promotes?: (service: Service) => boolean;
+  /** How many existing tasks the writes may replace. The more there are, the larger the batches. */
+  readonly updatedTasks?: number;
   /** Ends the rehearsal once it has created this many tasks. */
   readonly untilTasks?: number;
 }
@@ -60,10 +62,14 @@ export function* rehearse(
   writes: readonly Write[],
   options: RehearsalOptions,
 ): Steps<Rehearsal> {
-  const run = new Run(yield* copyStore(view), options);
+  const size = {
+    nodeCount: view.table("nodes").size,
+    batches: batchesFor(options.updatedTasks ?? 0),
+  };
+  const run = new Run(yield* copyStore(view, size), options);
   yield* run.start();
   for (const [index, write] of writes.entries()) {
-    yield* run.submit(write);
+    yield* run.submit(write, size);
     if (index < spacedWritesMax) run.pause(commitMs);
   }
   yield* run.settle();
@@ -71,14 +77,13 @@ export function* rehearse(
   return run.result();
 }
 
-function* copyStore(view: View): Steps<Store> {
+function* copyStore(view: View, size: Size): Steps<Store> {
   const tables: Record<string, unknown> = {};
   for (const name of tableNames) {
     tables[name] = yield* mapInSteps(view.table(name).all(), (row) => row);
   }
-  const nodeCount = view.table("nodes").size;
   tables["services"] = yield* mapInSteps(view.table("services").all(), (service) =>
-    shorten(service, nodeCount),
+    shorten(service, size),
   );
   // The scheduler caches its view of a node by the row, and the leader's cache must stay valid.
   tables["nodes"] = yield* mapInSteps(view.table("nodes").all(), (node) => ({ ...node }));
@@ -121,7 +126,7 @@ class Run {
   }
 
   /** Applies a write. As on the leader, the controllers make one pass while the next one is committed. */
-  *submit(write: Write): Steps {
+  *submit(write: Write, size: Size): Steps {
     const decide = () => write(this.#store.view(), this.#loop.now());
     let group: ActionGroup;
     try {
@@ -133,13 +138,12 @@ class Run {
       group = decide();
     }
     if (group.length === 0) return;
-    const nodeCount = this.#store.view().table("nodes").size;
-    if (!this.#loop.write([shortenWrites(group, nodeCount)]).every(({ ok }) => ok)) {
+    if (!this.#loop.write([shortenWrites(group, size)]).every(({ ok }) => ok)) {
       throw failure("conflict", "the change conflicts with an existing object");
     }
     for (const action of group) {
       if (action.table !== "services" || action.kind !== "put") continue;
-      if (isShortened(action.row.spec, nodeCount)) this.#shortened.add(action.row.id);
+      if (isShortened(action.row.spec, size)) this.#shortened.add(action.row.id);
       // The new spec version comes from the user, and not from a controller.
       this.#undone.delete(action.row.id);
     }

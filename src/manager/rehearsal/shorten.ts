@@ -7,25 +7,31 @@ import type { Service, ServiceSpec, UpdateConfig } from "../../model/service.ts"
 import type { ActionGroup } from "../../store/types.ts";
 import { batchesMax } from "./limits.ts";
 
-export function isShortened(spec: ServiceSpec, nodeCount: number): boolean {
-  return shortenSpec(spec, nodeCount) !== spec;
+export interface Size {
+  readonly nodeCount: number;
+  /** The maximum number of batches of an update. */
+  readonly batches: number;
 }
 
-export function shorten<S extends Pick<Service, "spec">>(service: S, nodeCount: number): S {
-  const spec = shortenSpec(service.spec, nodeCount);
+export function isShortened(spec: ServiceSpec, size: Size): boolean {
+  return shortenSpec(spec, size) !== spec;
+}
+
+export function shorten<S extends Pick<Service, "spec">>(service: S, size: Size): S {
+  const spec = shortenSpec(service.spec, size);
   return spec === service.spec ? service : { ...service, spec };
 }
 
-export function shortenWrites(group: ActionGroup, nodeCount: number): ActionGroup {
+export function shortenWrites(group: ActionGroup, size: Size): ActionGroup {
   return group.map((action) =>
     action.table === "services" && action.kind === "put"
-      ? { ...action, row: shorten(action.row, nodeCount) }
+      ? { ...action, row: shorten(action.row, size) }
       : action,
   );
 }
 
 /** An update gets larger batches, and a job ends early. */
-function shortenSpec(spec: ServiceSpec, nodeCount: number): ServiceSpec {
+function shortenSpec(spec: ServiceSpec, size: Size): ServiceSpec {
   const { mode } = spec;
   if (mode.kind === "global-job") return spec;
   if (mode.kind === "replicated-job") {
@@ -33,7 +39,9 @@ function shortenSpec(spec: ServiceSpec, nodeCount: number): ServiceSpec {
     if (mode.totalCompletions <= totalCompletions) return spec;
     return { ...spec, mode: { ...mode, totalCompletions } };
   }
-  const parallelism = Math.ceil((mode.kind === "global" ? nodeCount : mode.replicas) / batchesMax);
+  const parallelism = Math.ceil(
+    (mode.kind === "global" ? size.nodeCount : mode.replicas) / size.batches,
+  );
   const widen = (config: UpdateConfig | null): UpdateConfig | null => {
     const current = config ?? defaultUpdate;
     const isWideEnough = current.parallelism === 0 || current.parallelism >= parallelism;
@@ -49,5 +57,5 @@ function shortenSpec(spec: ServiceSpec, nodeCount: number): ServiceSpec {
 export function describeShortening({ mode }: ServiceSpec): string {
   return mode.kind === "replicated-job"
     ? `only the first ${batchesMax * mode.maxConcurrent} tasks of the job are predicted`
-    : `the update is predicted in ${batchesMax} large batches, so its tasks may get other nodes`;
+    : "the update is large, so it is predicted in fewer batches, and its tasks may get other nodes";
 }

@@ -1,7 +1,8 @@
 /** Applies the steps of a deployment to a copy of the store. Nothing is written to the cluster. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
-import { mapInSteps, type Steps } from "../../lib/steps.ts";
+import { filterInSteps, mapInSteps, type Steps } from "../../lib/steps.ts";
+import type { Service } from "../../model/service.ts";
 import { AccessDenied, type UserSpec } from "../../model/user.ts";
 import { removeRow } from "../../store/actions.ts";
 import { tableNames } from "../../store/definitions.ts";
@@ -14,6 +15,7 @@ import { findBlockingRemovedNetwork } from "../allocator/plan-network.ts";
 import { dynamicPortMin } from "../allocator/published-ports.ts";
 import { enforceQuotas } from "../control/quotas.ts";
 import { entryBytesMax } from "../limits.ts";
+import { isLive } from "../orchestrator/slots.ts";
 import { type Rehearsal, rehearse, type Write } from "../rehearsal/rehearse.ts";
 import {
   type DeploymentStep,
@@ -139,12 +141,12 @@ function* rehearseTogether(
 
 /**
  * Predicts what the controllers do once the steps are written. `steps` is the result of
- * `rehearseSteps`. The canaries of the `promoted` services are promoted as soon as they are held.
+ * `rehearseSteps`. The canaries of the `changed` services are promoted as soon as they are held.
  */
-export function rehearseDeployment(
+export function* rehearseDeployment(
   view: View,
   steps: readonly RehearsedStep[],
-  promoted: ReadonlySet<string>,
+  changed: ReadonlySet<string>,
   context: StepContext,
 ): Steps<Rehearsal> {
   const writes = steps
@@ -155,7 +157,16 @@ export function rehearseDeployment(
           decideStep(rows, step, { ...context, now }).group,
     );
   const { now, random } = context;
-  return rehearse(view, writes, { now, random, promotes: ({ spec }) => promoted.has(spec.name) });
+  let updatedTasks = 0;
+  for (const name of changed) {
+    const tasks = view
+      .table("tasks")
+      .by("service", findStackService(view, null, name)?.id ?? "none");
+    updatedTasks += (yield* filterInSteps(tasks, isLive)).length;
+    yield;
+  }
+  const promotes = ({ spec }: Service) => changed.has(spec.name);
+  return yield* rehearse(view, writes, { now, random, promotes, updatedTasks });
 }
 
 function rehearseStep(
