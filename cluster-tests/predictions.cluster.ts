@@ -13,17 +13,28 @@ describe.runIf(isLong)("a dry run", () => {
   const shoal = (line: string) =>
     run(join(programs, "shoal"), line.split(" "), { env: swarm.dockerEnvironment(manager()) });
   const create = (name: string, flags: string) =>
-    shoal(`service create -d --no-resolve-image --stop-grace-period 0s --name ${name} ${flags} busybox sleep 1d`);
+    shoal(
+      `service create -d --no-resolve-image --stop-grace-period 0s --name ${name} ${flags} busybox sleep 1d`,
+    );
 
   async function waitForNodes(service: string, count: number): Promise<string[]> {
     const tasks = await swarm.converged(manager(), service, count);
     const nodes = await swarm.nodes(manager());
-    return tasks.map(({ NodeID }) => nodes.find(({ ID }) => ID === NodeID)?.Description.Hostname ?? "");
+    return tasks.map(
+      ({ NodeID }) => nodes.find(({ ID }) => ID === NodeID)?.Description.Hostname ?? "",
+    );
   }
 
   test("predicts that a task of a higher priority evicts another one", async () => {
     const [node] = await swarm.nodes(manager());
-    const cpus = await swarm.docker(manager(), "node", "inspect", "-f", "{{.Description.Resources.NanoCPUs}}", node?.ID ?? "");
+    const cpus = await swarm.docker(
+      manager(),
+      "node",
+      "inspect",
+      "-f",
+      "{{.Description.Resources.NanoCPUs}}",
+      node?.ID ?? "",
+    );
     const name = node?.Description.Hostname;
     const mostOfNode = `--constraint node.hostname==${name} --reserve-cpu ${(0.6 * Number(cpus)) / 1e9}`;
     await create("low", mostOfNode);

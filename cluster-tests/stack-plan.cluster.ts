@@ -133,7 +133,9 @@ test("a plan exits with 1 for a task that would not fit, and for an invalid serv
   const big =
     "services: {big: {image: busybox, deploy: {resources: {reservations: {cpus: '999'}}}}}";
   expect(await plan(writeStack(big), 1)).toMatchObject({ Fits: false });
-  expect(await shoal("service", "update", "--dry-run", "--reserve-cpu", "999", "st_web")).toMatchObject({
+  expect(
+    await shoal("service", "update", "--dry-run", "--reserve-cpu", "999", "st_web"),
+  ).toMatchObject({
     code: 1,
     out: expect.stringContaining("would not fit"),
   });

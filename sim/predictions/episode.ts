@@ -289,7 +289,7 @@ function planned(
     async predict(backend) {
       const result = await plan(backend);
       const text = JSON.stringify(result);
-      if (user !== undefined && text.includes("blog")) throw new Error(`a deployer sees ${text}`);
+      if (user !== undefined && text.includes("blog_")) throw new Error(`a deployer sees ${text}`);
       return facts.predictedPlan(result);
     },
     run,

@@ -48,7 +48,12 @@ export function* simulateNodeLoss(
       .flatMap((id) => rows.table("nodes").get(id) ?? [])
       .map((node) => updateRow("nodes", node, { spec: { ...node.spec, availability: "drain" } }));
   const loss = { nodeIds: lostNodeIds, detectionMs: detectionMs(view, losesLeader) };
-  const options = { now, random, startMs: createStartEstimate(view), ...(!isDrain && { loss }) };
+  const options = {
+    now,
+    random,
+    startMs: createStartEstimate(view),
+    ...(!isDrain && { loss, hasNewLeader: losesLeader }),
+  };
   const rehearsal = yield* rehearse(view, isDrain ? [drain] : [], options);
   const isOnLostNode = (task: Task) => lostNodeIds.has(task.nodeId ?? "");
   const lostTasks = yield* filterInSteps(

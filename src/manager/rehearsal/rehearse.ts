@@ -31,6 +31,8 @@ export type Write = (view: View, now: InstantMs) => ActionGroup;
 export interface RehearsalOptions extends NodeOptions {
   readonly now: InstantMs;
   readonly random: Random;
+  /** True if another manager takes over as the leader. */
+  readonly hasNewLeader?: boolean;
   /** Selects the services whose held canaries a user promotes once nothing else happens. */
   readonly promotes?: (service: Service) => boolean;
   /** How many existing tasks the writes may replace. The more there are, the larger the batches. */
@@ -119,7 +121,7 @@ class Run {
   }
 
   *start(): Steps {
-    yield* this.#loop.start();
+    yield* this.#loop.start(this.#options.hasNewLeader === true);
     yield* this.#nodes.start();
     this.#volumes.start();
     yield* this.#loop.pass();

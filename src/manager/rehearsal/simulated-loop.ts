@@ -9,6 +9,7 @@ import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { ActionGroup, GroupResult, Store } from "../../store/types.ts";
 import type { Controller } from "../controller.ts";
 import { createControllers } from "../controllers.ts";
+import { enforcerController } from "../orchestrator/enforcer.ts";
 
 /** Fewer than in an entry of the leader, so that applying them fits into a time slice. */
 const groupsPerEntry = 128;
@@ -60,8 +61,11 @@ export class SimulatedLoop {
     return this.#now;
   }
 
-  *start(): Steps {
+  /** Queues every key once, which restores the timers that the leader has in its memory. */
+  *start(hasNewLeader: boolean): Steps {
     for (const { controller, ready } of this.#queues) {
+      // The enforcer has no timers, and at its start it rejects tasks that the current leader keeps.
+      if (controller === enforcerController && !hasNewLeader) continue;
       yield* eachInSteps(controller.keysAtStart(this.#store.view()), (key) => ready.add(key));
       yield;
     }

@@ -1,0 +1,85 @@
+// Checks the limits of a rehearsal and its assumptions. sim/predictions compares it with real managers.
+import { expect, test } from "vitest";
+import { StackFixture } from "../../daemon/backend/testing/stack-fixture.ts";
+import { runToCompletion } from "../../lib/steps.ts";
+import type { PlanJson } from "../../model/stack-plan.ts";
+import { insertRow } from "../../store/actions.ts";
+import { createTestRandom } from "../testing/random.ts";
+import { testDescription, testService, testServiceSpec } from "../testing/rows.ts";
+import { rehearsedTasksMax } from "./limits.ts";
+import { rehearse } from "./rehearse.ts";
+
+const web = (user: string, deploy: string) =>
+  `services: {web: {image: a, user: ${user}, deploy: {${deploy}}}}`;
+const warnings = (plan: PlanJson) =>
+  plan.Services.flatMap(({ Warnings }) => Warnings.map(({ Message }) => Message));
+const actions = (plan: PlanJson) =>
+  plan.Services.flatMap(({ Tasks }) => Tasks.map(({ Action }) => Action));
+
+test.runIf(process.env["SHOAL_LONG_TESTS"] === "1")(
+  "a rehearsal with too many tasks is refused",
+  () => {
+    const { store, clock } = new StackFixture().cluster;
+    const spec = testServiceSpec({ mode: { kind: "replicated", replicas: 2 * rehearsedTasksMax } });
+    const write = () => [insertRow("services", testService("s", spec))];
+    const options = { now: clock.now(), random: createTestRandom() };
+    expect(() => runToCompletion(rehearse(store.view(), [write], options))).toThrow(
+      "more than 50000 new tasks",
+    );
+  },
+);
+
+test.each([
+  ["a long delay", "replicas: 2, update_config: {delay: 24h}", 2, []],
+  [
+    "a late promotion",
+    "replicas: 2, labels: [shoal.canary=1, shoal.canary.promote=24h]",
+    2,
+    ["canary tasks first"],
+  ],
+  ["many batches", "replicas: 101", 101, ["predicted in fewer batches"]],
+])("an update with %s is predicted to its end", async (_name, deploy, count, texts) => {
+  const swarm = new StackFixture();
+  await swarm.deploy(web("a", deploy));
+  const plan = await swarm.plan(web("b", deploy));
+  expect(actions(plan)).toEqual(Array(count).fill("replace"));
+  expect(warnings(plan)).toEqual(texts.map((text) => expect.stringContaining(text)));
+  expect(plan.Services[0]?.Changes.map(({ Field }) => Field)).toEqual([
+    "TaskTemplate.ContainerSpec.User",
+  ]);
+});
+
+test("a rehearsal ends although canaries wait for a blocked node", async () => {
+  const swarm = new StackFixture();
+  const deploy = "labels: [shoal.canary=1], placement: {constraints: [node.hostname==n1]}";
+  await swarm.deploy(web("a", deploy));
+  const conditions = [{ kind: "disk-full", effect: "block", message: "full" }] as const;
+  const { description } = swarm.cluster.node("n1");
+  swarm.cluster.setNode("n1", { description: testDescription({ ...description, conditions }) });
+  const plan = await swarm.plan(web("b", deploy));
+  expect([plan.Fits, warnings(plan)]).toEqual([false, [expect.stringContaining("would wait")]]);
+});
+
+test.each([
+  ["a job", "mode: replicated-job"],
+  ["a service that is not restarted", "restart_policy: {condition: on-failure}"],
+])("an update continues after %s that it depends on has completed", async (_name, deploy) => {
+  const swarm = new StackFixture();
+  await swarm.deploy(web("a", "replicas: 3"));
+  const plan = await swarm.plan(`services:
+    migrate: {image: a, deploy: {${deploy}}}
+    web: {image: a, user: b, deploy: {replicas: 3, labels: [shoal.depends_on=migrate:completed]}}`);
+  expect([actions(plan), warnings(plan)]).toEqual([
+    ["create", "replace", "replace", "replace"],
+    [],
+  ]);
+});
+
+test("the check job of canaries passes", async () => {
+  const swarm = new StackFixture();
+  const file = (user: string) => `services:
+    check: {image: a, deploy: {mode: replicated-job}}
+    web: {image: a, user: ${user}, deploy: {replicas: 2, labels: [shoal.canary=1, shoal.canary.check=st_check]}}`;
+  await swarm.deploy(file("a"));
+  expect(actions(await swarm.plan(file("b")))).toEqual(["replace", "replace"]);
+});
