@@ -248,6 +248,8 @@ export interface AssignedTask {
   readonly nodeId: string;
   readonly spec: Task["spec"];
   readonly desired: Task["desired"];
+  /** Set while the managers hold back a stop, until no node routes clients to the task. */
+  readonly desiredNext?: Task["desired"];
   readonly attachments: readonly Attachment[];
   readonly serviceLabels: Task["serviceLabels"];
   readonly hostPorts: readonly PublishedPort[];

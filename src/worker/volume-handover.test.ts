@@ -47,3 +47,11 @@ test.for([
     waits ? "waiting for task old to release volume db-1" : null,
   );
 });
+
+test("a task waits for a writer whose stop the managers are holding back", () => {
+  const task = { ...createTask("old", 1), desired: "running", desiredNext: "remove" } as const;
+  const other = { task, status: { state: "running" } as TaskStatus, isStopping: false };
+  expect(findHandoverReason(createTask("new", 1), "start", [other])).toBe(
+    "waiting for task old to release volume db-1",
+  );
+});

@@ -19,7 +19,8 @@ export function findHandoverReason(
 ): string | null {
   if (task.spec.container.mounts.length === 0) return null;
   for (const { task: other, status, isStopping } of others) {
-    if (!isStopping || isBefore(status.state, "starting") || isTerminal(status.state)) continue;
+    const willStop = isStopping || other.desiredNext !== undefined;
+    if (!willStop || isBefore(status.state, "starting") || isTerminal(status.state)) continue;
     const volume =
       step === "start" ? findManagedVolume(task, other) : findInheritedVolume(task, other);
     if (volume === undefined) continue;
@@ -46,8 +47,8 @@ function findManagedVolume(task: AssignedTask, other: AssignedTask): string | un
 function findInheritedVolume(task: AssignedTask, other: AssignedTask): string | undefined {
   if (other.serviceId === task.serviceId) return undefined;
   const stack = getStack(task.serviceLabels);
-  const mayBeRenamed =
-    stack !== undefined && stack === getStack(other.serviceLabels) && other.desired !== "shutdown";
+  const isRemoved = (other.desiredNext ?? other.desired) !== "shutdown";
+  const mayBeRenamed = stack !== undefined && stack === getStack(other.serviceLabels) && isRemoved;
   if (other.serviceName !== task.serviceName && !mayBeRenamed) return undefined;
   const written = writtenVolumeNames(other);
   return writtenVolumeNames(task).find((name) => written.includes(name));

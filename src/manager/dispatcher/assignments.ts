@@ -95,12 +95,7 @@ function tasksAndDependencies(
     if (isBefore(task.status.state, "assigned")) continue;
     const hasEnded = isTerminal(task.status.state);
     const assigned = withPolicy(task, view, sent);
-    set.tasks.set(
-      task.id,
-      !hasEnded && isHeld(task.id)
-        ? { ...assigned, desired: desiredWhileHeld(task, assigned) }
-        : assigned,
-    );
+    set.tasks.set(task.id, !hasEnded && isHeld(task.id) ? asHeld(task, assigned) : assigned);
     if (hasEnded) continue;
     for (const { networkId } of task.attachments) {
       const network = view.table("networks").get(networkId);
@@ -121,9 +116,11 @@ function tasksAndDependencies(
 }
 
 /** A held task keeps running if it runs, and otherwise does not start. */
-function desiredWhileHeld({ status }: Task, { desired }: AssignedTask): Task["desired"] {
-  if (status.state === "running") return "running";
-  return desired === "running" ? "ready" : desired;
+function asHeld({ status }: Task, assigned: AssignedTask): AssignedTask {
+  const { desired } = assigned;
+  if (status.state !== "running")
+    return { ...assigned, desired: desired === "running" ? "ready" : desired };
+  return { ...assigned, desired: "running", ...(isTerminal(desired) && { desiredNext: desired }) };
 }
 
 /**
@@ -342,6 +339,7 @@ function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
   return (
     sent === current ||
     (sent.desired === current.desired &&
+      sent.desiredNext === current.desiredNext &&
       sent.policy?.stack === current.policy?.stack &&
       sent.policy?.allowFrom === current.policy?.allowFrom &&
       isJsonEqual(sent.attachments, current.attachments))
