@@ -1,14 +1,16 @@
 import { expect, test } from "vitest";
 import { runToCompletion } from "../../lib/steps.ts";
+import { currentLevel } from "../../model/feature-level.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { RestartPolicy } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
-import { createService } from "../control/services.ts";
+import { lookUp } from "../control/lookup.ts";
+import { createService, updateService } from "../control/services.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { placementController } from "../placement/placement.ts";
 import { createClusterFixture, healthyPlan, type Plan } from "../testing/cluster-fixture.ts";
 import { createTestRandom } from "../testing/random.ts";
-import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
+import { testDescription, testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { assessService } from "./service-health.ts";
 
 const two = { kind: "replicated", replicas: 2 } as const;
@@ -33,6 +35,11 @@ function start(spec: Partial<ServiceSpec>, plan: Plan, historyLimit = 5) {
     placementController,
   ]);
   fixture.addNodes("n1", "n2");
+  for (const id of ["n1", "n2"]) {
+    fixture.setNode(id, {
+      description: testDescription({ hostname: id, featureLevel: currentLevel }),
+    });
+  }
   fixture.plan = plan;
   const { store, clock, proposer } = fixture;
   const fullSpec = testServiceSpec({ name: "pay", mode: two, ...spec });
@@ -121,4 +128,34 @@ test("a task that runs but is not ready is not reported as one that cannot start
     summary: "a task runs but is not ready, 1 of 2 tasks receive connections",
     error: unready.error,
   });
+});
+
+async function updateToTypo(spec: Partial<ServiceSpec>) {
+  const started = start(spec, healthyPlan);
+  const { store, clock, proposer } = started.fixture;
+  await clock.advance(10_000);
+  const { id, meta, spec: current } = lookUp(store.view(), "services", "pay");
+  const next = { ...current, task: { ...current.task, placement } };
+  proposer.commit(updateService(store.view(), id, meta.version, next, clock.now()).group);
+  await clock.advance(20_000);
+  return started;
+}
+
+test("a canary that fits on no node is explained, with a way out", async () => {
+  const { assess } = await updateToTypo({ labels: { "shoal.canary": "1" } });
+  expect(assess()).toMatchObject({
+    state: "waiting",
+    running: 2,
+    error: expect.stringContaining("no suitable node"),
+    advice: expect.stringContaining('"shoal service abort pay"'),
+  });
+});
+
+test("a change of a node stops no old task while an update with wrong constraints waits", async () => {
+  const { assess, fixture } = await updateToTypo({ labels: { "shoal.canary": "1" } });
+  for (const id of ["n1", "n2"]) {
+    fixture.setNode(id, { spec: { ...fixture.node(id).spec, labels: { rack: "a" } } });
+  }
+  await fixture.clock.advance(5_000);
+  expect(assess().running).toBe(2);
 });

@@ -15,6 +15,8 @@ import {
   formatNames,
   surveyOwnStack,
 } from "../network-policy/refused-clients.ts";
+import { taskVolumes } from "../volumes/lookup.ts";
+import { unavailableReason } from "../volumes/status.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
@@ -65,9 +67,24 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
     ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
     : withPolicy(judgeService(service, survey, wanted, now), service, view);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
-  const health = { error: null, advice: null, ...verdict, ...counts, skippedRuns, nextRunAt };
+  const explained = { ...verdict, ...explainVolumeWait(verdict, survey, view) };
+  const health = { error: null, advice: null, ...explained, ...counts, skippedRuns, nextRunAt };
   verdicts.set(service, { stamp, at: now, health });
   return health;
+}
+
+/** A node reports only that a task's volume is not there. The managers know how to recover it. */
+function explainVolumeWait(
+  { state }: Verdict,
+  { blocked }: TaskSurvey,
+  view: View,
+): Partial<Verdict> {
+  if (state !== "waiting" || blocked === null) return {};
+  for (const volume of taskVolumes(blocked, view)) {
+    const error = volume.state === "missing" ? unavailableReason(volume, view) : null;
+    if (error !== null) return { error };
+  }
+  return {};
 }
 
 function judgeService(
@@ -106,6 +123,15 @@ function judgeService(
         state: "held",
         summary: `${message}, ${count}`,
         advice: advice ? `Run ${advice}.` : null,
+      };
+    }
+    const canary = survey.blockedCanary?.status;
+    if (canary !== undefined && now - canary.at >= waitToleranceMs) {
+      return {
+        state: "waiting",
+        summary: `a canary does not become ready, ${count}`,
+        error: canary.error,
+        advice: `Run "shoal service abort ${name}", or correct the spec and update the service again.`,
       };
     }
     if (service.canary != null) return { state: "updating", summary: `${message}, ${count}` };

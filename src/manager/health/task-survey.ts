@@ -26,6 +26,8 @@ export interface TaskSurvey {
   completed: number;
   /** A live task that reports why it cannot continue. */
   blocked: Task | null;
+  /** A canary that waits with a reason. */
+  blockedCanary: Task | null;
   /** The number of slots whose task fails its readiness check. */
   unready: number;
   /** The most recent failure in a slot that the restart policy has given up, and the number of such slots. */
@@ -52,6 +54,7 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
     running: 0,
     completed: 0,
     blocked: null,
+    blockedCanary: null,
     abandoned: null,
     abandonedSlots: 0,
     unready: 0,
@@ -74,11 +77,21 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
       noteFailures(survey, slot, service, view, now);
     }
   });
+  if (service.canary != null) survey.blockedCanary = yield* findBlockedCanary(service, view);
   const state = service.updateStatus?.state;
   if (state === "updating" || state === "rollback_started") {
     survey.awaitedNode = yield* findAwaitedNode(service, slots.values(), view, now);
   }
   return survey;
+}
+
+function* findBlockedCanary({ id }: Service, view: View): Steps<Task | null> {
+  let blocked: Task | null = null;
+  yield* eachInSteps(view.table("tasks").by("service", id), (task) => {
+    const isLive = !isTerminal(task.desired) && !isTerminal(task.status.state);
+    if (task.isCanary === true && isLive && task.status.error) blocked ??= task;
+  });
+  return blocked;
 }
 
 function* currentRun({ id, job }: Service, view: View): Iterable<Task> {

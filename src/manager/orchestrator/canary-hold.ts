@@ -72,8 +72,7 @@ export function decideHold(
   }
   const { promoteAfterMs } = policy;
   if (promoteAfterMs === null || service.isUpdatePaused === true) {
-    const { name } = service.spec;
-    const advice = `run "shoal service promote ${name}" or "shoal service abort ${name}"`;
+    const advice = holdAdvice(service.spec.name);
     return { state: held, message: `${heldMessagePrefix} at ${countCanaries(policy)}; ${advice}` };
   }
   const promoteAt = after(held.phaseStartedAt, promoteAfterMs);
@@ -85,14 +84,14 @@ export function decideHold(
 
 /** A job that is missing or has not finished is no verdict, so the canaries stay held. */
 function decideCheck(
-  { view, now, builder }: ReconcileContext,
+  { view, now, builder, service: { spec } }: ReconcileContext,
   state: CanaryState,
   jobName: string,
 ): HoldDecision {
   builder.requeueAt(after(now, checkPollMs));
   const [service] = view.table("services").by("name", jobName);
   if (service?.job === undefined || !isJob(service.spec)) {
-    const message = `${heldMessagePrefix}: its check ${jobName} is not a job, or does not exist`;
+    const message = `${heldMessagePrefix}: its check ${jobName} is not a job, or does not exist; ${holdAdvice(spec.name)}`;
     return { state: state.check === null ? state : { ...state, check: null }, message };
   }
   const message = `waiting for the check job ${jobName}`;
@@ -121,6 +120,10 @@ function hasCompleted({ spec: { mode } }: Service, tasks: readonly Task[]): bool
 function abort(state: CanaryState, reason: string, now: InstantMs): HoldDecision {
   const message = `aborting the canaries: ${reason}`;
   return { state: enterPhase(state, "aborting", now, reason), message };
+}
+
+function holdAdvice(name: string): string {
+  return `run "shoal service promote ${name}" or "shoal service abort ${name}"`;
 }
 
 function countCanaries({ count }: CanaryPolicy): string {

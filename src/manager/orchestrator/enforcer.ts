@@ -47,13 +47,11 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
   for (const task of tasks) {
     const mayContinue = isLive(task) || isSuspended(task);
     if (!isOnNode(task) || !mayContinue || task.attached !== undefined || task.isEvicted) continue;
-    const service = view.table("services").get(task.serviceId);
-    const placement = (service?.spec.task ?? task.spec).placement;
     const reserved = task.spec.reservations ?? noResources;
     const fits =
       node.description === null ||
       (isWithin(reserved, free) && includesResources(freeGeneric, task.genericResources));
-    if (fits && (meetsConstraints(placement, node) || awaitsVolumeMove(task, view))) {
+    if (fits && (mayStay(task, node, view) || awaitsVolumeMove(task, view))) {
       free = subtract(free, reserved);
       freeGeneric = subtractResources(freeGeneric, task.genericResources);
       continue;
@@ -74,6 +72,17 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
     groups.push([updateRow("tasks", task, { status })]);
   }
   return groups.length === 0 ? noChange : { groups, requeueAt: null };
+}
+
+/**
+ * Until an update has completed, it decides when the old tasks stop. A mistake in the new
+ * constraints would otherwise stop them all at the next change of their nodes.
+ */
+function mayStay(task: Task, node: Node, view: View): boolean {
+  const service = view.table("services").get(task.serviceId);
+  if (meetsConstraints((service?.spec.task ?? task.spec).placement, node)) return true;
+  const isUpdateOpen = service?.updateStatus?.state.endsWith("completed") === false;
+  return isUpdateOpen && meetsConstraints(task.spec.placement, node);
 }
 
 /** Returns whether the task is assigned and has not ended. */
