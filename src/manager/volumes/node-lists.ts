@@ -38,6 +38,7 @@ export function storeVolumeList(reported: VolumeList, nodeId: string, view: View
   if (row === undefined) {
     return volumes.length === 0 ? null : insertRow("nodeVolumes", { id: nodeId, ...list });
   }
+  if (volumes.length === 0 && !list.isTruncated) return removeRow("nodeVolumes", row);
   const isSame = row.isTruncated === list.isTruncated && isDeepEqual(row.volumes, volumes);
   return isSame ? null : updateRow("nodeVolumes", row, list);
 }
