@@ -88,6 +88,12 @@ export class SimMachineExecutor {
     return this.#containers.size;
   }
 
+  /** Ends a task's process, if it is running. */
+  exit(taskId: string, exitCode: number): void {
+    const container = this.#containers.get(taskId);
+    if (container?.state === "running") this.#markExited(container, exitCode, true);
+  }
+
   /** Simulates a power loss. Every process dies with an unknown exit code. */
   powerOff(): void {
     this.onPowerOff(this.running());

@@ -11,7 +11,12 @@ import { currentLevel } from "../src/model/feature-level.ts";
 import type { NodeDescription } from "../src/model/node.ts";
 import type { PeerId } from "../src/raft/types.ts";
 import { clusterPaths, type ToAgent, type ToManager } from "../src/wire/session.ts";
-import { type Agent, type AgentMembership, createAgent } from "../src/worker/agent.ts";
+import {
+  type Agent,
+  type AgentMembership,
+  type AgentOptions,
+  createAgent,
+} from "../src/worker/agent.ts";
 import type { BackendChecker } from "./checkers/backends.ts";
 import type { SafetyChecker } from "./checkers/safety.ts";
 import { SimConditions } from "./conditions.ts";
@@ -39,6 +44,9 @@ export interface MachineOptions {
   readonly snapshots: { readonly interval: number; readonly keep: number };
 }
 
+/** The parts of a node that the agent acts through. */
+export type NodeParts = Pick<AgentOptions, "executor" | "networks" | "volumeHost">;
+
 /** The swarm membership that the daemon persists across restarts. */
 interface SavedMembership {
   raftId: PeerId | null;
@@ -56,6 +64,8 @@ export class Machine {
   readonly executor: SimMachineExecutor;
   readonly volumeDisk: SimVolumeDisk;
   readonly conditions: SimConditions = new SimConditions();
+  /** Replaces or wraps the simulated parts for each run of the daemon. */
+  adaptParts: (parts: NodeParts, process: Process) => NodeParts = (parts) => parts;
   #powered = true;
   readonly #options: MachineOptions;
   readonly #db: SimWorkerDb;
@@ -244,17 +254,20 @@ export class Machine {
 
   async #startAgent(process: Process): Promise<void> {
     const { world, network, random, host, nodeId, backends } = this.#options;
-    const agent = createAgent({
+    const parts = {
       volumeHost: this.volumeDisk.open(process),
+      executor: this.executor.open(process),
+      networks: createSimNetworks(world, random.fork("networks"), host, process, (taskIds) =>
+        backends.applied(nodeId, taskIds),
+      ),
+    };
+    const agent = createAgent({
+      ...this.adaptParts(parts, process),
       nodeId,
       clusterAddress: () => this.clusterAddress,
       managers: this.#savedMembership?.managers ?? [],
       connect: (address) =>
         network.connect<ToManager, ToAgent>(process, host, address.replace(/:\d+$/, "")),
-      executor: this.executor.open(process),
-      networks: createSimNetworks(world, random.fork("networks"), host, process, (taskIds) =>
-        backends.applied(nodeId, taskIds),
-      ),
       db: this.#db.open(process),
       conditions: this.conditions.open(process),
       clock: world.clock(process),

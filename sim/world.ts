@@ -48,6 +48,9 @@ export class World {
    */
   trace: ((atMs: number, label: string) => void) | null = null;
 
+  /** Resolves when the code that an event has woken waits for simulated time again. */
+  settle: () => Promise<void> = drainMicrotasks;
+
   now(): InstantMs {
     return this.#now;
   }
@@ -117,7 +120,7 @@ export class World {
       this.addToTrace(event.label);
       this.trace?.(event.at - epoch, event.label);
       event.run();
-      await drainMicrotasks();
+      await this.settle();
       if (this.#violation !== null) throw this.#violation;
     }
     this.#now = until;
@@ -182,6 +185,6 @@ function isEarlier(a: Event, b: Event): boolean {
  * Resolves after all pending promise continuations have run, because microtasks are drained before
  * the next macrotask.
  */
-function drainMicrotasks(): Promise<void> {
+export function drainMicrotasks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

@@ -3,6 +3,7 @@
  * running. If its node was silent for less than the grace period, the original task must be kept.
  */
 import { readLabel, shoalLabels } from "../../src/model/labels.ts";
+import type { ManagedVolume } from "../../src/model/managed-volume.ts";
 import type { Node } from "../../src/model/node.ts";
 import type { Service } from "../../src/model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../src/model/task.ts";
@@ -51,10 +52,7 @@ export class StopChecker {
       if (change.table === "nodes" && change.after !== null)
         this.#recordNode(change.before, change.after);
       if (change.table === "services") this.#recordService(change.before, change.after);
-      if (change.table === "volumes" && change.after?.transfer?.phase === "stopping") {
-        const { copyId } = change.after;
-        this.#allowStops(({ volumes = [] }) => volumes.some((bound) => bound.copyId === copyId));
-      }
+      if (change.table === "volumes") this.#recordVolume(change.before, change.after);
     }
     const tasks = changes.filter((change) => change.table === "tasks");
     // A replacement may have been running when the stop was decided, and have ended in the same entry.
@@ -102,6 +100,16 @@ export class StopChecker {
     if (node.spec.availability === "drain") this.#allowStops(({ nodeId }) => nodeId === node.id);
   }
 
+  #recordVolume(before: ManagedVolume | null, volume: ManagedVolume | null): void {
+    if (before === null || volume === null) return;
+    const stopsTasks =
+      volume.transfer?.phase === "stopping" ||
+      volume.backup?.job?.phase === "stopping" ||
+      volume.copyId !== before.copyId;
+    if (!stopsTasks) return;
+    this.#allowStops(({ volumes = [] }) => volumes.some(({ copyId }) => copyId === before.copyId));
+  }
+
   #recordService(before: Service | null, service: Service | null): void {
     if (service !== null) this.#services.set(service.id, service);
     if (before === null) return;
@@ -109,8 +117,9 @@ export class StopChecker {
       service === null ||
       service.job?.iteration !== before.job?.iteration ||
       getReplicas(service) < getReplicas(before) ||
-      JSON.stringify([service.spec.task, service.spec.ports]) !==
-        JSON.stringify([before.spec.task, before.spec.ports]);
+      // The end of a hold removes the canaries, or replaces the tasks that started during it.
+      service.canary?.phase !== before.canary?.phase ||
+      describeTasks(service) !== describeTasks(before);
     if (isChanged) this.#allowStops(({ serviceId }) => serviceId === before.id);
   }
 
@@ -182,6 +191,11 @@ function isStopRequested(task: Task): boolean {
 
 function isServing(task: Task | null): boolean {
   return task?.status.state === "running" && !isTerminal(task.desired);
+}
+
+function describeTasks({ spec }: Service): string {
+  const replacing = Object.values(shoalLabels).filter(({ change }) => change === "replaces-task");
+  return JSON.stringify([spec.task, spec.ports, replacing.map(({ key }) => spec.labels[key])]);
 }
 
 function getReplicas({ spec: { mode } }: Service): number {

@@ -2,6 +2,7 @@
  * The dependencies of a command: the engine client, the terminal and the environment. They are
  * injected so that tests can replace them.
  */
+import type { Agent } from "node:http";
 import type { Readable, Writable } from "node:stream";
 import type { EngineClient } from "./client.ts";
 import { escapeLine, escapeText, templateColors } from "./output/escape.ts";
@@ -21,6 +22,8 @@ export interface Terminal {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Milliseconds since the epoch. */
   now(): number;
+  /** Replaces the connections to the daemon. The simulator has no sockets. */
+  readonly agent?: Agent;
 }
 /** An output that escapes control characters other than line feeds and tabs. */
 export interface TextOutput {

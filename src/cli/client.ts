@@ -39,11 +39,12 @@ export class EngineClient {
   readonly #agent: HttpAgent | HttpsAgent;
   #version: Promise<string> | null = null;
 
-  constructor(endpoint: Endpoint) {
+  constructor(endpoint: Endpoint, agent?: HttpAgent) {
     this.endpoint = endpoint;
     const tls = endpoint.kind === "tcp" ? endpoint.tls : null;
     this.#agent =
-      tls === null
+      agent ??
+      (tls === null
         ? new HttpAgent({ keepAlive: true })
         : new HttpsAgent({
             keepAlive: true,
@@ -51,7 +52,7 @@ export class EngineClient {
             ...(tls.ca === "" ? {} : { ca: tls.ca }),
             ...(tls.cert === null ? {} : { cert: tls.cert }),
             ...(tls.key === null ? {} : { key: tls.key }),
-          });
+          }));
   }
 
   /** Closes the client's connections. */

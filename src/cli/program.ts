@@ -183,7 +183,10 @@ export async function runShoal(
     hasHostFlag: () => hasHostFlag(hostOptions(root.opts())),
     selectedContext: () => selectedContext(hostOptions(root.opts()), cli.env),
     engine: () => {
-      engine ??= new EngineClient(resolveEndpoint(hostOptions(root.opts()), cli.env));
+      engine ??= new EngineClient(
+        resolveEndpoint(hostOptions(root.opts()), cli.env),
+        terminal.agent,
+      );
       return engine;
     },
   };

@@ -34,7 +34,7 @@ import { createServiceBackend } from "./services.ts";
 import { createStackBackend } from "./stacks.ts";
 import { createStoreAccess, type RequestHooks } from "./store-access.ts";
 import { createVolumeBackupBackend, type SnapshotLister } from "./volume-backups.ts";
-import { createVolumeDataBackend } from "./volume-data.ts";
+import { createVolumeDataBackend, type VolumeRequester } from "./volume-data.ts";
 
 /**
  * How long `node rm` waits for a demotion in progress before it reports that the node is still a
@@ -50,6 +50,7 @@ export interface ClusterBackendOptions {
   readonly localNetworks: LocalNetworks;
   readonly userListener: Pick<UserListener, "requireAddress">;
   readonly listSnapshots?: SnapshotLister;
+  readonly askNode?: VolumeRequester;
   /** Set for the backend of a single request. */
   readonly hooks?: RequestHooks;
 }
@@ -190,7 +191,7 @@ export function createClusterBackend(
     stacks: createStackBackend({ store, clock, random, localNetworks, networks }),
     managedVolumes: {
       ...createManagedVolumeBackend({ clock, random, change, read }),
-      ...createVolumeDataBackend({ swarm, store, random }),
+      ...createVolumeDataBackend({ swarm, store, random, askNode: options.askNode }),
     },
     volumeBackups: createVolumeBackupBackend({ ...options, ...store }),
     tasks,

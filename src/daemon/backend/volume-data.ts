@@ -16,19 +16,29 @@ import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
 import { ownsStack } from "../../model/user.ts";
 import { removeRow } from "../../store/actions.ts";
-import type { VolumeRequest } from "../../wire/volumes.ts";
+import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
 import type { StoreAccess } from "./store-access.ts";
+
+/** Sends a request about a volume to a node. `operation` begins the message of an error. */
+export type VolumeRequester = (
+  node: Node,
+  request: VolumeRequest,
+  operation: string,
+) => Promise<VolumeProbe>;
 
 export interface VolumeDataOptions {
   readonly swarm: Pick<SwarmNode, "identity" | "managerOrNull" | "state">;
   readonly store: Pick<StoreAccess, "change" | "linearizedState" | "restrictedUser">;
   readonly random: Random;
+  /** By default, the request goes to the node's cluster port. */
+  readonly askNode?: VolumeRequester | undefined;
 }
 
 export function createVolumeDataBackend({
   swarm,
   store,
   random,
+  askNode,
 }: VolumeDataOptions): Pick<
   ManagedVolumeBackend,
   "adopt" | "adoptCopy" | "findElsewhere" | "remove"
@@ -37,9 +47,10 @@ export function createVolumeDataBackend({
   const isVisible = (stack: string | undefined) => user === null || ownsStack(user, stack);
 
   function ask(node: Node, request: VolumeRequest) {
-    const address = dialAddress(swarm.state(), node.clusterAddress);
     const verb = request.operation === "remove" ? "removing" : "looking for";
     const operation = `${verb} volume ${request.name} on ${hostnameOf(node)}`;
+    if (askNode !== undefined) return askNode(node, request, operation);
+    const address = dialAddress(swarm.state(), node.clusterAddress);
     return requestVolume(address, swarm.identity(), node.id, request, operation);
   }
 

@@ -1,0 +1,50 @@
+/** What the operator remembers of one stack. */
+import { RowLedger, type Snapshot } from "./judges/rows.ts";
+import { type StackFile, type Team, volumeOf } from "./stack-file.ts";
+
+export class StackBook {
+  readonly team: Team;
+  readonly volume: string;
+  readonly ledger: RowLedger;
+  /** The team's stack file, or null before the first deployment. */
+  file: StackFile | null = null;
+  /** The releases that were aborted, as `SERVICE:RELEASE`. */
+  readonly rejected: Set<string> = new Set();
+  /** The quota of tasks, or null if there is none. It is infinite if the operator cannot know it. */
+  tasksMax: number | null = null;
+  /** True if the stack was removed since the swarm last settled, so that its network may linger. */
+  wasRemoved = false;
+  /** True if the operator has destroyed the volume's directory, so that advice may give it up. */
+  isDataDestroyed = false;
+  /** Identifies the data that the volume has. It is null if the operator cannot know it. */
+  lineage: number | null = 1;
+  #lineageCount = 1;
+  /** The newest snapshot of each lineage, which retention must keep. */
+  readonly snapshots: Map<number, Snapshot> = new Map();
+  /** The rows of the data that the last command replaced and kept, or null. */
+  keptRows: readonly string[] | null = null;
+
+  constructor(team: Team) {
+    this.team = team;
+    this.volume = volumeOf(team.stack);
+    this.ledger = new RowLedger(team.stack);
+  }
+
+  /** Records a command that may replace the volume's data, and keeps the rows before `lossAfter`. */
+  mayReplaceData(lossAfter?: number): void {
+    this.ledger.allowLoss(lossAfter);
+    this.keptRows = null;
+    if (lossAfter === undefined) this.lineage = null;
+  }
+
+  /** Records that the volume's name will refer to new data. */
+  beginLineage(): void {
+    this.lineage = ++this.#lineageCount;
+  }
+
+  /** Records a backup, after which retention may remove the lineage's earlier snapshots. */
+  mayBackUp(): void {
+    if (this.lineage === null) this.snapshots.clear();
+    else this.snapshots.delete(this.lineage);
+  }
+}

@@ -1,0 +1,45 @@
+/** The clients that write rows and request pages while the operator works. */
+import type { StackBook } from "./book.ts";
+import type { Operator } from "./operator.ts";
+
+const writeIntervalMs = 200;
+const requestIntervalMs = 100;
+
+/** Starts the clients, and returns the function that stops them. */
+export function startClients(operator: Operator): () => Promise<void> {
+  const { site, requests } = operator;
+  let isStopped = false;
+
+  const repeat = async (intervalMs: number, send: (turn: number) => Promise<void>) => {
+    for (let turn = 0; !isStopped; turn++) {
+      await send(turn);
+      await site.sleep(intervalMs);
+    }
+  };
+  const write = async ({ file, ledger, team }: StackBook, turn: number) => {
+    if (file?.database == null) return;
+    const row = ledger.nextRow();
+    const node = operator.nodes[turn % operator.nodes.length] ?? "";
+    const answer = await site.request(node, team.basePort, `/add/${row}`).catch(() => null);
+    if (answer === "added") ledger.acknowledge(row, site.now());
+  };
+  const visit = async (turn: number) => {
+    const node = operator.nodes[turn % operator.nodes.length] ?? "";
+    const visits = requests.ports().map((port) =>
+      site.request(node, port, "/").then(
+        () => requests.record(port, null),
+        (error: unknown) => requests.record(port, `${String(error)} through ${node}`),
+      ),
+    );
+    await Promise.all(visits);
+  };
+
+  const clients = [
+    ...operator.books.map((book) => repeat(writeIntervalMs, (turn) => write(book, turn))),
+    repeat(requestIntervalMs, visit),
+  ];
+  return async () => {
+    isStopped = true;
+    await Promise.all(clients);
+  };
+}

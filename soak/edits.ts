@@ -1,0 +1,202 @@
+/** Generates a team's first stack file, and the changes that the team makes to it. */
+import type { SimRandom } from "../sim/random.ts";
+import {
+  backupSecret,
+  type Database,
+  type Job,
+  type Server,
+  type StackFile,
+  type Team,
+} from "./stack-file.ts";
+
+type Labels = Readonly<Record<string, string>>;
+export type Theme = "rollouts" | "volumes" | "backups" | "nodes" | "teams" | "chores" | "faults";
+
+export interface EditContext {
+  readonly random: SimRandom;
+  readonly team: Team;
+  readonly themes: ReadonlySet<Theme>;
+  /** The number of the release that is being written. */
+  readonly release: number;
+}
+type Edit = (file: StackFile, context: EditContext) => StackFile;
+
+function drawSome(random: SimRandom, choices: readonly Labels[]): Labels {
+  return Object.assign({}, ...choices.filter(() => random.chance(250)));
+}
+
+function drawCanary({ random, team, themes }: EditContext): Labels {
+  if (!themes.has("rollouts")) return {};
+  return random.pick<Labels>([
+    {},
+    { "shoal.canary": "1" },
+    { "shoal.canary": "1" },
+    { "shoal.canary": "1", "shoal.canary.traffic": "25%" },
+    { "shoal.canary": "100%", "shoal.canary.traffic": "0%" },
+    { "shoal.canary": "1", "shoal.canary.promote": "3s" },
+    { "shoal.canary": "1", "shoal.canary.check": `${team.stack}_smoke` },
+  ]);
+}
+
+function drawServerLabels({ random, team }: EditContext): Labels {
+  const other = team.stack === "blog" ? "shop" : "blog";
+  return drawSome(random, [
+    { "shoal.allow-from": random.pick([`${other}_web:80`, `${team.stack}_*`, `${other}_*:81`]) },
+    { "shoal.health": "tcp://:80" },
+    { "shoal.placement": "binpack" },
+    { "shoal.rebalance": "auto" },
+    { "shoal.restart.delay_max": "2s" },
+    { "shoal.node-grace": "20s" },
+    { "shoal.publish": "keep" },
+    { "shoal.drain": "start-first" },
+    team.user === "root" ? { "shoal.api": "discover" } : { "shoal.api": `user:${team.user}` },
+  ]);
+}
+
+function drawServer(context: EditContext, port: number): Server {
+  const { random, release } = context;
+  return {
+    release,
+    flaw: null,
+    replicas: random.between(1, 3),
+    port,
+    order: random.chance(750) ? "start-first" : "stop-first",
+    failureAction: random.pick(["pause", "rollback"] as const),
+    canary: drawCanary(context),
+    labels: drawServerLabels(context),
+  };
+}
+
+function drawDatabase({ random, themes, release }: EditContext): Database {
+  const backup = {
+    "shoal.backup": backupSecret,
+    "shoal.backup.schedule": random.pick(["off", "0 0 29 2 *"]),
+    "shoal.backup.mode": random.pick(["pause", "stop"]),
+    ...(random.chance(700) && { "shoal.backup.keep": random.pick(["7d,4w", "2"]) }),
+    ...drawSome(random, [{ "shoal.backup.check": "100%" }]),
+  };
+  const exclusive = random.pick([null, "wait", "wait", "1m"]);
+  return {
+    name: "db",
+    release,
+    labels: {
+      "shoal.ready": "tcp://:80",
+      "shoal.ready.interval": "300ms",
+      ...(exclusive !== null && { "shoal.exclusive": exclusive }),
+      ...drawSome(random, [{ "shoal.data-wait": "20s" }]),
+    },
+    volumeLabels: {
+      "shoal.volume": random.pick(["follow", "follow", "pinned"]),
+      ...((exclusive === null || random.chance(500)) && { "shoal.volume.writers": "one" }),
+      ...(random.chance(500) && { "shoal.volume.standby": "10s" }),
+      ...drawSome(random, [{ "shoal.volume.max-downtime": "30s" }]),
+      ...(themes.has("backups") && backup),
+    },
+  };
+}
+
+function drawJob({ random, release }: EditContext): Job {
+  const labels = drawSome(random, [
+    { "shoal.schedule.overlap": "replace" },
+    { "shoal.schedule.missed": "skip" },
+    { "shoal.schedule.timezone": "Europe/Berlin" },
+    { "shoal.timeout": "10m" },
+  ]);
+  return {
+    release,
+    labels: { "shoal.schedule": random.pick(["* * * * *", "0 3 1 1 *"]), ...labels },
+  };
+}
+
+export function drawStackFile(context: EditContext): StackFile {
+  const { random, themes } = context;
+  const hasData = themes.has("volumes") || themes.has("backups") || random.chance(400);
+  const web = drawServer(context, 1);
+  const secretVariable = drawSome(random, [{ "shoal.secret-env": "TOKEN=token" }]);
+  return {
+    web: { ...web, labels: { ...web.labels, ...secretVariable } },
+    api: random.chance(600) ? drawServer(context, 2) : null,
+    database: hasData ? drawDatabase(context) : null,
+    job: random.chance(themes.has("chores") ? 800 : 200) ? drawJob(context) : null,
+    banner: "welcome",
+    isShared: random.chance(themes.has("teams") ? 800 : 200),
+  };
+}
+
+function editServer(change: (server: Server, context: EditContext) => Partial<Server>): Edit {
+  return (file, context) => {
+    const name = file.api !== null && context.random.chance(400) ? "api" : "web";
+    const server = file[name] ?? file.web;
+    return { ...file, [name]: { ...server, ...change(server, context) } };
+  };
+}
+
+const releaseAll: Edit = (file, { release }) => ({
+  ...file,
+  web: { ...file.web, release, flaw: null },
+  api: file.api && { ...file.api, release, flaw: null },
+  job: file.job && { ...file.job, release },
+});
+
+const edits: readonly (readonly [weight: number, Edit])[] = [
+  [6, releaseAll],
+  [4, editServer((_, { release }) => ({ release, flaw: null }))],
+  [2, editServer((_, { random }) => ({ replicas: random.between(1, 3) }))],
+  [1, editServer((_, context) => ({ canary: drawCanary(context) }))],
+  [1, editServer((_, context) => ({ labels: drawServerLabels(context) }))],
+  [
+    2,
+    editServer((_, { random, release }) => ({
+      release,
+      flaw: random.pick(["crash", "crash", "image", "constraint"] as const),
+    })),
+  ],
+  [
+    2,
+    (file, { release }) => ({ ...file, database: file.database && { ...file.database, release } }),
+  ],
+  [1, (file, { release }) => ({ ...file, banner: `welcome to release ${release}` })],
+  [1, (file) => ({ ...file, isShared: !file.isShared })],
+  [1, (file, context) => ({ ...file, job: file.job === null ? drawJob(context) : null })],
+  [
+    1,
+    (file, context) => {
+      if (file.api !== null) return { ...file, api: null };
+      const api = drawServer(context, 3 - file.web.port);
+      return { ...file, api: { ...api, labels: { ...api.labels, "shoal.depends_on": "web" } } };
+    },
+  ],
+  [
+    1,
+    (file) => ({
+      ...file,
+      web: { ...file.web, port: 3 - file.web.port },
+      api: file.api && { ...file.api, port: file.web.port },
+    }),
+  ],
+  [
+    2,
+    ({ database, ...file }) => ({
+      ...file,
+      database: database && { ...database, name: database.name === "db" ? "database" : "db" },
+    }),
+  ],
+];
+const weightedEdits = edits.flatMap(([weight, edit]) => Array<Edit>(weight).fill(edit));
+
+/** Makes one or two changes. */
+export function editStackFile(file: StackFile, context: EditContext): StackFile {
+  const edited = context.random.pick(weightedEdits)(file, context);
+  return context.random.chance(300) ? context.random.pick(weightedEdits)(edited, context) : edited;
+}
+
+/** Gives a new release, without a flaw, to each server for which `needsRepair` is true. */
+export function repairStackFile(
+  file: StackFile,
+  release: number,
+  needsRepair: (server: Server, name: string) => boolean,
+): StackFile {
+  const repair = (server: Server, name: string) =>
+    needsRepair(server, name) ? { ...server, release, flaw: null } : server;
+  return { ...file, web: repair(file.web, "web"), api: file.api && repair(file.api, "api") };
+}

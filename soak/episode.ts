@@ -1,0 +1,165 @@
+/**
+ * An episode begins and ends with an empty swarm. In between, the operator takes steps that it
+ * draws from a seed, or that it replays from a list.
+ */
+import { createRandom, type SimRandom } from "../sim/random.ts";
+import { startClients } from "./clients.ts";
+import type { Theme } from "./edits.ts";
+import { setUp, tearDown } from "./household.ts";
+import { Operator, StepSkipped } from "./operator.ts";
+import { BrokenPromise, type PromiseName } from "./promises.ts";
+import type { Site } from "./site.ts";
+import { verbs } from "./verbs/all.ts";
+import type { Situation, Verb } from "./verbs/verb.ts";
+
+/** A step draws its details from its own seed, so it stays the same when others are left out. */
+export interface Step {
+  readonly verb: string;
+  readonly stack: string;
+  readonly seed: number;
+}
+
+export interface EpisodeOptions {
+  readonly seed: number;
+  /** The steps to replay, or the limits for drawing new ones. */
+  readonly steps: readonly Step[] | { readonly countMax: number; readonly durationMs: number };
+  /** If set, it receives the broken promises after which the episode can continue. */
+  readonly onBroken?: ((result: EpisodeResult) => void) | undefined;
+  readonly onLine?: ((line: string) => void) | undefined;
+}
+
+export interface EpisodeResult {
+  readonly seed: number;
+  readonly steps: readonly Step[];
+  readonly broken: BrokenPromise | null;
+  readonly transcript: readonly string[];
+  readonly counts: { readonly commands: number; readonly rows: number; readonly requests: number };
+}
+
+const allThemes: readonly Theme[] = [
+  "rollouts",
+  "volumes",
+  "backups",
+  "nodes",
+  "teams",
+  "chores",
+  "faults",
+];
+
+/** After one of these is broken, every later check would report it again. */
+const lastingPromises: readonly (PromiseName | null)[] = ["writes", "one-writer", "recovery"];
+
+export const formatSteps = (steps: readonly Step[]): string =>
+  steps.map(({ verb, stack, seed }) => `${verb}:${stack}:${seed}`).join(",");
+
+export function parseSteps(text: string): readonly Step[] {
+  return text.split(",").map((entry) => {
+    const [verb = "", stack = "", seed = ""] = entry.split(":");
+    if (verbs.some(({ name }) => name === verb) && /^\d+$/.test(seed))
+      return { verb, stack, seed: Number(seed) };
+    throw new Error(`reading the step "${entry}": it is not of the form VERB:STACK:SEED`);
+  });
+}
+
+export class Episode {
+  readonly #options: EpisodeOptions;
+  readonly #random: SimRandom;
+  readonly #operator: Operator;
+  readonly #taken: Step[] = [];
+
+  constructor(site: Site, options: EpisodeOptions) {
+    this.#options = options;
+    this.#random = createRandom(options.seed, "episode");
+    // Leaving themes out lets the others meet more often than they would among all verbs.
+    this.#operator = new Operator(site, new Set(allThemes.filter(() => this.#random.chance(600))));
+    this.#operator.onLine = options.onLine ?? this.#operator.onLine;
+  }
+
+  async run(): Promise<EpisodeResult> {
+    const [operator, random, { steps }] = [this.#operator, this.#random, this.#options];
+    const stopClients = startClients(operator);
+    try {
+      await setUp(operator, random.fork("setup"));
+      if ("countMax" in steps) await this.#improvise(random.fork("steps"), steps);
+      else for (const step of steps) await this.#take(step);
+      await tearDown(operator);
+      return this.conclude(null);
+    } catch (error) {
+      if (!(error instanceof BrokenPromise)) throw error;
+      return this.conclude(error);
+    } finally {
+      await stopClients();
+    }
+  }
+
+  conclude(broken: BrokenPromise | null): EpisodeResult {
+    const { commandCount, books, requests, transcript } = this.#operator;
+    const counts = {
+      commands: commandCount,
+      rows: books.reduce((sum, { ledger }) => sum + ledger.acknowledgedCount, 0),
+      requests: requests.judgedCount,
+    };
+    return {
+      seed: this.#options.seed,
+      steps: [...this.#taken],
+      broken,
+      transcript: [...transcript],
+      counts,
+    };
+  }
+
+  async #improvise(
+    random: SimRandom,
+    { countMax, durationMs }: { readonly countMax: number; readonly durationMs: number },
+  ): Promise<void> {
+    const operator = this.#operator;
+    const end = operator.site.now() + durationMs;
+    // Most steps concern one stack, so that they build on each other.
+    const favorite = random.pick(operator.books);
+    const isSpread = operator.themes.has("teams");
+    for (let count = 0; count < countMax && operator.site.now() < end; count++) {
+      const book = random.chance(isSpread ? 400 : 900) ? favorite : random.pick(operator.books);
+      const situation = { operator, book, state: await operator.look() };
+      const weights = verbs.map((verb) => weigh(verb, situation));
+      let point =
+        (random.below(1_000_000) / 1_000_000) * weights.reduce((sum, weight) => sum + weight);
+      const verb = verbs.find((_, index) => {
+        point -= weights[index] ?? 0;
+        return point < 0;
+      });
+      const step = {
+        verb: verb?.name ?? "",
+        stack: book.team.stack,
+        seed: random.below(1_000_000),
+      };
+      await this.#take(step);
+    }
+  }
+
+  async #take(step: Step): Promise<void> {
+    const operator = this.#operator;
+    const verb = verbs.find(({ name }) => name === step.verb);
+    const book = operator.books.find(({ team }) => team.stack === step.stack);
+    if (verb === undefined || book === undefined) return;
+    const situation = { operator, book, state: await operator.look() };
+    if (weigh(verb, situation) === 0) return;
+    this.#taken.push(step);
+    const random = createRandom(step.seed, step.verb);
+    const user = random.chance(200) ? "root" : book.team.user;
+    try {
+      await verb.run({ ...situation, random, user, stack: step.stack });
+    } catch (error) {
+      const { onBroken } = this.#options;
+      const isHarmless = error instanceof BrokenPromise && !lastingPromises.includes(error.promise);
+      if (isHarmless && onBroken !== undefined) onBroken(this.conclude(error));
+      else if (!(error instanceof StepSkipped)) throw error;
+    }
+    operator.requests.check(await operator.look());
+  }
+}
+
+function weigh(verb: Verb, situation: Situation): number {
+  const { themes, site } = situation.operator;
+  if (verb.theme !== undefined && !themes.has(verb.theme)) return 0;
+  return verb.needsRealNodes && site.isSimulated ? 0 : verb.weight(situation);
+}

@@ -1,0 +1,36 @@
+/** Compares the plan of a deployment with what the deployment did. */
+import type { PlanJson } from "../../src/model/stack-plan.ts";
+import { BrokenPromise } from "../promises.ts";
+import { isJob, type SwarmState } from "../state.ts";
+
+/** Both states are those of a swarm at rest. Jobs are left out, because their tasks end by themselves. */
+export function comparePlan(
+  plan: PlanJson,
+  stack: string,
+  before: SwarmState,
+  after: SwarmState,
+): void {
+  const names = [...before.servicesOf(stack), ...after.servicesOf(stack)]
+    .filter((service) => !isJob(service))
+    .map(({ Spec }) => Spec.Name);
+  for (const name of new Set(names)) {
+    const [old, current] = [before.service(name), after.service(name)];
+    const oldIds = old === undefined ? [] : before.runningTasks(old).map(({ ID }) => ID);
+    const ids = current === undefined ? [] : after.runningTasks(current).map(({ ID }) => ID);
+    const isSame = JSON.stringify(old?.Spec) === JSON.stringify(current?.Spec);
+    const outcome = {
+      action: !old ? "create" : !current ? "remove" : isSame ? "none" : "update",
+      stopped: oldIds.filter((id) => !ids.includes(id)).sort(),
+      started: ids.filter((id) => !oldIds.includes(id)).length,
+    };
+    const { Action = "none", Tasks = [] } = plan.Services.find(({ Name }) => Name === name) ?? {};
+    const prediction = {
+      action: Action,
+      stopped: Tasks.flatMap(({ ID }) => ID ?? []).sort(),
+      started: Tasks.filter((task) => task.Action !== "remove").length,
+    };
+    if (JSON.stringify(prediction) === JSON.stringify(outcome)) continue;
+    const details = `${name}\nplanned:  ${JSON.stringify(prediction)}\nhappened: ${JSON.stringify(outcome)}`;
+    throw new BrokenPromise("predictions", "a deployment did not follow its plan", details);
+  }
+}

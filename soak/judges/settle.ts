@@ -1,0 +1,293 @@
+/**
+ * Ends all faults, and brings the swarm back to its specs in the way that an operator would: by
+ * waiting, by following the advice of `shoal service explain`, and by correcting its own mistakes.
+ */
+import type { StackBook } from "../book.ts";
+import { repairStackFile } from "../edits.ts";
+import { commandName, generalize, isReading, type Operator } from "../operator.ts";
+import { BrokenPromise, recoveryMs } from "../promises.ts";
+import { renderStackFile } from "../stack-file.ts";
+import {
+  findFlaw,
+  hasEnded,
+  isJob,
+  portOf,
+  releaseOf,
+  replicasOf,
+  type Service,
+  type SwarmState,
+  stackOf,
+} from "../state.ts";
+import { checkWriters } from "./rows.ts";
+
+interface Verdict {
+  readonly ID: string;
+  readonly State: string;
+  readonly Summary: string;
+  readonly Error: string;
+  readonly Advice: string;
+}
+
+/** The verdicts that wait for an operator, and how long the operator watches each before it acts. */
+const patienceMs: Readonly<Record<string, number>> = {
+  held: 1_000,
+  "update-failed": 0,
+  "given-up": 0,
+  failed: 0,
+  "crash-loop": 3_000,
+  waiting: 3_000,
+};
+const actionsMax = 5;
+const dataLossPattern = /^shoal volume (promote|restore|forget|adopt)/;
+
+export async function healAll(operator: Operator): Promise<void> {
+  for (const [node, fault] of operator.faults) {
+    operator.note(`shoal machine ${fault === "kill" ? "start" : "heal"} ${node}`);
+    await operator.site.heal(node, fault);
+    operator.faults.delete(node);
+  }
+}
+
+/** Returns the state of a swarm in which everything is as specified. */
+export async function settle(operator: Operator): Promise<SwarmState> {
+  if (operator.isSettled) return await operator.look();
+  await healAll(operator);
+  operator.note("# The operator waits until all services are as specified.");
+  await reviveNodes(operator);
+  await new Recovery(operator).run();
+  const state = await operator.expect(
+    "recovery",
+    "the swarm does not come to rest",
+    findUnrest,
+    recoveryMs,
+  );
+  await checkServing(operator, state.services);
+  for (const book of operator.books) await checkData(operator, book, state);
+  operator.requests.check(state);
+  operator.requests.cover(state);
+  for (const book of operator.books) book.wasRemoved = false;
+  operator.isDisturbed = false;
+  operator.isSettled = true;
+  return state;
+}
+
+async function reviveNodes(operator: Operator): Promise<void> {
+  const findSickNode = async ({ nodes }: SwarmState) => {
+    for (const { Description, Spec, Status, ManagerStatus } of nodes) {
+      const name = Description.Hostname;
+      const isManager = operator.site.managers.includes(name);
+      if (Spec.Availability !== "active") {
+        await operator.run("root", `docker node update --availability active ${name}`);
+        return `${name} is not active`;
+      }
+      if (Status.State !== "ready" || Status.Conditions !== undefined) {
+        return `${name}: ${JSON.stringify(Status)}`;
+      }
+      if (isManager && ManagerStatus?.Reachability !== "reachable") return `${name} is unreachable`;
+    }
+    return null;
+  };
+  await operator.expect("recovery", "a healed node does not recover", findSickNode, recoveryMs);
+}
+
+function findUnrest(state: SwarmState): string | null {
+  const busy = state.volumes.find(
+    ({ Transfer, State, Backup }) =>
+      Transfer !== null || State === "activating" || Backup?.Job != null || Backup?.QueuedJobID,
+  );
+  if (busy !== undefined) return `volume ${busy.Name} is ${busy.State}: ${busy.Notice}`;
+  const servers = state.services.filter((service) => !isJob(service));
+  for (const service of servers) {
+    const isResting = state.liveTasks(service).length === replicasOf(service);
+    if (!isResting || state.findDeviation(service) !== null) return state.describe(service);
+  }
+  const orphan = state.tasks.find(
+    (task) => !hasEnded(task) && !state.services.some(({ ID }) => ID === task.ServiceID),
+  );
+  return orphan === undefined ? null : `task ${orphan.ID} of a removed service has not ended`;
+}
+
+/** Returns a problem unless the service answers with its release through every healthy node. */
+export async function findWrongAnswer(
+  operator: Operator,
+  service: Service,
+): Promise<string | null> {
+  const port = portOf(service);
+  if (port === undefined || replicasOf(service) === 0) return null;
+  const release = releaseOf(service.Spec.TaskTemplate);
+  for (const node of operator.healthyNodes) {
+    const answer = await operator.site.request(node, port, "/").catch(String);
+    if (answer !== release) {
+      return `${service.Spec.Name} has release ${release}, but port ${port} of ${node} answers: ${answer}`;
+    }
+  }
+  return null;
+}
+
+async function checkServing(operator: Operator, services: readonly Service[]): Promise<void> {
+  for (const service of services) {
+    const summary = "a service is running, but does not answer with its release";
+    await operator.expect("recovery", summary, () => findWrongAnswer(operator, service), 30_000);
+  }
+}
+
+/** Reads a file of a stack's database through its port. */
+export async function readData(operator: Operator, book: StackBook, file: string): Promise<string> {
+  let text = "";
+  const read = async () => {
+    try {
+      text = await operator.site.request(operator.manager(), book.team.basePort, `/${file}`);
+      return null;
+    } catch (error) {
+      return String(error);
+    }
+  };
+  await operator.expect("recovery", "a database does not answer", read, recoveryMs);
+  return text;
+}
+
+async function checkData(operator: Operator, book: StackBook, state: SwarmState): Promise<void> {
+  const database = state.services.find((service) => portOf(service) === book.team.basePort);
+  if (database === undefined || replicasOf(database) === 0) return;
+  checkWriters(await readData(operator, book, "writers"));
+  // A running database still has the files of a directory that was deleted.
+  if (book.isDataDestroyed) book.ledger.allowLoss();
+  await book.ledger.verify(() => readData(operator, book, "rows"));
+  if (book.isDataDestroyed) book.ledger.allowLoss();
+}
+
+/** Follows each service that is not as specified, until it is. */
+class Recovery {
+  readonly #operator: Operator;
+  /** Each service's verdict, and when it began. */
+  readonly #verdicts = new Map<string, { readonly state: string; readonly since: number }>();
+  /** What the operator has done for each service. */
+  readonly #actions = new Map<string, string[]>();
+  #deadline: number;
+
+  constructor(operator: Operator) {
+    this.#operator = operator;
+    this.#deadline = operator.site.now() + recoveryMs;
+  }
+
+  async run(): Promise<void> {
+    const operator = this.#operator;
+    for (;;) {
+      const state = await operator.look();
+      operator.requests.check(state);
+      const deviant = state.services.filter((service) => state.findDeviation(service) !== null);
+      if (deviant.length === 0) return;
+      let hasActed = false;
+      for (const service of deviant) hasActed ||= await this.#attend(service, state);
+      if (hasActed) this.#deadline = operator.site.now() + recoveryMs;
+      else if (operator.site.now() >= this.#deadline) await this.#giveUp(deviant, state);
+      await operator.pause(this.#deadline - recoveryMs);
+    }
+  }
+
+  async #readVerdict({ ID }: Service): Promise<Verdict | null> {
+    const { site } = this.#operator;
+    const verdicts = await site
+      .get<Verdict[]>(this.#operator.manager(), "/shoal/v1/services/health")
+      .catch(() => []);
+    return verdicts.find((verdict) => verdict.ID === ID) ?? null;
+  }
+
+  /** Returns true if it has changed the swarm. */
+  async #attend(service: Service, state: SwarmState): Promise<boolean> {
+    const { site, books } = this.#operator;
+    const verdict = await this.#readVerdict(service);
+    if (verdict === null) return false;
+    const seen = this.#verdicts.get(service.ID);
+    const since = seen?.state === verdict.State ? seen.since : site.now();
+    this.#verdicts.set(service.ID, { state: verdict.State, since });
+    if (site.now() - since < (patienceMs[verdict.State] ?? Number.POSITIVE_INFINITY)) return false;
+
+    const book = books.find(({ team }) => team.stack === stackOf(service));
+    const actions = this.#actions.get(service.ID) ?? [];
+    this.#actions.set(service.ID, actions);
+    const advised = findCommands(verdict);
+    const remedy = advised.find((line) => !isReading(line) && isAcceptable(line, verdict, book));
+    const hasFlaw = findFlaw(service) !== null;
+    if (actions.length >= actionsMax || (remedy === undefined && !hasFlaw)) return false;
+    this.#verdicts.delete(service.ID);
+    await this.#operator.must("root", `shoal service explain ${service.Spec.Name}`);
+    for (const line of advised.filter(isReading)) {
+      await this.#operator.must("root", line);
+    }
+    // A service with a flaw gets the advice once, and then a correction.
+    if (remedy !== undefined && !(hasFlaw && (actions.length > 0 || verdict.State === "held"))) {
+      actions.push(remedy);
+      if (dataLossPattern.test(remedy) && book !== undefined) {
+        book.mayReplaceData();
+        book.isDataDestroyed = false;
+      }
+      await this.#operator.run(
+        "root",
+        remedy.replace(/^docker service (update|rollback|scale)/, "$& -d"),
+      );
+    } else {
+      actions.push("a correction");
+      await correct(this.#operator, service, book, state);
+    }
+    return true;
+  }
+
+  async #giveUp(deviant: readonly Service[], state: SwarmState): Promise<never> {
+    const [service] = deviant.filter((one) => findFlaw(one) === null).concat(deviant);
+    if (service === undefined) throw new Error("no service deviates");
+    const verdict = await this.#readVerdict(service);
+    const { out } = await this.#operator.run("root", `shoal service explain ${service.Spec.Name}`);
+    const action = this.#actions.get(service.ID)?.findLast((line) => line !== "a correction");
+    const summary =
+      action === undefined
+        ? `a service stays "${verdict?.State}" without a command that helps: ${generalize(verdict?.Error ?? "")}`
+        : `a service stays "${verdict?.State}" after the advised "${commandName(action)}"`;
+    const details = [state.findDeviation(service), out, state.describe(service)].join("\n");
+    throw new BrokenPromise("recovery", summary, details);
+  }
+}
+
+/** Returns the quoted commands of a verdict that have no placeholder. */
+function findCommands({ Advice, Error: cause }: Verdict): readonly string[] {
+  return [...`${Advice} ${cause}`.matchAll(/"((?:shoal|docker) [^"]+)"/g)]
+    .map(([, line = ""]) => line)
+    .filter((line) => !/\b[A-Z]{4,}\b/.test(line));
+}
+
+/** The operator gives up no data that it has not destroyed itself, and lets transfers finish. */
+function isAcceptable(
+  line: string,
+  { Error: cause }: Verdict,
+  book: StackBook | undefined,
+): boolean {
+  if (dataLossPattern.test(line)) return book?.isDataDestroyed === true && /missing/.test(cause);
+  return !/volume cancel|node (rm|fence)|volume rm/.test(line);
+}
+
+async function correct(
+  operator: Operator,
+  service: Service,
+  book: StackBook | undefined,
+  state: SwarmState,
+): Promise<void> {
+  const name = service.Spec.Name;
+  if (book?.file == null) return void (await operator.run("root", `docker service rm ${name}`));
+  if (findFlaw(service) === "second-writer") {
+    return void (await operator.run("root", `docker service scale -d ${name}=1`));
+  }
+  const { team } = book;
+  if (book.tasksMax !== null) {
+    const removal = await operator.run("root", `shoal quota rm ${team.stack}`);
+    if (removal.code === 0) book.tasksMax = null;
+  }
+  const release = operator.nextRelease();
+  book.file = repairStackFile(book.file, release, ({ flaw }, short) => {
+    const current = state.service(`${team.stack}_${short}`);
+    return flaw !== null || (current !== undefined && findFlaw(current) !== null);
+  });
+  book.rejected.clear();
+  const input = renderStackFile(team, book.file, operator.site.provideFile);
+  const flags = `--detach --prune --resolve-image never --message 'release ${release}'`;
+  await operator.run("root", `shoal stack deploy ${flags} -c - ${team.stack}`, { input });
+}

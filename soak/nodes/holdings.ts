@@ -1,0 +1,29 @@
+/** Lists what a machine holds: processes, mounts, links, rules and files. */
+import type { Swarm } from "../../cluster-tests/lib/swarm.ts";
+
+/**
+ * Each item is one line that does not change while nothing happens. Images stay until garbage
+ * collection needs their space, and the old copies of volumes for a day, so neither is listed.
+ */
+export async function listHoldings(
+  swarm: Swarm,
+  node: string,
+  dataRoot: string,
+): Promise<readonly string[]> {
+  const script = `
+    ps -eo comm= | grep -vxE 'ps|grep|sh|sed|sleep|node|MainThread' | sed 's/^/process /'
+    cut -d' ' -f5 /proc/self/mountinfo | sed 's/^/mount /'
+    ip -o link | cut -d: -f2 | cut -d@ -f1 | sed 's/^/link/'
+    nft -s list ruleset | sed 's/^\\s*/rule /'
+    for file in /run/shoal/netns/*; do
+      nsenter --net=$file sh -c 'ip -o link | cut -d: -f2 | cut -d@ -f1; nft -s list ruleset' | sed "s|^\\s*|$file |"
+    done 2>/dev/null
+    find /run/shoal ${dataRoot}/containers ${dataRoot}/volumes ${dataRoot}/restic/scratch -mindepth 1 -name .copies -prune -o -print 2>/dev/null | sed 's/^/file /'`;
+  const lines = (await swarm.machine("ssh", node, script)).split("\n");
+  const counts = new Map<string, number>();
+  return lines.map((line) => {
+    const count = (counts.get(line) ?? 0) + 1;
+    counts.set(line, count);
+    return `${node}: ${line}${count > 1 ? ` (${count})` : ""}`;
+  });
+}

@@ -1,0 +1,264 @@
+/** A swarm of network-namespace machines, which runs the programs of this or an earlier build. */
+import { createHash } from "node:crypto";
+import { existsSync, writeFileSync } from "node:fs";
+import { mkdir, rm, writeFile } from "node:fs/promises";
+import { get } from "node:http";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { checkout, must, programs, run, until } from "../../cluster-tests/lib/command.ts";
+import { busyboxTar, Swarm } from "../../cluster-tests/lib/swarm.ts";
+import type { Call, DataFile, Fault, Outcome, PlacedTask, Site } from "../site.ts";
+import { images } from "../stack-file.ts";
+import { listHoldings } from "./holdings.ts";
+
+const requestMsMax = 5_000;
+const userPort = 2378;
+const allFaults: readonly Fault[] = [
+  ...[
+    "kill",
+    "kill",
+    "partition",
+    "one-way",
+    "loss 20%",
+    "bandwidth 1mbit",
+    "delay 50ms",
+    "freeze",
+  ],
+  ...["full-disk", "full-disk", "no-inodes", "read-only-disk", "slow-disk", "failing-sync"],
+  ...["no-pids", "memory-pressure", "dead-mount /run/nas", "clock +5m", "clock -1h"],
+];
+
+export interface NodeSiteOptions {
+  /** The directory with `shoal` and `shoald` of an earlier build, or null for this build. */
+  readonly earlierPrograms: string | null;
+  /** Leaves out the faults that match. */
+  readonly omittedFaults?: RegExp;
+}
+
+export class NodeSite implements Site {
+  readonly isSimulated = false;
+  readonly isEarlierBuild: boolean;
+  readonly managers: readonly string[];
+  readonly workers: readonly string[];
+  readonly faults: readonly Fault[];
+  readonly swarm: Swarm = new Swarm("soak", 3, 2);
+  readonly #shoal: string;
+  #addresses: ReadonlyMap<string, string> = new Map();
+  readonly #dataRoots = new Map<string, string>();
+  #baseline: ReadonlySet<string> = new Set();
+
+  constructor({ earlierPrograms, omittedFaults }: NodeSiteOptions) {
+    this.isEarlierBuild = earlierPrograms !== null;
+    this.managers = this.swarm.managers;
+    this.workers = this.swarm.workers;
+    this.faults = allFaults.filter((fault) => omittedFaults?.test(fault) !== true);
+    this.#shoal = join(earlierPrograms ?? programs, "shoal");
+    if (earlierPrograms !== null) process.env["SHOALD"] = join(earlierPrograms, "shoald");
+  }
+
+  /** Creates the machines. Call `close` even if it fails. */
+  async open(): Promise<void> {
+    const { swarm } = this;
+    const hasClockFault = this.faults.some((fault) => fault.startsWith("clock"));
+    await swarm.make(
+      "--disk",
+      "600m",
+      "--memory",
+      "700m",
+      ...(hasClockFault ? ["--fake-clock"] : []),
+    );
+    this.#addresses = await swarm.addresses();
+    for (const node of swarm.machines) {
+      this.#dataRoots.set(
+        node,
+        (await swarm.api<{ DockerRootDir: string }>(node, "/info")).DockerRootDir,
+      );
+    }
+    const source = join(checkout, "soak/nodes/server.c");
+    await must("cc", ["-static", "-O2", "-o", join(swarm.storage, "server"), source]);
+    await must("tar", ["-C", swarm.storage, "-rf", await busyboxTar(swarm.storage), "server"]);
+    await this.loadImages([images.server, images.job]);
+    await this.#warmUp();
+    this.#baseline = new Set(await this.#listHoldings());
+  }
+
+  close(): Promise<void> {
+    return this.swarm.destroy();
+  }
+
+  /** A node creates some of its links and rules for its first task, and keeps them. */
+  async #warmUp(): Promise<void> {
+    const [manager = ""] = this.managers;
+    const flags = ["-d", "--no-resolve-image", "--mode", "global", "--publish", "8099:80"];
+    await this.swarm.docker(
+      manager,
+      "service",
+      "create",
+      "--name",
+      "first",
+      ...flags,
+      images.server,
+      "/server",
+      "web",
+    );
+    await this.swarm.converged(manager, "first", this.swarm.machines.length, { timeoutMs: 90_000 });
+    await this.swarm.docker(manager, "service", "rm", "first");
+    await until("the first service to be gone", async () => {
+      const lists = await Promise.all(
+        this.swarm.machines.map((node) => this.get<unknown[]>(node, "/containers/json?all=1")),
+      );
+      return lists.flat().length === 0 || null;
+    });
+  }
+
+  now = (): number => Date.now();
+  sleep = (durationMs: number): Promise<void> => sleep(durationMs);
+
+  run({ user, node, words: [program, ...args], input, timeoutMs }: Call): Promise<Outcome> {
+    const asUser = {
+      DOCKER_HOST: `tcp://${this.#addresses.get(node)}:${userPort}`,
+      DOCKER_TLS_VERIFY: "1",
+      DOCKER_CERT_PATH: join(this.swarm.storage, "users", user, "tls/docker"),
+    };
+    const env = {
+      ...this.swarm.dockerEnvironment(node),
+      ...(user !== "root" && asUser),
+      NO_COLOR: "1",
+    };
+    const options = { env, timeoutMs, ...(input !== undefined && { input }) };
+    return run(program === "shoal" ? this.#shoal : "docker", args, options);
+  }
+
+  #runAsRoot(node: string, ...words: string[]): Promise<Outcome> {
+    return this.run({ user: "root", node, words, timeoutMs: 30_000 });
+  }
+
+  get<T>(node: string, path: string): Promise<T> {
+    return this.swarm.api<T>(node, path, 10_000);
+  }
+
+  /** Only the first manager gets the images, so that the other nodes must copy them. */
+  async loadImages(names: readonly string[]): Promise<void> {
+    const [node = ""] = this.managers;
+    for (const image of names) {
+      if ((await this.#runAsRoot(node, "docker", "image", "inspect", image)).code === 0) continue;
+      const tar = join(this.swarm.storage, "busybox.tar");
+      await this.swarm.docker(node, "import", "--change", `LABEL name=${image}`, tar, image);
+    }
+  }
+
+  async prepare(): Promise<string> {
+    await this.loadImages([images.server, images.job]);
+    const repository = join(this.swarm.storage, "repository");
+    await rm(repository, { recursive: true, force: true });
+    await mkdir(repository);
+    return `RESTIC_REPOSITORY=${repository}\nRESTIC_PASSWORD=password\n`;
+  }
+
+  async signIn(user: string, node: string): Promise<boolean> {
+    const directory = join(this.swarm.storage, "users", user);
+    await mkdir(directory, { recursive: true });
+    const script = '"$0" user context "$1" >"$2/context" && tar -xf "$2/context" -C "$2"';
+    const env = this.swarm.dockerEnvironment(node);
+    if ((await run("sh", ["-c", script, this.#shoal, user, directory], { env })).code !== 0)
+      return false;
+    // The managers open their ports for users when the first user exists.
+    for (const manager of this.managers) {
+      const whoami = { user, node: manager, words: ["shoal", "whoami"], timeoutMs: 10_000 };
+      await until(
+        `${manager} to accept ${user}`,
+        async () => (await this.run(whoami)).code === 0 || null,
+      );
+    }
+    return true;
+  }
+
+  provideFile = (content: string): string => {
+    const path = join(
+      this.swarm.storage,
+      `file-${createHash("sha256").update(content).digest("hex").slice(0, 8)}`,
+    );
+    if (!existsSync(path)) writeFileSync(path, content);
+    return path;
+  };
+
+  request(node: string, port: number, path: string): Promise<string> {
+    const options = { host: this.#addresses.get(node) ?? "127.0.0.1", port, path, agent: false };
+    return new Promise((resolve, reject) => {
+      get({ ...options, signal: AbortSignal.timeout(requestMsMax) }, (response) => {
+        const refuse = () => Promise.reject(new Error(`status ${response.statusCode}`));
+        text(response)
+          .then(response.statusCode === 200 ? String : refuse)
+          .then(resolve, reject);
+      }).on("error", reject);
+    });
+  }
+
+  async connects({ node, containerId }: PlacedTask, { address }: PlacedTask): Promise<boolean> {
+    const wget = ["timeout", "5", "wget", "-qO-", `http://${address}/`];
+    return (await this.#runAsRoot(node, "docker", "exec", containerId, ...wget)).code === 0;
+  }
+
+  async listVolumes(node: string): Promise<readonly string[]> {
+    const { Volumes } = await this.get<{ Volumes: { Name: string }[] | null }>(node, "/volumes");
+    return (Volumes ?? []).map(({ Name }) => Name);
+  }
+
+  async readVolume(node: string, volume: string, file: DataFile): Promise<Outcome> {
+    const image = "localhost:9/reader:1";
+    await this.swarm.docker(node, "import", join(this.swarm.storage, "busybox.tar"), image);
+    const flags = ["--rm", "--network", "none", "--volume", `${volume}:/old:ro`];
+    const outcome = await this.#runAsRoot(
+      node,
+      "docker",
+      "run",
+      ...flags,
+      image,
+      "cat",
+      `/old/${file}`,
+    );
+    await this.#runAsRoot(node, "docker", "rmi", image);
+    return outcome;
+  }
+
+  async destroyVolume(node: string, volume: string): Promise<void> {
+    const directory = `${this.#dataRoots.get(node)}/volumes/${volume}/_data`;
+    // The database may create a file while the directory is being emptied.
+    await this.swarm.machine("ssh", node, `rm -r ${directory} || rm -r ${directory}`);
+  }
+
+  async killTask({ node, containerId }: PlacedTask): Promise<void> {
+    await this.#runAsRoot(node, "docker", "kill", containerId);
+  }
+
+  async restartDaemon(node: string): Promise<void> {
+    await this.swarm.machine("ssh", node, "kill -9 $(pgrep -f 'bin/[s]hoald' | tail -1)");
+  }
+
+  async inject(node: string, fault: Fault): Promise<void> {
+    await this.swarm.machine(
+      ...(fault === "kill" ? ["kill", node] : ["fault", node, ...fault.split(" ")]),
+    );
+  }
+
+  async heal(node: string, fault: Fault): Promise<void> {
+    await this.swarm.machine(fault === "kill" ? "start" : "heal", node);
+  }
+
+  async #listHoldings(): Promise<readonly string[]> {
+    const lists = this.swarm.machines.map((node) =>
+      listHoldings(this.swarm, node, this.#dataRoots.get(node) ?? ""),
+    );
+    return (await Promise.all(lists)).flat();
+  }
+
+  async findLeftovers(): Promise<readonly string[]> {
+    return (await this.#listHoldings()).filter((item) => !this.#baseline.has(item));
+  }
+
+  /** Saves the nodes' logs, which are otherwise removed with the machines. */
+  async saveLogs(path: string): Promise<void> {
+    await writeFile(path, await this.swarm.logs(5_000));
+  }
+}

@@ -1,0 +1,217 @@
+/**
+ * The operator's session with one swarm. Every command passes through it, so it keeps the
+ * transcript and applies the judges that hold for all commands.
+ */
+import { StackBook } from "./book.ts";
+import type { Theme } from "./edits.ts";
+import { RequestJudge } from "./judges/requests.ts";
+import { checkOtherStacks, checkOutput, checkQuota } from "./judges/teams.ts";
+import { BrokenPromise, type PromiseName, recoveryMs } from "./promises.ts";
+import type { Fault, Outcome, Site } from "./site.ts";
+import { teams } from "./stack-file.ts";
+import { type Node, type Service, SwarmState, type Task, type Volume } from "./state.ts";
+
+export interface RunOptions {
+  readonly input?: string;
+  /** The node whose daemon gets the command. The default is a healthy manager. */
+  readonly node?: string;
+  readonly timeoutMs?: number;
+  /** The reasons for which a healthy swarm may refuse a command that `must` runs. */
+  readonly unless?: RegExp | undefined;
+}
+
+/** Ends a step that the swarm's state or an earlier build does not allow. */
+export class StepSkipped extends Error {}
+
+const commandMsMax = 90_000;
+/** A sick swarm may leave a command waiting, and the operator then interrupts it. */
+const disturbedCommandMsMax = 25_000;
+const pollIntervalMs = 400;
+
+export class Operator {
+  readonly site: Site;
+  readonly themes: ReadonlySet<Theme>;
+  readonly books: readonly StackBook[] = teams.map((team) => new StackBook(team));
+  readonly requests: RequestJudge = new RequestJudge();
+  /** The active fault of each sick node. */
+  readonly faults: Map<string, Fault> = new Map();
+  /** The commands so far, as a shell script. */
+  readonly transcript: string[] = [];
+  /** True from a fault until the swarm has settled. */
+  isDisturbed = false;
+  /** True if no command has changed the swarm since it settled. */
+  isSettled = false;
+  commandCount = 0;
+  onLine: (line: string) => void = () => {};
+  #releaseCount = 0;
+  #turn = 0;
+
+  constructor(site: Site, themes: ReadonlySet<Theme>) {
+    this.site = site;
+    this.themes = themes;
+  }
+
+  get nodes(): readonly string[] {
+    return [...this.site.managers, ...this.site.workers];
+  }
+  get healthyNodes(): readonly string[] {
+    return this.nodes.filter((node) => !this.faults.has(node));
+  }
+
+  /** Returns the healthy managers in turn. */
+  manager(): string {
+    const healthy = this.site.managers.filter((node) => !this.faults.has(node));
+    return healthy[this.#turn++ % healthy.length] ?? this.site.managers[0] ?? "";
+  }
+
+  nextRelease(): number {
+    return ++this.#releaseCount;
+  }
+
+  note(line: string): void {
+    this.transcript.push(line);
+    this.onLine(line);
+  }
+
+  /** Records that something other than planned work is about to happen. */
+  disturb(): void {
+    this.isDisturbed = true;
+    this.isSettled = false;
+    this.requests.suspend();
+  }
+
+  /** Runs a command whose refusal is acceptable. Single quotes group words. */
+  async run(user: string, line: string, options: RunOptions = {}): Promise<Outcome> {
+    const book = this.books.find(({ team }) => team.user === user && user !== "root");
+    const before = book && (await this.#listServices());
+    const { input, node = this.manager() } = options;
+    const limitMs = this.isDisturbed ? disturbedCommandMsMax : commandMsMax;
+    const words = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
+    const document = input === undefined ? "" : ` <<'EOF'\n${input.trimEnd()}\nEOF`;
+    this.note(`as ${user} ${node} ${line}${document}`);
+    this.commandCount += 1;
+    if (!isReading(line)) this.isSettled = false;
+    const timeoutMs = options.timeoutMs ?? limitMs;
+    const outcome = await this.site.run({ user, node, words, input, timeoutMs });
+    if (outcome.code !== 0) this.note(`# exit ${outcome.code}: ${lastLine(outcome)}`);
+    if (this.site.isEarlierBuild && /unknown (command|flag)/.test(outcome.err)) {
+      throw new StepSkipped();
+    }
+    if (book === undefined || before === undefined) return outcome;
+    checkOutput(book.team, line + (input ?? ""), outcome);
+    const after = await this.#listServices();
+    // On a sick swarm, an earlier command that seemed to fail may take effect only now.
+    if (this.isDisturbed) return outcome;
+    checkOtherStacks(book.team, before, after);
+    checkQuota(book.team, book.tasksMax, before, after);
+    return outcome;
+  }
+
+  /** Runs a valid command. Returns null if it fails for an acceptable reason. */
+  async must(user: string, line: string, options: RunOptions = {}): Promise<Outcome | null> {
+    const outcome = await this.run(user, line, options);
+    if (outcome.code === 0) return outcome;
+    const text = outcome.out + outcome.err;
+    // Only an admin may set the labels that a build does not know.
+    if (this.site.isEarlierBuild && user !== "root" && /unknown label/.test(text)) {
+      return await this.must("root", line, options);
+    }
+    // The client reads a version and then writes, and the managers may write in between.
+    const isRace = /update out of sequence/.test(text);
+    const hasQuota = this.books.some(({ tasksMax }) => tasksMax !== null);
+    if (this.isDisturbed || isRace || (hasQuota && /quota/.test(text))) return null;
+    if (options.unless?.test(text) === true) return null;
+    const summary = `"${commandName(line)}" failed: ${generalize(lastLine(outcome))}`;
+    throw new BrokenPromise("valid-commands", summary, text);
+  }
+
+  /** Reads the swarm's state from a healthy manager, and waits for one to have it. */
+  async look(): Promise<SwarmState> {
+    return await this.#read(async (node) => {
+      const [services, tasks, nodes, volumes] = await Promise.all([
+        this.site.get<Service[]>(node, "/services"),
+        this.site.get<Task[]>(node, "/tasks"),
+        this.site.get<Node[]>(node, "/nodes"),
+        this.site.get<Volume[]>(node, "/shoal/v1/volumes"),
+      ]);
+      return new SwarmState({ services, tasks, nodes, volumes });
+    });
+  }
+
+  /** Waits until `findProblem` returns null, and breaks the promise if it does not in time. */
+  async expect(
+    promise: PromiseName,
+    summary: string,
+    findProblem: (state: SwarmState) => string | null | Promise<string | null>,
+    limitMs = 0,
+  ): Promise<SwarmState> {
+    const deadline = this.site.now() + limitMs;
+    for (;;) {
+      const state = await this.look();
+      const problem = await findProblem(state);
+      if (problem === null) return state;
+      if (this.site.now() >= deadline) throw new BrokenPromise(promise, summary, problem);
+      await this.pause(deadline - limitMs);
+    }
+  }
+
+  /** Sleeps between two looks. The longer the wait that began at `since`, the longer the sleep. */
+  pause(since: number): Promise<void> {
+    return this.site.sleep(Math.max(pollIntervalMs, Math.round((this.site.now() - since) / 8)));
+  }
+
+  /** Waits for a condition that nothing promises. Returns the state, or null at the time limit. */
+  async waitFor(
+    isDone: (state: SwarmState) => boolean,
+    limitMs: number,
+  ): Promise<SwarmState | null> {
+    const deadline = this.site.now() + limitMs;
+    for (;;) {
+      const state = await this.look();
+      if (isDone(state)) return state;
+      if (this.site.now() >= deadline) return null;
+      await this.pause(deadline - limitMs);
+    }
+  }
+
+  #listServices(): Promise<readonly Service[]> {
+    return this.#read((node) => this.site.get<Service[]>(node, "/services"));
+  }
+
+  async #read<T>(read: (node: string) => Promise<T>): Promise<T> {
+    const deadline = this.site.now() + recoveryMs;
+    for (;;) {
+      try {
+        return await read(this.manager());
+      } catch (error) {
+        if (this.site.now() < deadline) await this.pause(deadline - recoveryMs);
+        else throw new BrokenPromise("recovery", "no healthy manager answers", String(error));
+      }
+    }
+  }
+}
+
+/** Returns true for a command that only shows something. */
+export function isReading(line: string): boolean {
+  const verbs =
+    /^\S+ (\S+ )?(ls|ps|inspect|explain|logs|history|export|plan|snapshots|reach|doctor|df|info|whoami|version|events|audit|images|top|exec|simulate)( |$)/;
+  return verbs.test(line) || line.includes("--dry-run");
+}
+
+function lastLine({ out, err }: Outcome): string {
+  const lines = (err.trim() || out.trim()).split("\n");
+  return lines.findLast((line) => /error/i.test(line)) ?? lines.at(-1) ?? "";
+}
+
+/** Returns the program and the verbs of a command line, such as `shoal stack deploy`. */
+export function commandName(line: string): string {
+  return /^\S+( [a-z][a-z-]*(?= |$)){1,2}/.exec(line)?.[0] ?? line;
+}
+
+/** Removes the names, IDs and numbers from a message. */
+export function generalize(message: string): string {
+  return message
+    .replace(/^.*Error response from daemon: /, "")
+    .replace(/\b(shop|blog|ana\b|ben\b|soak-)[\w.-]*|\b\w*\d\w*\b/g, "_")
+    .slice(0, 100);
+}

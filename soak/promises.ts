@@ -1,0 +1,35 @@
+/** The promises that the soak judges. docs/guarantees.md states them in the same words. */
+
+export const promises = {
+  writes: "An acknowledged write is never lost, except by a command that said so.",
+  "one-writer": "A volume with one writer never has two.",
+  backups: "A backup that succeeded restores.",
+  recovery:
+    "Within 2 minutes after the last fault, each service is as specified, or `shoal service explain` names a cause and a command that helps.",
+  predictions: "What `plan`, `--dry-run` and `simulate` predict is what happens.",
+  "exit-code": "A command that exits with 0 has done what it said.",
+  "valid-commands": "On a healthy swarm, a valid command succeeds.",
+  requests: "Planned work fails no request.",
+  isolation: "A user sees and changes nothing of another stack.",
+  quotas: "A user stays within the stack's quota.",
+  leftovers:
+    "After everything is removed, nothing is left: no rows, links, rules, mounts, processes or files.",
+} as const;
+export type PromiseName = keyof typeof promises;
+
+/** The time that the promise `recovery` states. */
+export const recoveryMs = 120_000;
+
+export class BrokenPromise extends Error {
+  override readonly name = "BrokenPromise";
+  /** It is null for an invariant of the simulator. */
+  readonly promise: PromiseName | null;
+  /** The same words for every occurrence of one fault, by which shrinking recognizes it. */
+  readonly summary: string;
+
+  constructor(promise: PromiseName | null, summary: string, details = "") {
+    super(details === "" ? summary : `${summary}\n${details}`);
+    this.promise = promise;
+    this.summary = summary;
+  }
+}

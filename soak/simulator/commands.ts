@@ -1,0 +1,133 @@
+/** Runs the production `shoal` command in simulated time. It also stands in for the Docker CLI. */
+import type { Agent } from "node:http";
+import { syncBuiltinESMExports } from "node:module";
+import { Readable, Writable } from "node:stream";
+import timers from "node:timers/promises";
+import type { World } from "../../sim/world.ts";
+import { EngineClient } from "../../src/cli/client.ts";
+import { runShoal } from "../../src/cli/program.ts";
+import { errorMessage } from "../../src/lib/errors.ts";
+import { type Call, type Outcome, timedOutCode } from "../site.ts";
+
+const host = "unix:///simulated";
+
+export const createClient = (agent: Agent): EngineClient =>
+  new EngineClient({ kind: "unix", host, path: "/simulated" }, agent);
+
+/** Runs one command at a time. Simulated time may pass only while it waits for a timer or a response. */
+export class CommandRunner {
+  readonly #world: World;
+  #current: { waitCount: number } | null = null;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  get isBusy(): boolean {
+    return this.#current?.waitCount === 0;
+  }
+
+  async run(call: Call, connect: (onWait: (change: number) => void) => Agent): Promise<Outcome> {
+    const world = this.#world;
+    const current = { waitCount: 0 };
+    const agent = connect((change) => {
+      current.waitCount += change;
+    });
+    const abort = new AbortController();
+    const cancelLimit = world.schedule(world.after(call.timeoutMs), "command limit", () => {
+      abort.abort();
+      agent.destroy();
+    });
+    const restoreTimers = this.#simulateTimers(current);
+    this.#current = current;
+    try {
+      const outcome = await this.#execute(call, agent, abort.signal);
+      return abort.signal.aborted ? { ...outcome, code: timedOutCode } : outcome;
+    } finally {
+      this.#current = null;
+      restoreTimers();
+      cancelLimit();
+      agent.destroy();
+    }
+  }
+
+  async #execute(
+    { words: [, ...args], input = "" }: Call,
+    agent: Agent,
+    signal: AbortSignal,
+  ): Promise<Outcome> {
+    const [kind = "", verb, ...names] = args;
+    if (kind === "secret" || kind === "config") {
+      const client = createClient(agent);
+      try {
+        if (verb === "create")
+          await client.json("POST", `/${kind}s/create`, {
+            body: { Name: names[0], Data: btoa(input) },
+          });
+        else for (const name of names) await client.json("DELETE", `/${kind}s/${name}`);
+        return { code: 0, out: "", err: "" };
+      } catch (error) {
+        return { code: 1, out: "", err: errorMessage(error) };
+      }
+    }
+    const texts = { out: "", err: "" };
+    const collect = (name: keyof typeof texts) =>
+      new Writable({
+        write(chunk, _encoding, done) {
+          texts[name] += String(chunk);
+          done();
+        },
+      });
+    const terminal = {
+      out: collect("out"),
+      err: collect("err"),
+      input: () => Readable.from([Buffer.from(input)]),
+      env: { DOCKER_HOST: host, DOCKER_CONFIG: "/nonexistent" },
+      now: () => this.#world.now(),
+      agent,
+    };
+    const code = await runShoal(args, terminal, signal);
+    return { code, ...texts };
+  }
+
+  /** Replaces the timers that the command sets. A timer that is set during a request is the server's. */
+  #simulateTimers(current: { waitCount: number }): () => void {
+    const world = this.#world;
+    const real = { setTimeout, clearTimeout, sleep: timers.setTimeout };
+    const cancels = new WeakMap<object, () => void>();
+    const set = (work: () => void, delayMs = 0) => {
+      if (current.waitCount > 0) return real.setTimeout(work, delayMs);
+      const timer = { unref: () => timer };
+      const end = () => {
+        if (cancels.delete(timer)) current.waitCount -= 1;
+      };
+      const cancel = world.schedule(world.after(delayMs), "command timer", () => {
+        end();
+        work();
+      });
+      current.waitCount += 1;
+      cancels.set(timer, () => {
+        end();
+        cancel();
+      });
+      return timer;
+    };
+    const clear = (timer?: NodeJS.Timeout) =>
+      ((timer && cancels.get(timer)) ?? (() => real.clearTimeout(timer)))();
+    const sleep = async (delayMs: number, _value: unknown, options?: { signal?: AbortSignal }) => {
+      await new Promise<void>((resolve) => set(resolve, delayMs));
+      options?.signal?.throwIfAborted();
+    };
+    const install = (globals: object, promises: object) => {
+      Object.assign(globalThis, globals);
+      Object.assign(timers, promises);
+      syncBuiltinESMExports();
+    };
+    install({ setTimeout: set, clearTimeout: clear }, { setTimeout: sleep });
+    return () =>
+      install(
+        { setTimeout: real.setTimeout, clearTimeout: real.clearTimeout },
+        { setTimeout: real.sleep },
+      );
+  }
+}

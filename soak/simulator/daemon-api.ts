@@ -1,0 +1,174 @@
+/** The production API server and backend of a simulated manager, reached without sockets. */
+import { Agent, type ClientRequest, createServer, type Server } from "node:http";
+import type { Socket } from "node:net";
+import { Duplex, PassThrough } from "node:stream";
+import type { Cluster } from "../../sim/cluster.ts";
+import { createApiServer } from "../../src/api/server.ts";
+import { fakeBackend } from "../../src/api/testing/fake-backend.ts";
+import { aFakeState } from "../../src/api/testing/fake-state.ts";
+import type { Backend, ServerBackend } from "../../src/backend/backend.ts";
+import type { Caller } from "../../src/backend/requests.ts";
+import type { LocalSwarm } from "../../src/backend/system.ts";
+import { AccessControl } from "../../src/daemon/access/access-backend.ts";
+import {
+  type ClusterBackendOptions,
+  createClusterBackend,
+} from "../../src/daemon/backend/cluster.ts";
+import { createStoreAccess, type RequestHooks } from "../../src/daemon/backend/store-access.ts";
+import { acceptWebSocket } from "../../src/io/connections/web-socket.ts";
+import { failure } from "../../src/lib/errors.ts";
+import { silentLog } from "../../src/lib/log.ts";
+import { createUser } from "../../src/manager/control/users.ts";
+import type { SwarmNode } from "../../src/membership/swarm-node.ts";
+import type { SimNode } from "./node.ts";
+import type { SimRepository } from "./repository.ts";
+
+export interface ApiOptions {
+  readonly cluster: Cluster;
+  readonly node: SimNode;
+  readonly repository: SimRepository;
+  readonly findNode: (id: string) => SimNode | undefined;
+}
+
+/** Returns an object whose methods, apart from the given ones, fail as not simulated. */
+function partly<T extends object>(known: object = {}): T {
+  const refuse = (key: string | symbol) => () => {
+    throw failure("not-implemented", `a simulated node does not have the operation ${String(key)}`);
+  };
+  return new Proxy(known, { get: (target, key) => Reflect.get(target, key) ?? refuse(key) }) as T;
+}
+
+export function createSimSwarmNode({ machine }: SimNode): SwarmNode {
+  const managerOrNull = () => machine.manager?.manager ?? null;
+  const manager = () => {
+    const found = managerOrNull();
+    if (found === null) throw failure("unavailable", "This node is not a swarm manager.");
+    return found;
+  };
+  return partly({
+    manager,
+    managerOrNull,
+    state: () => ({ nodeId: machine.nodeId }),
+    onManager: () => {},
+  });
+}
+
+function describeSwarm({ machine: { nodeId, manager } }: SimNode): LocalSwarm {
+  const others = {
+    nodeAddress: "",
+    error: "",
+    managers: [],
+    nodeCount: 0,
+    managerCount: 0,
+    warnings: [],
+  };
+  return { ...others, state: "active", nodeId, controlAvailable: manager !== null, cluster: null };
+}
+
+function createBackend({ cluster, node, repository, findNode }: ApiOptions): ServerBackend {
+  const { world } = cluster;
+  const swarm = createSimSwarmNode(node);
+  const clock = world.clock({ name: `${node.name}:api`, alive: true, pausedUntil: 0, skewMs: 0 });
+  const random = cluster.random.fork(`api of ${node.name}`);
+  const dial = (id: string, operation: string): SimNode => {
+    const target = findNode(id);
+    if (target?.machine.isUp === true && node.reaches(target)) return target;
+    throw failure("unavailable", `${operation}: the node does not respond`);
+  };
+  const options: ClusterBackendOptions = {
+    swarm,
+    clock,
+    random,
+    logs: partly(),
+    userListener: partly(),
+    localNetworks: partly({ all: () => [], listTaskNetworks: async () => [] }),
+    listSnapshots: async ({ id }, { volumeName }, operation) =>
+      dial(id, operation) && repository.list(volumeName),
+    async askNode({ id }, { name, operation: kind }, operation) {
+      const { volumes } = dial(id, operation);
+      const probe = volumes.probe(name);
+      if (kind === "remove") volumes.remove(name);
+      return probe;
+    },
+  };
+  const create = (hooks: RequestHooks): Backend => {
+    const rows = createClusterBackend({ ...options, hooks });
+    const { change } = createStoreAccess(swarm, clock, hooks);
+    // The keys of the users' authority would be generated in real time.
+    const authority = { certificatePem: "", keyPem: "", hosts: [] };
+    return {
+      system: partly({
+        swarm: () => describeSwarm(node),
+        info: fakeBackend(aFakeState()).system.info,
+      }),
+      nodeDisks: partly(),
+      images: partly({ list: async () => [] }),
+      registry: partly(),
+      builds: partly(),
+      containers: partly({ list: async () => [] }),
+      volumes: partly(),
+      plugins: partly({ list: async () => [] }),
+      dashboard: partly(),
+      audit: partly({ write: () => {} }),
+      listRetainedImages: async () => new Set(),
+      ...rows,
+      users: {
+        ...rows.users,
+        create: async (spec) =>
+          (await change(spec.name, (view) => createUser(view, spec, authority, random))).id,
+      },
+    };
+  };
+  return {
+    ...create({}),
+    taskContainers: partly(),
+    access: new AccessControl({ swarm, clock, createBackend: create }),
+  };
+}
+
+export class DaemonApi {
+  readonly #server: Server;
+  readonly #callers = new WeakMap<object, Caller>();
+  readonly close: () => Promise<void>;
+
+  constructor(options: ApiOptions) {
+    const clock = { now: () => options.cluster.world.now() };
+    const api = createApiServer({
+      backend: createBackend(options),
+      log: silentLog,
+      acceptWebSocket,
+      clock,
+    });
+    this.#server = createServer((request, response) => {
+      api.handle(request, response, this.#callers.get(request.socket) ?? { kind: "unix-socket" });
+    });
+    this.close = () => api.close();
+  }
+
+  /** Returns an agent for one caller. It reports when a request is sent and when it is answered. */
+  connect(caller: Caller, onWait: (change: 1 | -1) => void): Agent {
+    const agent = new Agent();
+    agent.createConnection = () => {
+      const [toServer, toClient] = [new PassThrough(), new PassThrough()];
+      const serverEnd = Duplex.from({ readable: toServer, writable: toClient });
+      this.#callers.set(serverEnd, caller);
+      this.#server.emit("connection", serverEnd);
+      return Duplex.from({ readable: toClient, writable: toServer }) as Socket;
+    };
+    const pooled = agent as unknown as {
+      addRequest(request: ClientRequest, options: object): void;
+    };
+    const addRequest = pooled.addRequest.bind(agent);
+    pooled.addRequest = (request, options) => {
+      let isOpen = true;
+      const end = () => {
+        if (isOpen) onWait(-1);
+        isOpen = false;
+      };
+      onWait(1);
+      request.once("response", end).once("error", end);
+      addRequest(request, options);
+    };
+    return agent;
+  }
+}

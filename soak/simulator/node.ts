@@ -1,0 +1,167 @@
+/** A simulated machine whose tasks behave like the soak's application, nodes/server.c. */
+import type { Cluster } from "../../sim/cluster.ts";
+import type { Machine, NodeParts } from "../../sim/machine.ts";
+import type { Process } from "../../sim/world.ts";
+import { failure } from "../../src/lib/errors.ts";
+import { findOwnerConflict } from "../../src/model/volume-owner.ts";
+import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
+import type { AssignedTask } from "../../src/wire/session.ts";
+import type { Executor } from "../../src/worker/executor.ts";
+import { images } from "../stack-file.ts";
+import type { Files, SimRepository } from "./repository.ts";
+import { openVolumeHost } from "./volume-host.ts";
+import { SimVolumes } from "./volumes.ts";
+
+interface App {
+  readonly task: AssignedTask;
+  /** The directory that the task has mounted writable. It stays the same if it is renamed. */
+  files: Files | null;
+}
+
+/** How long the application takes to listen, or to crash. */
+const startMs = 50;
+
+const readVariable = ({ spec }: AssignedTask, name: string) =>
+  spec.container.env.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);
+
+export class SimNode {
+  readonly name: string;
+  readonly machine: Machine;
+  readonly volumes: SimVolumes;
+  /** The routes and policies in the kernel, which outlast the daemon. */
+  routes: NetworkAssignment | null = null;
+  readonly #cluster: Cluster;
+  readonly #apps = new Map<string, App>();
+
+  constructor(
+    cluster: Cluster,
+    machine: Machine,
+    repository: SimRepository,
+    findNode: (id: string) => SimNode | undefined,
+  ) {
+    this.name = machine.host;
+    this.machine = machine;
+    this.#cluster = cluster;
+    this.volumes = new SimVolumes(
+      () => cluster.world.now(),
+      (name) => this.listUsers(name).length > 0,
+    );
+    const random = cluster.random.fork(`volumes of ${machine.host}`);
+    machine.adaptParts = ({ executor, networks }, process): NodeParts => ({
+      executor: this.#wrapExecutor(executor, process),
+      networks: {
+        ...networks,
+        assign: (assignment) => {
+          this.routes = assignment;
+          networks.assign(assignment);
+        },
+      },
+      volumeHost: openVolumeHost({
+        volumes: this.volumes,
+        repository,
+        random,
+        clock: cluster.world.clock(process),
+        listWriters: (name) => this.listUsers(name),
+        readSource: (nodeId, name, jobId, mustBeSealed) => {
+          const source = findNode(nodeId);
+          const holder =
+            source && this.reaches(source) ? source.machine.agent?.volumes.holder(name) : undefined;
+          if (
+            source === undefined ||
+            holder?.readers.some((reader) => reader.jobId === jobId) !== true
+          ) {
+            throw failure("unavailable", "the source does not respond");
+          }
+          // The real node also refuses the last pass while a container runs. Here only the managers prevent it.
+          return source.volumes.open(name, holder.copyId, mustBeSealed || undefined);
+        },
+      }),
+    });
+  }
+
+  get isResponsive(): boolean {
+    const { powered, process } = this.machine;
+    return powered && (process?.pausedUntil ?? 0) <= this.#cluster.world.now();
+  }
+
+  reaches(other: SimNode): boolean {
+    const isLinked = other === this || this.#cluster.network.isReachable(this.name, other.name);
+    return this.isResponsive && other.isResponsive && isLinked;
+  }
+
+  /** Returns the running tasks that mount a volume. */
+  listUsers(name: string): readonly string[] {
+    const mounts = (id: string) => this.#apps.get(id)?.task.spec.container.mounts ?? [];
+    return this.machine.executor
+      .running()
+      .filter((id) => mounts(id).some(({ source }) => source === name));
+  }
+
+  /** Answers a request to one of this node's tasks. */
+  serve(taskId: string, path: string): string {
+    const app = this.#apps.get(taskId);
+    if (
+      app === undefined ||
+      !this.machine.executor.isRunning(taskId) ||
+      readVariable(app.task, "FLAW")
+    ) {
+      throw new Error(`task ${taskId} refuses the connection`);
+    }
+    if (app.files === null || path === "/") return readVariable(app.task, "RELEASE") ?? "";
+    if (path === "/rows" || path === "/writers")
+      return app.files[path === "/rows" ? "rows" : "writers"].join("\n");
+    app.files.rows.push(path.slice("/add/".length));
+    return "added";
+  }
+
+  #wrapExecutor(executor: Executor, process: Process): Executor {
+    const { world } = this.#cluster;
+    const later = (work: () => void, owner: Process | null) =>
+      world.schedule(world.after(startMs), `${this.name}:app`, work, owner);
+    return {
+      ...executor,
+      prepare: async (task, signal) => {
+        if (task.spec.container.image === images.missing)
+          throw failure("not-found", `No such image: ${images.missing}`);
+        await executor.prepare(task, signal);
+      },
+      create: async (task, networking, files) => {
+        for (const mount of task.spec.container.mounts) {
+          const record = this.volumes.volumes.get(mount.source ?? "")?.record;
+          const conflict = record && findOwnerConflict(mount.volume?.labels ?? {}, record);
+          if (conflict) throw failure("forbidden", conflict);
+        }
+        if (!this.#apps.has(task.id)) this.#apps.set(task.id, { task, files: null });
+        return await executor.create(task, networking, files);
+      },
+      watchReadiness: async (taskId, _probe, onChange, signal) => {
+        const { task } = this.#apps.get(taskId) ?? {};
+        if (task === undefined || readVariable(task, "FLAW") === undefined)
+          later(() => signal.aborted || onChange(null), process);
+      },
+    };
+  }
+
+  /** Starts the application of a task whose process is starting. */
+  start(taskId: string): void {
+    const { world } = this.#cluster;
+    const app = this.#apps.get(taskId);
+    if (app === undefined) return;
+    if (readVariable(app.task, "FLAW") === "crash") {
+      world.schedule(world.after(startMs), `${this.name}:app`, () =>
+        this.machine.executor.exit(taskId, 1),
+      );
+    }
+    const { args, mounts } = app.task.spec.container;
+    if (!args.includes("database")) return;
+    const volume = this.volumes.volumes.get(mounts[0]?.source ?? "");
+    if (volume === undefined)
+      world.fail(`task ${taskId} starts on ${this.name} without its volume`);
+    app.files = volume?.files ?? { rows: [], writers: [] };
+    // Each database that is still running takes another turn after the new one.
+    const others = this.machine.executor
+      .running()
+      .filter((id) => this.#apps.get(id)?.files === app.files);
+    app.files.writers.push(taskId, ...others);
+  }
+}

@@ -1,0 +1,65 @@
+/** A backup repository in memory. It selects and expires snapshots with the production rules. */
+import type { InstantMs } from "../../src/lib/clock.ts";
+import { failure } from "../../src/lib/errors.ts";
+import type { Random } from "../../src/lib/random.ts";
+import { isRemovableSnapshot } from "../../src/model/backup-owner.ts";
+import { findExpiredSnapshots } from "../../src/model/backup-retention.ts";
+import type { BackupSnapshot } from "../../src/model/backup-snapshot.ts";
+import { readSnapshot, writeOriginTags } from "../../src/model/backup-tags.ts";
+import type { BackupRequest } from "../../src/worker/backup/backup-store.ts";
+import type { DataFile } from "../site.ts";
+
+/** The content of a volume, as the lines of its files. */
+export type Files = Readonly<Record<DataFile, string[]>>;
+
+export const copyFiles = ({ rows, writers }: Files): Files => ({
+  rows: [...rows],
+  writers: [...writers],
+});
+export const measureFiles = ({ rows, writers }: Files): number => rows.length + writers.length;
+
+export class SimRepository {
+  readonly #random: Random;
+  #entries: {
+    readonly volume: string;
+    readonly snapshot: BackupSnapshot;
+    readonly files: Files;
+  }[] = [];
+
+  constructor(random: Random) {
+    this.#random = random;
+  }
+
+  list(volumeName: string): readonly BackupSnapshot[] {
+    const entries = this.#entries.filter(({ volume }) => volume === volumeName);
+    return entries.map(({ snapshot }) => snapshot).sort((a, b) => a.time - b.time);
+  }
+
+  add(
+    { volumeName, owner, mode, retention }: BackupRequest,
+    files: Files,
+    now: InstantMs,
+  ): BackupSnapshot {
+    if (typeof owner === "string") throw new Error("the simulated leader runs this release");
+    const id = Array.from({ length: 64 }, () => this.#random.below(16).toString(16)).join("");
+    const tags = [
+      ...writeOriginTags(owner, this.list(volumeName)),
+      `shoal-mode=${mode}`,
+      `shoal-size=${measureFiles(files)}`,
+    ];
+    const snapshot = readSnapshot(id, now, tags);
+    this.#entries.push({ volume: volumeName, snapshot, files });
+    const own = this.list(volumeName).filter((other) => isRemovableSnapshot(other, owner));
+    const expired = retention === null ? [] : findExpiredSnapshots(own, retention, now);
+    this.#entries = this.#entries.filter(
+      (entry) => entry.snapshot === snapshot || !expired.includes(entry.snapshot),
+    );
+    return snapshot;
+  }
+
+  read({ id }: BackupSnapshot): Files {
+    const entry = this.#entries.find(({ snapshot }) => snapshot.id === id);
+    if (entry === undefined) throw failure("not-found", `the repository has no snapshot ${id}`);
+    return copyFiles(entry.files);
+  }
+}

@@ -1,0 +1,255 @@
+/**
+ * A swarm in the simulator. The `shoal` command, the API, the access rules, the managers and the
+ * agents are the production code. Containers, disks, the network and time are simulated.
+ */
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { Cluster } from "../../sim/cluster.ts";
+import { drainMicrotasks } from "../../sim/world.ts";
+import type { Caller } from "../../src/backend/requests.ts";
+import { createStoreAccess } from "../../src/daemon/backend/store-access.ts";
+import { present } from "../../src/lib/assert.ts";
+import { addCertificate, findUser } from "../../src/manager/control/users.ts";
+import {
+  decideAccess,
+  hasStackPolicy,
+  listAllowedPorts,
+  toPolicyTarget,
+} from "../../src/model/network-policy.ts";
+import { backendsByService, orderBackends } from "../../src/overlay-net/plan/backends.ts";
+import { tableNames } from "../../src/store/definitions.ts";
+import type { Call, DataFile, Fault, Outcome, PlacedTask, Site } from "../site.ts";
+import { CommandRunner, createClient } from "./commands.ts";
+import { createSimSwarmNode, DaemonApi } from "./daemon-api.ts";
+import { simulatedFaults } from "./faults.ts";
+import { SimNode } from "./node.ts";
+import { SimRepository } from "./repository.ts";
+
+const readMsMax = 10_000;
+const certificateMs = 12 * 3_600_000;
+/** The tables that have rows in an empty swarm. */
+const lastingTables = ["clusters", "nodes", "networks"];
+
+export class SimulatedSite implements Site {
+  readonly isSimulated = true;
+  readonly isEarlierBuild = false;
+  readonly managers: readonly string[];
+  readonly workers: readonly string[];
+  readonly faults: readonly Fault[] = Object.keys(simulatedFaults);
+  readonly #cluster: Cluster;
+  readonly #nodes: readonly SimNode[];
+  readonly #repository: SimRepository;
+  readonly #apis = new Map<string, DaemonApi>();
+  readonly #callers = new Map<string, Caller>();
+  readonly #commands: CommandRunner;
+  readonly #healers = new Map<string, () => void | Promise<void>>();
+  #openRequestCount = 0;
+  #turn = 0;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#repository = new SimRepository(cluster.random.fork("repository"));
+    this.#nodes = cluster.machines.map((machine) => {
+      const node = new SimNode(cluster, machine, this.#repository, this.#findById);
+      machine.executor.onStart = (taskId) => node.start(taskId);
+      return node;
+    });
+    const names = this.#nodes.map(({ name }) => name);
+    this.managers = names.slice(0, cluster.mix.managers);
+    this.workers = names.slice(cluster.mix.managers);
+    this.#commands = new CommandRunner(cluster.world);
+    // How many turns of the real event loop a request takes must not change the simulation.
+    cluster.world.settle = async () => {
+      do await drainMicrotasks();
+      while (
+        this.#commands.isBusy ||
+        (this.#openRequestCount > 0 &&
+          process.getActiveResourcesInfo().filter((kind) => kind === "Immediate").length > 1)
+      );
+    };
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#apis.values()].map((api) => api.close()));
+  }
+
+  readonly #findById = (id: string) => this.#nodes.find(({ machine }) => machine.nodeId === id);
+  #node(name: string): SimNode {
+    return present(
+      this.#nodes.find((node) => node.name === name),
+      `the node ${name}`,
+    );
+  }
+
+  #connect(name: string, caller: Caller, onWait: (change: number) => void = () => {}) {
+    const options = {
+      cluster: this.#cluster,
+      node: this.#node(name),
+      repository: this.#repository,
+      findNode: this.#findById,
+    };
+    const api = this.#apis.get(name) ?? new DaemonApi(options);
+    this.#apis.set(name, api);
+    return api.connect(caller, (change) => {
+      this.#openRequestCount += change;
+      onWait(change);
+    });
+  }
+
+  now(): number {
+    return this.#cluster.world.now();
+  }
+
+  sleep(durationMs: number): Promise<void> {
+    const { world } = this.#cluster;
+    return new Promise((resolve) => world.schedule(world.after(durationMs), "operator", resolve));
+  }
+
+  async run(call: Call): Promise<Outcome> {
+    const [program, kind, verb, ...rest] = call.words;
+    if (program === "docker" && kind === "volume" && verb === "rm")
+      return this.#removeVolume(call.node, rest.at(-1) ?? "");
+    if (kind === "service" && verb === "logs") return { code: 0, out: "", err: "" };
+    const caller = this.#callers.get(call.user) ?? { kind: "unix-socket" };
+    return await this.#commands.run(call, (onWait) => this.#connect(call.node, caller, onWait));
+  }
+
+  #removeVolume(node: string, name: string): Outcome {
+    try {
+      if (!this.#node(node).machine.isUp) throw new Error("the daemon is not running");
+      this.#node(node).volumes.remove(name);
+      return { code: 0, out: name, err: "" };
+    } catch (error) {
+      return { code: 1, out: "", err: String(error) };
+    }
+  }
+
+  async get<T>(node: string, path: string): Promise<T> {
+    const { world } = this.#cluster;
+    const agent = this.#connect(node, { kind: "unix-socket" });
+    const cancel = world.schedule(world.after(readMsMax), "read limit", () => agent.destroy());
+    return await createClient(agent).unversionedJson<T>("GET", path).finally(cancel);
+  }
+
+  /** Every simulated node has the images. */
+  async loadImages(): Promise<void> {}
+
+  async prepare(): Promise<string> {
+    return "RESTIC_REPOSITORY=/repository\nRESTIC_PASSWORD=password\n";
+  }
+
+  async signIn(userName: string, node: string): Promise<boolean> {
+    const { world, random } = this.#cluster;
+    const serial = random.id();
+    const certificate = { serial, fingerprint: serial, expiresAt: world.after(certificateMs) };
+    const clock = world.clock({ name: "operator", alive: true, pausedUntil: 0, skewMs: 0 });
+    await createStoreAccess(createSimSwarmNode(this.#node(node)), clock, {}).change(
+      userName,
+      (view) => ({
+        group: addCertificate(view, findUser(view, userName).id, certificate, null, world.now()),
+      }),
+    );
+    const credential = { kind: "certificate", userName, ...certificate } as const;
+    this.#callers.set(userName, { kind: "user", address: "192.0.2.200", credential });
+    return true;
+  }
+
+  provideFile = (content: string): string => {
+    const directory = join(tmpdir(), "shoal-soak");
+    const path = join(
+      directory,
+      `file-${createHash("sha256").update(content).digest("hex").slice(0, 8)}`,
+    );
+    mkdirSync(directory, { recursive: true });
+    if (!existsSync(path)) writeFileSync(path, content);
+    return path;
+  };
+
+  /** Balances a request with the routes that the node has been given. */
+  async request(name: string, port: number, path: string): Promise<string> {
+    const entry = this.#node(name);
+    const { endpoints = [], peers = [], networks = [] } = entry.routes ?? {};
+    const endpoint = endpoints.find(({ ingressPorts }) =>
+      ingressPorts.some(({ published }) => published === port),
+    );
+    const ingressId = networks.find(({ spec }) => spec.ingress)?.id;
+    const serving = backendsByService(peers.filter(({ networkId }) => networkId === ingressId));
+    const backends = orderBackends(serving.get(endpoint?.key ?? "") ?? [], endpoint?.canaryShare);
+    const peer = backends[this.#turn++ % backends.length];
+    const target = peer && this.#findById(peer.nodeId);
+    if (peer === undefined || target === undefined) throw new Error("the port has no backend");
+    if (!entry.reaches(target)) throw new Error(`${target.name} does not respond`);
+    return target.serve(peer.taskId, path);
+  }
+
+  /** Applies the policy that the target's node has been given. */
+  async connects(source: PlacedTask, target: PlacedTask): Promise<boolean> {
+    const { peers = [], networks = [], tasks = [] } = this.#node(target.node).routes ?? {};
+    const client = peers.find(({ address }) => address === source.address);
+    const network = networks.find(({ id }) => id === client?.networkId);
+    const task = tasks.find(({ id }) => id === target.id);
+    if (client === undefined || network === undefined || task === undefined) return false;
+    const access = decideAccess(
+      client,
+      toPolicyTarget(task.serviceName, task.policy ?? {}),
+      hasStackPolicy(network),
+    );
+    return listAllowedPorts(access)?.some(({ port }) => port === 80) ?? true;
+  }
+
+  async listVolumes(node: string): Promise<readonly string[]> {
+    return [...this.#node(node).volumes.volumes.keys()];
+  }
+
+  async readVolume(node: string, volume: string, file: DataFile): Promise<Outcome> {
+    const { files, record } = this.#node(node).volumes.volumes.get(volume) ?? {};
+    if (!files || record?.isSealed)
+      return { code: 1, out: "", err: `volume ${volume} cannot be mounted` };
+    return { code: 0, out: files[file].join("\n"), err: "" };
+  }
+
+  async destroyVolume(node: string, volume: string): Promise<void> {
+    present(this.#node(node).volumes.volumes.get(volume), `volume ${volume}`).files = null;
+  }
+
+  async killTask({ node, id }: PlacedTask): Promise<void> {
+    this.#node(node).machine.executor.exit(id, 137);
+  }
+
+  async restartDaemon(node: string): Promise<void> {
+    const { machine } = this.#node(node);
+    machine.crash();
+    await this.sleep(1_000);
+    machine.start();
+  }
+
+  async inject(name: string, fault: Fault): Promise<void> {
+    const inject = present(simulatedFaults[fault], `the fault ${fault}`);
+    this.#healers.set(name, inject(this.#node(name), this.#cluster));
+  }
+
+  async heal(name: string): Promise<void> {
+    await this.#healers.get(name)?.();
+  }
+
+  async findLeftovers(): Promise<readonly string[]> {
+    const view = this.#cluster.leader()?.store.view();
+    const rows = tableNames
+      .filter((table) => !lastingTables.includes(table))
+      .flatMap((table) =>
+        [...(view?.table(table).all() ?? [])].map(
+          (row) => `${table}: ${JSON.stringify(row).slice(0, 200)}`,
+        ),
+      );
+    const held = this.#nodes.flatMap(({ name, machine, volumes, routes }) => [
+      ...(machine.executor.size > 0 ? [`${name}: ${machine.executor.size} containers`] : []),
+      ...[...volumes.volumes.keys()].map((volume) => `${name}: volume ${volume}`),
+      ...(routes?.endpoints ?? []).map(
+        ({ serviceName }) => `${name}: the routes of ${serviceName}`,
+      ),
+    ]);
+    return [...rows, ...held];
+  }
+}

@@ -1,0 +1,136 @@
+/** Gives a simulated node's agent its volumes. Every operation takes time, and copies need the network. */
+import type { SimRandom } from "../../sim/random.ts";
+import { describeVolumes } from "../../src/io/volumes/inventory.ts";
+import { present } from "../../src/lib/assert.ts";
+import { after, type Clock } from "../../src/lib/clock.ts";
+import { failure } from "../../src/lib/errors.ts";
+import type { StandbyAssignment, TargetAssignment } from "../../src/wire/volumes.ts";
+import type { BackupHost } from "../../src/worker/backup/backup-jobs.ts";
+import type { VolumeHost } from "../../src/worker/volumes/volume-host.ts";
+import { copyFiles, type Files, measureFiles, type SimRepository } from "./repository.ts";
+import type { SimVolumes } from "./volumes.ts";
+
+export interface VolumeHostOptions {
+  readonly volumes: SimVolumes;
+  readonly repository: SimRepository;
+  readonly clock: Clock;
+  readonly random: SimRandom;
+  readonly listWriters: (name: string) => readonly string[];
+  /** Returns the files of a volume on another node. Throws if that node does not serve them. */
+  readonly readSource: (
+    nodeId: string,
+    name: string,
+    jobId: string,
+    mustBeSealed: boolean,
+  ) => Files;
+}
+
+const stepMsMax = 30;
+const passMsMax = 2_500;
+const readAttemptsMax = 8;
+
+export function openVolumeHost(options: VolumeHostOptions): VolumeHost {
+  const { volumes, repository, clock, random } = options;
+  const step = async <T>(work: () => T, durationMsMax = stepMsMax, signal?: AbortSignal) => {
+    await new Promise<void>((resolve) =>
+      clock.wakeAt(after(clock.now(), random.between(1, durationMsMax)), resolve),
+    );
+    signal?.throwIfAborted();
+    return work();
+  };
+  const store = ({ name, copyId, labels }: TargetAssignment | StandbyAssignment, files: Files) =>
+    void volumes.spares.set(copyId, { name, labels, files, takenAt: clock.now() });
+  const read = async (
+    { source, name }: TargetAssignment | StandbyAssignment,
+    jobId: string,
+    mustBeSealed: boolean,
+    signal: AbortSignal,
+  ) => {
+    for (let attempt = 1; ; attempt++) {
+      const copy = () =>
+        copyFiles(options.readSource(source?.nodeId ?? "", name, jobId, mustBeSealed));
+      try {
+        return await step(copy, passMsMax, signal);
+      } catch (error) {
+        if (signal.aborted || attempt === readAttemptsMax) throw error;
+      }
+    }
+  };
+  const backups: BackupHost = {
+    findDirectory: ({ name, copyId }) => step(() => volumes.open(name, copyId, false) && copyId),
+    listWriters: async (name) => options.listWriters(name),
+    // A snapshot is read in one event, so there is nothing to pause.
+    freezer: {
+      freeze: async () => ({
+        signal: new AbortController().signal,
+        release: async () => ({ held: true }),
+      }),
+    },
+    store: {
+      snapshots: (_, name) => step(() => repository.list(name)),
+      async backup(request, signal) {
+        await step(() => {}, passMsMax, signal);
+        const freeze = await request.quiesce?.();
+        const files = await step(
+          () => copyFiles(volumes.open(request.volumeName, request.directory)),
+          passMsMax,
+          signal,
+        ).catch(async (error: unknown) => {
+          await freeze?.release();
+          throw error;
+        });
+        const released = await freeze?.release();
+        if (released?.held === false) throw failure("conflict", released.reason);
+        return {
+          snapshot: await step(
+            () => repository.add(request, files, clock.now()),
+            passMsMax,
+            signal,
+          ),
+          warning: null,
+        };
+      },
+      restore: () => Promise.reject(new Error("a simulated node restores without a directory")),
+      verify: ({ snapshot }, signal) =>
+        step(() => repository.read(snapshot) && null, passMsMax, signal),
+      maintain: (_, signal) => step(() => null, passMsMax, signal),
+    },
+  };
+  return {
+    backups,
+    async inventory() {
+      const records = [...volumes.volumes.values()].map(({ record }) => record);
+      const hasCopies = records.some(({ copyId }) => copyId != null) || volumes.spares.size > 0;
+      return { hasCopies, ...describeVolumes(records) };
+    },
+    onChange(listener) {
+      volumes.onChange = listener;
+      return () => {};
+    },
+    probe: (name) => step(() => volumes.probe(name)),
+    hold: (assignment) => step(() => volumes.hold(assignment)),
+    verify: (name, copyId) => step(() => void volumes.open(name, copyId, false)),
+    measure: (name) =>
+      step(() => measureFiles(volumes.volumes.get(name)?.files ?? { rows: [], writers: [] })),
+    async receive(assignment, onProgress, signal) {
+      const { kind, copyId, transferId, isFinal, restore } = assignment;
+      if (kind === "promote") {
+        if (!volumes.spares.has(copyId))
+          throw failure("not-found", "the standby copy has vanished");
+      } else if (kind === "restore") {
+        const { snapshot } = present(restore, "the source of a restore");
+        store(assignment, await step(() => repository.read(snapshot), passMsMax, signal));
+      } else {
+        const files = await read(assignment, transferId, isFinal, signal);
+        onProgress({ pass: 1, bytes: measureFiles(files) });
+        if (isFinal) store(assignment, files);
+      }
+    },
+    async updateStandby(assignment, _onProgress, signal) {
+      store(assignment, await read(assignment, assignment.runId, false, signal));
+      return 0;
+    },
+    setAside: (assignment) => step(() => volumes.setAside(assignment)),
+    cleanUp: (isAssigned) => step(() => volumes.cleanUp(isAssigned)),
+  };
+}

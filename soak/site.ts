@@ -1,0 +1,73 @@
+/** The swarm that the operator works on. It consists of real nodes or of simulated ones. */
+
+export interface Outcome {
+  readonly code: number;
+  readonly out: string;
+  readonly err: string;
+}
+
+export interface Call {
+  /** `root` uses the node's Unix socket, and any other user its certificate. */
+  readonly user: string;
+  readonly node: string;
+  /** The command line, which begins with `shoal` or `docker`. */
+  readonly words: readonly string[];
+  readonly input?: string | undefined;
+  readonly timeoutMs: number;
+}
+
+/** The exit code of a command that was killed at its time limit. */
+export const timedOutCode = 137;
+
+/** The words after `shoal machine fault NODE`, or `kill` for a power cut. */
+export type Fault = string;
+
+/** The files that the application keeps in its volume. */
+export type DataFile = "rows" | "writers";
+
+export interface Site {
+  /** Simulated nodes have no containers, images or certificates. */
+  readonly isSimulated: boolean;
+  /** True if the programs are those of an earlier commit, which lack some commands. */
+  readonly isEarlierBuild: boolean;
+  readonly managers: readonly string[];
+  readonly workers: readonly string[];
+  readonly faults: readonly Fault[];
+  now(): number;
+  sleep(durationMs: number): Promise<void>;
+  run(call: Call): Promise<Outcome>;
+  /** Reads from a node's API with full access. */
+  get<T>(node: string, path: string): Promise<T>;
+  /** Loads images of the application on the first manager, unless it has them. */
+  loadImages(names: readonly string[]): Promise<void>;
+  /** Provides the images, and returns the secret of a new backup repository. */
+  prepare(): Promise<string>;
+  /** Gives a user a new certificate. Returns false if the manager refuses. */
+  signIn(user: string, node: string): Promise<boolean>;
+  /** Returns the path of a file with this content, for a stack file to name. */
+  provideFile(content: string): string;
+  /** Sends an HTTP request to a published port. Rejects unless it succeeds. */
+  request(node: string, port: number, path: string): Promise<string>;
+  /** Returns true if a task can connect to port 80 of another task. */
+  connects(source: PlacedTask, target: PlacedTask): Promise<boolean>;
+  /** Returns the names of a node's volumes. */
+  listVolumes(node: string): Promise<readonly string[]>;
+  /** Reads a volume as a user would, from a container on its node. */
+  readVolume(node: string, volume: string, file: DataFile): Promise<Outcome>;
+  /** Deletes a volume's directory behind the daemon's back. */
+  destroyVolume(node: string, volume: string): Promise<void>;
+  killTask(task: PlacedTask): Promise<void>;
+  restartDaemon(node: string): Promise<void>;
+  inject(node: string, fault: Fault): Promise<void>;
+  heal(node: string, fault: Fault): Promise<void>;
+  /** Describes what the nodes hold beyond an empty swarm. */
+  findLeftovers(): Promise<readonly string[]>;
+}
+
+export interface PlacedTask {
+  readonly id: string;
+  readonly node: string;
+  readonly containerId: string;
+  /** The task's address on the network that the stacks share. */
+  readonly address: string;
+}

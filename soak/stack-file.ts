@@ -1,0 +1,152 @@
+/** The stacks of the soak, and the stack files that their teams write. */
+import { stringify } from "yaml";
+
+export interface Team {
+  readonly stack: string;
+  /** The user who usually deploys the stack. */
+  readonly user: string;
+  /** The first of the stack's ten ports. Its database has this one. */
+  readonly basePort: number;
+}
+
+/** The name of the admins' stack begins with that of a deployer's, as names do in practice. */
+export const teams: readonly Team[] = [
+  { stack: "shop", user: "ana", basePort: 8000 },
+  { stack: "blog", user: "ben", basePort: 8010 },
+  { stack: "shop_ops", user: "root", basePort: 8020 },
+];
+
+/** The registry is the node's own loopback address, so that no pull leaves the node. */
+export const images = {
+  server: "localhost:9/server:1",
+  job: "localhost:9/job:1",
+  missing: "localhost:9/server:typo",
+} as const;
+export const backupSecret = "offsite";
+export const memoryLimitBytes: number = 32 * 1024 ** 2;
+
+type Labels = Readonly<Record<string, string>>;
+export type Flaw = "crash" | "image" | "constraint";
+
+export interface Server {
+  readonly release: number;
+  readonly flaw: Flaw | null;
+  readonly replicas: number;
+  /** The published port, relative to the stack's first one. */
+  readonly port: number;
+  readonly order: "start-first" | "stop-first";
+  readonly failureAction: "pause" | "rollback";
+  readonly canary: Labels;
+  readonly labels: Labels;
+}
+export interface Database {
+  readonly name: string;
+  readonly release: number;
+  readonly labels: Labels;
+  readonly volumeLabels: Labels;
+}
+export interface Job {
+  readonly release: number;
+  readonly labels: Labels;
+}
+export interface StackFile {
+  readonly web: Server;
+  readonly api: Server | null;
+  readonly database: Database | null;
+  readonly job: Job | null;
+  /** The content of the config that `web` mounts. */
+  readonly banner: string;
+  /** Whether `web` is also on the network that all stacks share. */
+  readonly isShared: boolean;
+}
+
+export const volumeOf = (stack: string): string => `${stack}_data`;
+
+export function renderStackFile(
+  team: Team,
+  file: StackFile,
+  provideFile: (content: string) => string,
+): string {
+  const { web, api, database, job, isShared } = file;
+  const hasCheck = [web, api].some((server) => server?.canary["shoal.canary.check"] !== undefined);
+  const services = {
+    web: {
+      ...renderServer(team, web),
+      networks: isShared ? ["default", "proxy"] : ["default"],
+      configs: ["banner"],
+      secrets: ["token"],
+    },
+    ...(api && { api: renderServer(team, api) }),
+    ...(database && { [database.name]: renderDatabase(team, database) }),
+    ...(job && { nightly: renderJob(team, job) }),
+    ...(hasCheck && { smoke: renderJob(team, { release: 0, labels: {} }) }),
+  };
+  const document = {
+    version: "3.13",
+    services,
+    ...(isShared && { networks: { proxy: { external: true } } }),
+    ...(database && { volumes: { data: { labels: database.volumeLabels } } }),
+    configs: { banner: { file: provideFile(file.banner), labels: { "shoal.renew": "auto" } } },
+    secrets: { token: { file: provideFile("token") } },
+  };
+  return stringify(document, { aliasDuplicateObjects: false, version: "1.1", directives: false });
+}
+
+function renderCommon({ stack }: Team, release: number, flaw: Flaw | null) {
+  const constraints = [
+    // Only the deployer of the stack `shop` lacks the grant for managers.
+    ...(stack === "shop" ? ["node.role==worker"] : []),
+    ...(flaw === "constraint" ? ["node.labels.zone==typo"] : []),
+  ];
+  return {
+    container: {
+      image: flaw === "image" ? images.missing : images.server,
+      environment: { RELEASE: String(release), ...(flaw !== null && { FLAW: flaw }) },
+      stop_grace_period: "5s",
+    },
+    deploy: {
+      placement: { constraints },
+      resources: { limits: { memory: String(memoryLimitBytes) }, reservations: { cpus: "0.05" } },
+      restart_policy: { delay: "500ms" },
+    },
+  };
+}
+
+function renderServer(team: Team, server: Server): object {
+  const { container, deploy } = renderCommon(team, server.release, server.flaw);
+  const { replicas, order, failureAction, canary, labels } = server;
+  const readiness = { "shoal.ready": "http://:80/", "shoal.ready.interval": "300ms" };
+  return {
+    ...container,
+    command: ["/server", "web"],
+    ports: [`${team.basePort + server.port}:80`],
+    deploy: {
+      ...deploy,
+      replicas,
+      update_config: { order, failure_action: failureAction, monitor: "1s" },
+      rollback_config: { order, monitor: "1s" },
+      labels: { ...readiness, ...canary, ...labels },
+    },
+  };
+}
+
+function renderDatabase(team: Team, { release, labels }: Database): object {
+  const { container, deploy } = renderCommon(team, release, null);
+  return {
+    ...container,
+    command: ["/server", "database"],
+    ports: [`${team.basePort}:80`],
+    volumes: ["data:/data"],
+    deploy: { ...deploy, update_config: { monitor: "1s" }, labels },
+  };
+}
+
+function renderJob(team: Team, { release, labels }: Job): object {
+  const { container, deploy } = renderCommon(team, release, null);
+  return {
+    ...container,
+    image: images.job,
+    command: ["/server", "job"],
+    deploy: { ...deploy, mode: "replicated-job", restart_policy: { condition: "none" }, labels },
+  };
+}
