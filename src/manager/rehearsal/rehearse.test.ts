@@ -9,6 +9,7 @@ import { testDescription, testService, testServiceSpec } from "../testing/rows.t
 import { rehearsedTasksMax } from "./limits.ts";
 import { rehearse } from "./rehearse.ts";
 
+const isLong = process.env["SHOAL_LONG_TESTS"] === "1";
 const web = (user: string, deploy: string) =>
   `services: {web: {image: a, user: ${user}, deploy: {${deploy}}}}`;
 const warnings = (plan: PlanJson) =>
@@ -16,18 +17,15 @@ const warnings = (plan: PlanJson) =>
 const actions = (plan: PlanJson) =>
   plan.Services.flatMap(({ Tasks }) => Tasks.map(({ Action }) => Action));
 
-test.runIf(process.env["SHOAL_LONG_TESTS"] === "1")(
-  "a rehearsal with too many tasks is refused",
-  () => {
-    const { store, clock } = new StackFixture().cluster;
-    const spec = testServiceSpec({ mode: { kind: "replicated", replicas: 2 * rehearsedTasksMax } });
-    const write = () => [insertRow("services", testService("s", spec))];
-    const options = { now: clock.now(), random: createTestRandom() };
-    expect(() => runToCompletion(rehearse(store.view(), [write], options))).toThrow(
-      "more than 50000 new tasks",
-    );
-  },
-);
+test.runIf(isLong)("a rehearsal with too many tasks is refused", () => {
+  const { store, clock } = new StackFixture().cluster;
+  const spec = testServiceSpec({ mode: { kind: "replicated", replicas: 2 * rehearsedTasksMax } });
+  const write = () => [insertRow("services", testService("s", spec))];
+  const options = { now: clock.now(), random: createTestRandom() };
+  expect(() => runToCompletion(rehearse(store.view(), [write], options))).toThrow(
+    "more than 50000 new tasks",
+  );
+});
 
 test.each([
   ["a long delay", "replicas: 2, update_config: {delay: 24h}", 2, []],
