@@ -133,9 +133,9 @@ class Episode {
 
   async compare(kind: Kind, { user, predict, run, observe }: Command): Promise<Comparison> {
     const { swarm } = this;
-    const index = swarm.view.index;
+    const { writeCount } = swarm;
     const predicted = await swarm.call(predict, user).catch(describeRefusal);
-    if (swarm.view.index !== index)
+    if (swarm.writeCount !== writeCount)
       throw new Error(`the prediction of ${kind} has written to the swarm`);
     const [before, servicesBefore] = [new Map(swarm.tasks), swarm.services()];
     const refusal = await swarm.call(run, user).then(() => null, describeRefusal);

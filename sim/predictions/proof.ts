@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import { type Comparison, runEpisode } from "./episode.ts";
 
 /** How many other timings of the nodes are tried for a command whose outcome differs. */
-const timingsMax = 40;
+const timingsMax = 100;
 
 /**
  * - `equal`: The prediction is the outcome with nodes that take the average time for their work.

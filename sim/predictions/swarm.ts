@@ -34,6 +34,8 @@ export class Swarm {
   readonly cluster: Cluster;
   /** The last state of every task that has existed. */
   readonly tasks: Map<string, Task> = new Map();
+  /** The number of writes that requests have proposed. */
+  writeCount = 0;
   #changedAt = 0;
   #raftRequests = 0;
   #onRaftRequest = () => {};
@@ -149,7 +151,10 @@ export class Swarm {
         status: () => raft.status(),
         diskStatus: () => raft.diskStatus(),
         linearize: () => count(raft.linearize()),
-        propose: (groups: Parameters<typeof raft.propose>[0]) => count(raft.propose(groups)),
+        propose: (groups: Parameters<typeof raft.propose>[0]) => {
+          this.writeCount += 1;
+          return count(raft.propose(groups));
+        },
       },
     };
     const process = { name: "client", alive: true, pausedUntil: 0, skewMs: 0 };

@@ -11,6 +11,7 @@ import type { ActionGroup, Store, StoreSnapshot, TableName, View } from "../../s
 import { encodeBody } from "../../wire/codec.ts";
 import { checkActions } from "../access/check.ts";
 import { redactText } from "../access/redact.ts";
+import { withAccessRecords } from "../access/service-records.ts";
 import { findBlockingRemovedNetwork } from "../allocator/plan-network.ts";
 import { dynamicPortMin } from "../allocator/published-ports.ts";
 import { enforceQuotas } from "../control/quotas.ts";
@@ -154,7 +155,7 @@ export function* rehearseDeployment(
     .map(
       ({ step }): Write =>
         (rows, now) =>
-          decideStep(rows, step, { ...context, now }).group,
+          withAccessRecords(rows, decideStep(rows, step, { ...context, now }).group, context.user),
     );
   const { now, random } = context;
   let updatedTasks = 0;
