@@ -141,7 +141,7 @@ async function updateToTypo(spec: Partial<ServiceSpec>) {
   return started;
 }
 
-test("a canary that fits on no node is explained, with a way out", async () => {
+test("a canary that fits on no node is explained, with a next step", async () => {
   const { assess } = await updateToTypo({ labels: { "shoal.canary": "1" } });
   expect(assess()).toMatchObject({
     state: "waiting",
