@@ -5,7 +5,7 @@ import type { Action, Caller, Principal, Resource } from "../backend/requests.ts
 import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
 import { discoveryUser } from "../model/task-api.ts";
-import { AccessDenied, requireRole } from "../model/user.ts";
+import { AccessDenied, hasRole, requireRole, type UserSpec } from "../model/user.ts";
 import { describeOperation } from "./describe-operation.ts";
 import type { DiscoverySource, RouteDeclaration } from "./route-table.ts";
 
@@ -48,6 +48,7 @@ export async function authorize(
   if (principal?.user === discoveryUser) return authorizeDiscovery(request, "manager");
   // The user's backend checks the objects and specs of a request, once they are parsed.
   if (principal !== null) {
+    hideLookup(principal.user.spec, request);
     const attempt =
       operation === null ? `send the unknown request ${description}` : describeOperation(operation);
     requireRole(principal.user.spec, operation?.role ?? "admin", attempt);
@@ -66,6 +67,20 @@ export async function authorize(
     case "manager":
       return await authorizeManager(request, backend);
   }
+}
+
+/**
+ * Answers a lookup with "not found" if the user's role sees no object of that kind. `docker inspect`
+ * tries one kind after another, and it stops at any other error.
+ */
+function hideLookup(user: UserSpec, { operation, description }: AccessRequest): void {
+  const name = /^GET \/(?:containers|images|plugins)\/(.+)\/json$/.exec(description)?.[1];
+  if (name === undefined || operation === null || hasRole(user, operation.role)) return;
+  const { resource, role } = operation;
+  throw failure(
+    "not-found",
+    `No such ${resource}: ${name} for user ${user.name}: inspecting ${resource}s requires the role ${role}, and the user's role is ${user.role}`,
+  );
 }
 
 async function authorizeDashboard(

@@ -24,6 +24,8 @@ const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).rou
 /** The allowed requests of users that are audited although they change no row. */
 const auditedReads = /\/(logs|export)$|^GET .*\/archive$/;
 const unauditedPosts = /\/(wait|resize|plan)$|\/exec\/:id\//;
+/** `docker inspect` tries these in turn, so they find nothing instead of refusing a lower role. */
+const lookups = /^GET \/(containers\/:id.*\/json|(images|plugins)\/\*)$/;
 /** These pass the access check and then fail, because the fixture has no update in progress. */
 const needsUpdate = /(services\/:id|stacks\/:name)\/(resume|promote|abort)$/;
 /** These do the same, because no volume of the fixture is backed up. */
@@ -116,7 +118,9 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
       const { status, text } = await fixture.call(role, route.method, url, body);
       const results = fixture.audit.map(({ User, Result }) => `${User} ${Result}`);
       const hasRequiredRole = hasRole({ role }, route.role);
-      if (!hasRequiredRole || (stack === "blog" && hasTarget(route))) {
+      if (!hasRequiredRole && lookups.test(name)) {
+        expect([status, results, fixture.state.calls.length], name).toEqual([404, [], calls]);
+      } else if (!hasRequiredRole || (stack === "blog" && hasTarget(route))) {
         const expected =
           hasRequiredRole && !/\/create$|\/registry-logins/.test(route.path) ? 404 : 403;
         expect([status, results], `${name}: ${text}`).toEqual([expected, [`${role} denied`]]);

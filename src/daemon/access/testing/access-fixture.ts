@@ -4,7 +4,7 @@
  */
 
 import { once } from "node:events";
-import { Agent, createServer, type IncomingMessage, request } from "node:http";
+import { Agent, createServer, type IncomingMessage, request, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { createApiServer } from "../../../api/server.ts";
@@ -15,7 +15,7 @@ import type { Caller } from "../../../backend/requests.ts";
 import type { EventLog } from "../../../engine/event-log.ts";
 import { acceptWebSocket } from "../../../io/connections/web-socket.ts";
 import { present } from "../../../lib/assert.ts";
-import { after } from "../../../lib/clock.ts";
+import { after, type InstantMs } from "../../../lib/clock.ts";
 import { silentLog } from "../../../lib/log.ts";
 import { lookUp } from "../../../manager/control/lookup.ts";
 import type { Manager } from "../../../manager/manager.ts";
@@ -62,6 +62,8 @@ export interface AccessFixture {
     signal?: AbortSignal,
   ): Promise<IncomingMessage>;
   call(user: string, method: string, path: string, body?: unknown): Promise<Reply>;
+  /** Returns a value for `DOCKER_HOST` on which every request is sent as `user`. */
+  listenAs(user: string): Promise<string>;
   /** Replaces all rows with those that the fixture started with. */
   reset(): void;
   close(): Promise<void>;
@@ -80,21 +82,17 @@ export async function openAccessFixture(
   const backend = createBackend(store, proposer, clock, state, audit, overrides);
   const api = createApiServer({ backend, log: silentLog, acceptWebSocket, clock });
   const expiresAt = after(clock.now(), 3_600_000);
-  const server = createServer((incoming, response) => {
-    const name = String(incoming.headers["x-user"]);
-    const credential = { fingerprint: name, userName: name, serial: name, expiresAt };
-    const caller: Caller =
-      name === "root"
-        ? { kind: "unix-socket" }
-        : (parseTaskCaller(name) ?? {
-            kind: "user",
-            address: "192.0.2.9",
-            credential: { kind: "certificate", ...credential },
-          });
-    api.handle(incoming, response, caller);
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  const { port } = server.address() as AddressInfo;
+  const servers: Server[] = [];
+  const listen = async (user?: string) => {
+    const server = createServer((incoming, response) => {
+      const name = user ?? String(incoming.headers["x-user"]);
+      api.handle(incoming, response, createCaller(name, expiresAt));
+    });
+    servers.push(server);
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    return (server.address() as AddressInfo).port;
+  };
+  const port = await listen();
   const agent = new Agent({ keepAlive: true });
   const open: AccessFixture["open"] = async (user, method, path, body, signal) => {
     const headers = { "x-user": user, "content-type": "application/json" };
@@ -133,16 +131,29 @@ export async function openAccessFixture(
     audit,
     open,
     call,
+    listenAs: async (user) => `tcp://127.0.0.1:${await listen(user)}`,
     reset() {
       store.load({ ...snapshot, index: store.view().index });
       audit.length = 0;
     },
     async close() {
       agent.destroy();
-      server.close().closeAllConnections();
+      for (const server of servers) server.close().closeAllConnections();
       await api.close();
     },
   };
+}
+
+function createCaller(name: string, expiresAt: InstantMs): Caller {
+  if (name === "root") return { kind: "unix-socket" };
+  const credential = { fingerprint: name, userName: name, serial: name, expiresAt };
+  return (
+    parseTaskCaller(name) ?? {
+      kind: "user",
+      address: "192.0.2.9",
+      credential: { kind: "certificate", ...credential },
+    }
+  );
 }
 
 function parseTaskCaller(name: string): Caller | null {
