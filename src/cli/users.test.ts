@@ -59,3 +59,28 @@ test("a deployer who inspects an image learns which role that requires", async (
   );
   expect((await fixture.call("deployer", "GET", "/images/busybox/get")).status).toBe(403);
 });
+
+describe("stack rollback --format", () => {
+  test("prints only the plan of a dry run as JSON", async () => {
+    for (const name of ["first", "second"]) {
+      const body = { Services: [aServiceBody("shop", name)] };
+      await fixture.call("deployer", "POST", "/shoal/v1/stacks/shop/deploy", body);
+    }
+    const digest = fixture.store.digest();
+    const { out, err } = await shoal(
+      "deployer",
+      "stack rollback --dry-run --format json --to 1 shop",
+    );
+    expect(err).toBe("");
+    expect(JSON.parse(out)).toMatchObject({ RollbackTo: 1, HasChanges: true });
+    expect(fixture.store.digest()).toBe(digest);
+  });
+
+  test.each([
+    ["--format json", "--format requires --dry-run"],
+    ["--dry-run --format yaml", 'invalid format "yaml": expected json or text'],
+  ])("refuses %s", async (flags, message) => {
+    const { code, err } = await shoal("deployer", `stack rollback ${flags} shop`);
+    expect([code, err]).toEqual([1, expect.stringContaining(message)]);
+  });
+});

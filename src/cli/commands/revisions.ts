@@ -7,7 +7,7 @@ import type {
   RevisionJson,
   StackFileJson,
 } from "../../model/stack-plan.ts";
-import { type Cli, printLine, warn } from "../cli.ts";
+import { type Cli, printLine, printLines, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import type { Flags } from "../flag.ts";
 import { escapeLine } from "../output/escape.ts";
@@ -15,7 +15,14 @@ import { type ListLayout, renderList } from "../output/list.ts";
 import { formatPlan, planExitCode } from "../output/plan.ts";
 import { timeAgo } from "../output/units.ts";
 import { printDeployment, stackPath } from "../stack/deploy.ts";
-import { messageFlag, parseWaitFlags, showValuesFlag, waitFlags } from "../stack/flags.ts";
+import {
+  messageFlag,
+  parsePlanFormat,
+  parseWaitFlags,
+  planFormatFlag,
+  showValuesFlag,
+  waitFlags,
+} from "../stack/flags.ts";
 import { listFormatFlag } from "./common-flags.ts";
 
 const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
@@ -47,6 +54,7 @@ export const stackRollback: CommandSpec = {
   arguments: [1, 1],
   flags: [
     { name: "dry-run", kind: "bool", help: "Show the plan of the rollback, and change nothing" },
+    planFormatFlag,
     messageFlag,
     showValuesFlag,
     { name: "to", kind: "string", help: "Revision to restore (default: the last that succeeded)" },
@@ -62,18 +70,18 @@ export const stackRollback: CommandSpec = {
       if (conflict !== undefined) {
         throw failure("invalid", `--dry-run cannot be combined with --${conflict.name}`);
       }
+      const format = parsePlanFormat(flags);
       const plan = await engine.unversionedJson<PlanJson>(
         "POST",
         stackPath(name, "rollback/plan"),
         { query: { ...query, values: flags.isEnabled("show-values") ? "1" : null } },
       );
-      if (plan.RollbackTo !== undefined) {
-        printLine(cli, `The rollback would restore revision ${plan.RollbackTo}.`);
-      }
-      cli.out.write(formatPlan(plan));
+      if (format === "json") printLines(cli, JSON.stringify(plan));
+      else printRollbackPlan(cli, plan);
       return planExitCode(plan);
     }
-    if (flags.has("show-values")) throw failure("invalid", "--show-values requires --dry-run");
+    const unused = [planFormatFlag, showValuesFlag].find((flag) => flags.has(flag.name));
+    if (unused !== undefined) throw failure("invalid", `--${unused.name} requires --dry-run`);
     const result = await engine.unversionedJson<DeploymentJson>(
       "POST",
       stackPath(name, "rollback"),
@@ -120,6 +128,13 @@ export const stackPromote: CommandSpec = {
     return 0;
   },
 };
+
+function printRollbackPlan(cli: Cli, plan: PlanJson): void {
+  if (plan.RollbackTo !== undefined) {
+    printLine(cli, `The rollback would restore revision ${plan.RollbackTo}.`);
+  }
+  cli.out.write(formatPlan(plan));
+}
 
 function printRollback(cli: Cli, name: string, result: DeploymentJson): void {
   const { Steps, Revision, RollbackTo } = result;

@@ -9,8 +9,10 @@ import { formatPlan, planExitCode } from "../output/plan.ts";
 import { deployStack, planStack } from "../stack/deploy.ts";
 import {
   messageFlag,
+  parsePlanFormat,
   parseStackOptions,
   parseWaitFlags,
+  planFormatFlag,
   showValuesFlag,
   stackFileFlags,
   waitFlags,
@@ -57,16 +59,9 @@ const plan: CommandSpec = {
   usage: "[OPTIONS] [STACK]",
   summary: "Show what a deployment would change",
   arguments: [0, 1],
-  flags: [
-    ...stackFileFlags,
-    { name: "format", kind: "string", help: "Format output as 'json'" },
-    showValuesFlag,
-  ],
+  flags: [...stackFileFlags, planFormatFlag, showValuesFlag],
   run: async ({ cli, args, flags }) => {
-    const format = flags.text("format") ?? "text";
-    if (format !== "json" && format !== "text") {
-      throw failure("invalid", `invalid format ${JSON.stringify(format)}: expected json or text`);
-    }
+    const format = parsePlanFormat(flags);
     const options = { ...parseStackOptions(flags), showValues: flags.isEnabled("show-values") };
     const { stack, locate } = await loadStack(cli, args[0] ?? null, flags);
     const result = await planStack(cli, stack, options).catch((error) => {

@@ -49,6 +49,12 @@ export const showValuesFlag: FlagSpec = {
   help: "Show the values of environment variables and driver options",
 };
 
+export const planFormatFlag: FlagSpec = {
+  name: "format",
+  kind: "string",
+  help: "Format the plan as 'json'",
+};
+
 export const waitFlags: readonly FlagSpec[] = [
   {
     name: "detach",
@@ -78,6 +84,12 @@ export function parseStackOptions(flags: Flags): StackOptions {
     resolveImage,
     withRegistryAuth: flags.isEnabled("with-registry-auth"),
   };
+}
+
+export function parsePlanFormat(flags: Flags): "json" | "text" {
+  const format = flags.text("format") ?? "text";
+  if (format === "json" || format === "text") return format;
+  throw failure("invalid", `invalid format ${JSON.stringify(format)}: expected json or text`);
 }
 
 /** Returns a function that waits for the stack if the flags request it. */
