@@ -20,6 +20,7 @@ import {
 } from "../../src/model/network-policy.ts";
 import { backendsByService, orderBackends } from "../../src/overlay-net/plan/backends.ts";
 import { tableNames } from "../../src/store/definitions.ts";
+import type { View } from "../../src/store/types.ts";
 import type { Call, DataFile, Fault, Outcome, PlacedTask, Site } from "../site.ts";
 import { CommandRunner, createClient } from "./commands.ts";
 import { createSimSwarmNode, DaemonApi } from "./daemon-api.ts";
@@ -31,6 +32,8 @@ const readMsMax = 10_000;
 const certificateMs = 12 * 3_600_000;
 /** The tables that have rows in an empty swarm. */
 const lastingTables = ["clusters", "nodes", "networks"];
+/** The lists that depend on the store alone. */
+const storedLists = ["/services", "/tasks"];
 
 export class SimulatedSite implements Site {
   readonly isSimulated = true;
@@ -45,6 +48,7 @@ export class SimulatedSite implements Site {
   readonly #callers = new Map<string, Caller>();
   readonly #commands: CommandRunner;
   readonly #healers = new Map<string, () => void | Promise<void>>();
+  readonly #lists = new Map<string, { readonly view: View; readonly rows: unknown }>();
   #openRequestCount = 0;
   #turn = 0;
 
@@ -126,7 +130,19 @@ export class SimulatedSite implements Site {
     }
   }
 
+  /** Most of an episode's time would go into reading lists again that have not changed. */
   async get<T>(node: string, path: string): Promise<T> {
+    const readView = () => this.#cluster.leader()?.store.view();
+    const view = readView();
+    const known = this.#lists.get(path);
+    if (known !== undefined && known.view === view) return known.rows as T;
+    const rows = await this.#fetch<T>(node, path);
+    if (view !== undefined && view === readView() && storedLists.includes(path))
+      this.#lists.set(path, { view, rows });
+    return rows;
+  }
+
+  async #fetch<T>(node: string, path: string): Promise<T> {
     const { world } = this.#cluster;
     const agent = this.#connect(node, { kind: "unix-socket" });
     const cancel = world.schedule(world.after(readMsMax), "read limit", () => agent.destroy());

@@ -132,17 +132,17 @@ function isDue(schedule: Schedule, at: number): boolean {
 }
 
 /**
- * Returns how far the search can advance from `at` without missing a run. A day that does not match
- * is skipped, except for its last hours, in case the UTC offset changes.
+ * Returns how far the search can advance from `at` without missing a run. A month or a day that
+ * does not match is skipped, except for its last hours, in case the UTC offset changes.
  */
 function stepMs(schedule: Schedule, at: number): number {
   const localTime = at + offsetMs(schedule, at);
-  const remainingDayMs = dayMs - (localTime % dayMs);
-  if (!matchesDay(schedule, new Date(localTime)) && remainingDayMs > 4 * hourMs)
-    return remainingDayMs - 3 * hourMs;
-  return schedule.hours.values.has(new Date(localTime).getUTCHours())
-    ? minuteMs
-    : hourMs - (localTime % hourMs);
+  const date = new Date(localTime);
+  const remainingMs = schedule.months.values.has(date.getUTCMonth() + 1)
+    ? dayMs - (localTime % dayMs)
+    : Date.UTC(date.getUTCFullYear(), date.getUTCMonth() + 1) - localTime;
+  if (!matchesDay(schedule, date) && remainingMs > 4 * hourMs) return remainingMs - 3 * hourMs;
+  return schedule.hours.values.has(date.getUTCHours()) ? minuteMs : hourMs - (localTime % hourMs);
 }
 
 /**
@@ -173,6 +173,7 @@ function matchesDay({ days, months, weekdays }: Schedule, date: Date): boolean {
 
 /** Returns the time zone's offset from UTC, in milliseconds. */
 function offsetMs({ timeZone }: Schedule, at: number): number {
+  if (timeZone === "UTC") return 0;
   const parts = /GMT(?:([+-])(\d+):(\d+))?/.exec(getFormatter(timeZone).format(at));
   const minutes = Number(parts?.[2] ?? 0) * 60 + Number(parts?.[3] ?? 0);
   return (parts?.[1] === "-" ? -minutes : minutes) * minuteMs;
