@@ -23,6 +23,8 @@ export class StackBook {
   readonly snapshots: Map<number, Snapshot> = new Map();
   /** The rows of the data that the last command replaced and kept, or null. */
   keptRows: readonly string[] | null = null;
+  /** The beginning of the file `writers`, if two writers were already reported for it. */
+  reportedWriters = "";
 
   constructor(team: Team) {
     this.team = team;

@@ -47,7 +47,7 @@ const allThemes: readonly Theme[] = [
 ];
 
 /** After one of these is broken, every later check would report it again. */
-const lastingPromises: readonly (PromiseName | null)[] = ["writes", "one-writer", "recovery"];
+const lastingPromises: readonly (PromiseName | null)[] = ["writes", "recovery"];
 
 export const formatSteps = (steps: readonly Step[]): string =>
   steps.map(({ verb, stack, seed }) => `${verb}:${stack}:${seed}`).join(",");

@@ -149,7 +149,11 @@ export async function readData(operator: Operator, book: StackBook, file: string
 async function checkData(operator: Operator, book: StackBook, state: SwarmState): Promise<void> {
   const database = state.services.find((service) => portOf(service) === book.team.basePort);
   if (database === undefined || replicasOf(database) === 0) return;
-  checkWriters(await readData(operator, book, "writers"));
+  const writers = await readData(operator, book, "writers");
+  const reported = writers.startsWith(book.reportedWriters) ? book.reportedWriters : "";
+  book.reportedWriters = writers;
+  checkWriters(writers.slice(reported.length));
+  book.reportedWriters = reported;
   // A running database still has the files of a directory that was deleted.
   if (book.isDataDestroyed) book.ledger.allowLoss();
   await book.ledger.verify(() => readData(operator, book, "rows"));

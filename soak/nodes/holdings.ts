@@ -1,6 +1,9 @@
 /** Lists what a machine holds: processes, mounts, links, rules and files. */
 import type { Swarm } from "../../cluster-tests/lib/swarm.ts";
 
+/** A node mounts these file systems when it first needs them. Their contents are listed. */
+const lastingMounts = / \/run\/shoal\/(secrets|task-sockets)$/;
+
 /**
  * Each item is one line that does not change while nothing happens. Images stay until garbage
  * collection needs their space, and the old copies of volumes for a day, so neither is listed.
@@ -19,7 +22,8 @@ export async function listHoldings(
       nsenter --net=$file sh -c 'ip -o link | cut -d: -f2 | cut -d@ -f1; nft -s list ruleset' | sed "s|^\\s*|$file |"
     done 2>/dev/null
     find /run/shoal ${dataRoot}/containers ${dataRoot}/volumes ${dataRoot}/restic/scratch -mindepth 1 -name .copies -prune -o -print 2>/dev/null | sed 's/^/file /'`;
-  const lines = (await swarm.machine("ssh", node, script)).split("\n");
+  const output = await swarm.machine("ssh", node, script);
+  const lines = output.split("\n").filter((line) => !lastingMounts.test(line));
   const counts = new Map<string, number>();
   return lines.map((line) => {
     const count = (counts.get(line) ?? 0) + 1;

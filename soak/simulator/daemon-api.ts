@@ -38,6 +38,12 @@ function partly<T extends object>(known: object = {}): T {
   return new Proxy(known, { get: (target, key) => Reflect.get(target, key) ?? refuse(key) }) as T;
 }
 
+/** The objects of a kind that a simulated node does not have. */
+const nothing = {
+  list: async () => [],
+  get: (reference: string) => Promise.reject(failure("not-found", `No such object: ${reference}`)),
+};
+
 export function createSimSwarmNode({ machine }: SimNode): SwarmNode {
   const managerOrNull = () => machine.manager?.manager ?? null;
   const manager = () => {
@@ -102,11 +108,11 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
         info: fakeBackend(aFakeState()).system.info,
       }),
       nodeDisks: partly(),
-      images: partly({ list: async () => [] }),
+      images: partly(nothing),
       registry: partly(),
       builds: partly(),
-      containers: partly({ list: async () => [] }),
-      volumes: partly(),
+      containers: partly(nothing),
+      volumes: partly({ get: nothing.get }),
       plugins: partly({ list: async () => [] }),
       dashboard: partly(),
       audit: partly({ write: () => {} }),
@@ -121,7 +127,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
   };
   return {
     ...create({}),
-    taskContainers: partly(),
+    taskContainers: partly({ find: async () => null }),
     access: new AccessControl({ swarm, clock, createBackend: create }),
   };
 }
