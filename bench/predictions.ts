@@ -3,7 +3,7 @@
  * longest time for which it blocks the event loop. Usage: node dist/bench/predictions.js [NAME]
  */
 import { monitorEventLoopDelay } from "node:perf_hooks";
-import { predict } from "../src/daemon/backend/predictions.ts";
+import { predict } from "../src/daemon/common/predictions.ts";
 import { errorMessage } from "../src/lib/errors.ts";
 import { runToCompletion, type Steps } from "../src/lib/steps.ts";
 import { runInSlices } from "../src/lib/time-slices.ts";

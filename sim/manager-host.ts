@@ -4,7 +4,6 @@
  */
 import { silentLog } from "../src/lib/log.ts";
 import type { Timeouts } from "../src/lib/timeouts.ts";
-import type { CertificateAuthority } from "../src/manager/ca/authority.ts";
 import { deferEntriesMax, electionTicks, heartbeatTicks } from "../src/manager/limits.ts";
 import { createManager, type Manager } from "../src/manager/manager.ts";
 import { createRaftNode, type RaftNode } from "../src/manager/raft-node.ts";
@@ -14,6 +13,7 @@ import { RAFT_DEFAULTS } from "../src/raft/limits.ts";
 import type { PeerId } from "../src/raft/types.ts";
 import { createStore } from "../src/store/store.ts";
 import type { Store } from "../src/store/types.ts";
+import type { CertificateAuthority } from "../src/wire/authority.ts";
 import { clusterPaths } from "../src/wire/session.ts";
 import type { SafetyChecker } from "./checkers/safety.ts";
 import type { SimDisk } from "./disk.ts";

@@ -10,6 +10,7 @@ const pure = [
   "image/dockerfile/",
   "manager/access/",
   "manager/allocator/",
+  "manager/common/",
   "manager/dispatcher/assignments",
   "manager/orchestrator/",
   "manager/placement/",

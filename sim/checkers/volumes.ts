@@ -2,7 +2,7 @@
  * Checks that a task starts only on the newest generation of its managed volumes, and that this copy
  * has the writes of all earlier tasks. Only a promotion may lose writes.
  */
-import { findVolume } from "../../src/manager/volumes/lookup.ts";
+import { findVolume } from "../../src/manager/common/task-volumes.ts";
 import { volumeNotice } from "../../src/manager/volumes/status.ts";
 import type { ManagedVolume } from "../../src/model/managed-volume.ts";
 import { mountedVolumes } from "../../src/model/volume-declarations.ts";

@@ -14,7 +14,7 @@ import {
   type ClusterBackendOptions,
   createClusterBackend,
 } from "../../src/daemon/backend/cluster.ts";
-import { createStoreAccess, type RequestHooks } from "../../src/daemon/backend/store-access.ts";
+import { createStoreAccess, type RequestHooks } from "../../src/daemon/common/store-access.ts";
 import { acceptWebSocket } from "../../src/io/connections/web-socket.ts";
 import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";

@@ -2,8 +2,8 @@
 import type { InstantMs } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
 import type { Random } from "../../src/lib/random.ts";
+import { findExpiredSnapshots } from "../../src/model/backup-expiry.ts";
 import { isRemovableSnapshot } from "../../src/model/backup-owner.ts";
-import { findExpiredSnapshots } from "../../src/model/backup-retention.ts";
 import type { BackupSnapshot } from "../../src/model/backup-snapshot.ts";
 import { readSnapshot, writeOriginTags } from "../../src/model/backup-tags.ts";
 import type { BackupRequest } from "../../src/worker/backup/backup-store.ts";

@@ -4,8 +4,7 @@ import type { Backend } from "../backend/backend.ts";
 import type { Action, Caller, Principal, Resource } from "../backend/requests.ts";
 import { assert } from "../lib/assert.ts";
 import { failure } from "../lib/errors.ts";
-import { discoveryUser } from "../model/task-api.ts";
-import { AccessDenied, hasRole, requireRole, type UserSpec } from "../model/user.ts";
+import { AccessDenied, discoveryUser, hasRole, requireRole, type UserSpec } from "../model/user.ts";
 import { describeOperation } from "./describe-operation.ts";
 import type { DiscoverySource, RouteDeclaration } from "./route-table.ts";
 

@@ -1,6 +1,5 @@
 /** Generates shell completion scripts from the command specs. */
 import type { CommandSpec, GroupSpec } from "./command.ts";
-import type { Shell } from "./commands/completion.ts";
 import type { FlagSpec } from "./flag.ts";
 
 /** A command, with the subcommands and flags that can follow it. */
@@ -143,3 +142,7 @@ end
 ${lines.join("\n")}
 `;
 }
+
+export const shells = ["bash", "zsh", "fish"] as const;
+
+export type Shell = (typeof shells)[number];

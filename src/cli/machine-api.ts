@@ -5,8 +5,8 @@ import { Writable } from "node:stream";
 import type { EngineApi, EngineSummary, SwarmNode } from "../machine/engine-api.ts";
 import type { InfoJson, NodeJson, SwarmJson } from "../specs/engine-types.ts";
 import { EngineClient } from "./client.ts";
-import { loadArchive, openFile } from "./commands/image.ts";
 import { resolveEndpoint } from "./host.ts";
+import { loadArchive, openFile } from "./image-archive.ts";
 
 /** The address on which every node listens for swarm traffic. */
 const listenAddress = "0.0.0.0:2377";

@@ -4,7 +4,6 @@
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { isNativeError } from "../engine/native-core.ts";
 import { readChecked, writeCheckedUnsynced } from "../io/files/checked-json.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { requestShutdown } from "../io/init-system/shutdown-socket.ts";
@@ -15,6 +14,7 @@ import { errorMessage, failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Container } from "../model/container.ts";
 import type { NativeContainer } from "../wire/native.ts";
+import { isNativeError } from "../wire/native-core.ts";
 import { pollUntil } from "../worker/poll.ts";
 import type { Config } from "./config/config.ts";
 import { shutdownGraceMs } from "./host-shutdown.ts";

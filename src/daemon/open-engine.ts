@@ -7,7 +7,6 @@ import { mergeResolvConf } from "../engine/containers/etc-files.ts";
 import type { ContainerRecords } from "../engine/containers/records.ts";
 import { createEngine, type Engine } from "../engine/engine.ts";
 import type { EventLog } from "../engine/event-log.ts";
-import type { NativeCore } from "../engine/native-core.ts";
 import { retryingCore } from "../engine/retrying-core.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
 import { Repositories } from "../image/registry-server/repositories.ts";
@@ -43,6 +42,7 @@ import type { LocalNetworkStore } from "../overlay-net/node/local-network-store.
 import { createNodeNetworks, type NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
 import type { LocalNetwork } from "../overlay-net/plan/local-network.ts";
+import type { NativeCore } from "../wire/native-core.ts";
 import { findApiSocket } from "./api-sockets.ts";
 import { createAttachmentClient } from "./attachment-managers.ts";
 import { type Config, version } from "./config/config.ts";

@@ -1,6 +1,5 @@
 /** Opens the networks of this node: the default bridge, and the user-defined ones. */
 import { readFile } from "node:fs/promises";
-import type { NativeCore } from "../engine/native-core.ts";
 import { connectedNetworks, interfaceNames, ipv4Routes } from "../io/host/info.ts";
 import {
   type BridgeOptions,
@@ -15,6 +14,7 @@ import {
 } from "../overlay-net/node/local-network-store.ts";
 import { gatewayNetworkName } from "../overlay-net/plan/gateway-network.ts";
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
+import type { NativeCore } from "../wire/native-core.ts";
 import { hasDockerdSocket } from "./api-sockets.ts";
 
 /** If `pools` has no IPv4 pool, Docker's default pools are used. */

@@ -4,9 +4,9 @@
  */
 import type { SignInStore } from "../dashboard/sign-in.ts";
 import { failure } from "../lib/errors.ts";
+import { requireCluster } from "../manager/common/lookup.ts";
 import { commit } from "../manager/control/commit.ts";
 import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
-import { requireCluster } from "../manager/control/swarm.ts";
 import { findCluster } from "../manager/dispatcher/node-rows.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";

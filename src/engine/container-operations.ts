@@ -19,6 +19,7 @@ import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
 import { signalName, signalNumber } from "../lib/signals.ts";
 import type { Container } from "../model/container.ts";
 import type { EndpointConfig } from "../model/host-config.ts";
+import { isNativeError, type NativeCore } from "../wire/native-core.ts";
 import type { ContainerCreator } from "./containers/creator.ts";
 import type { ContainerEndpoints } from "./containers/endpoints.ts";
 import { dropUnsupportedIoWeights } from "./containers/kernel-limits.ts";
@@ -30,7 +31,6 @@ import { computeResourceUpdate } from "./containers/resource-update.ts";
 import type { ContainerTable, Entry } from "./containers/table.ts";
 import { checkNanoCpus, supportedChange } from "./containers/unsupported-limits.ts";
 import type { UserContainers } from "./containers/user-containers.ts";
-import { isNativeError, type NativeCore } from "./native-core.ts";
 
 /**
  * The maximum time that an attached stream stays open while waiting for the container's exit to be

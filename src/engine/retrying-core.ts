@@ -5,7 +5,7 @@
 import { after, type Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { NativeCall } from "../wire/native.ts";
-import type { NativeCore } from "./native-core.ts";
+import type { NativeCore } from "../wire/native-core.ts";
 
 /** How long a call waits for a disconnected core. */
 const coreWaitMs = 5_000;

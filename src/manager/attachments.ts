@@ -4,9 +4,9 @@
  */
 import { failure } from "../lib/errors.ts";
 import type { ActionGroup, View } from "../store/types.ts";
+import type { Identity } from "../wire/authority.ts";
 import type { AttachmentRequest, AttachRequest } from "../wire/session.ts";
 import type { ManagerContext } from "./admission.ts";
-import type { Identity } from "./ca/authority.ts";
 import { attachContainer, detachContainers, findAttachable } from "./control/attachments.ts";
 import { commit } from "./control/commit.ts";
 import { retryOnConflict } from "./control/retry-on-conflict.ts";

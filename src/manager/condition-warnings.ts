@@ -8,7 +8,7 @@ import {
 } from "../model/node-conditions.ts";
 import type { ServiceSpec } from "../model/service.ts";
 import type { View } from "../store/types.ts";
-import { meetsConstraints } from "./orchestrator/constraints.ts";
+import { meetsConstraints } from "./common/constraints.ts";
 
 const warningsMax = 20;
 

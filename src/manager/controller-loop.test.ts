@@ -5,7 +5,7 @@ import { silentLog } from "../lib/log.ts";
 import { insertRow, updateRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
 import type { ActionGroup } from "../store/types.ts";
-import { type Controller, type Decision, inSteps } from "./controller.ts";
+import { type Controller, type Decision, inSteps } from "./common/controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
 import {
   entriesInFlightMax,

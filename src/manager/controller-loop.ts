@@ -11,7 +11,7 @@ import type { Random } from "../lib/random.ts";
 import { eachInSteps, type Steps } from "../lib/steps.ts";
 import { readPinned } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
-import type { Controller, Decision } from "./controller.ts";
+import type { Controller, Decision } from "./common/controller.ts";
 import {
   entriesInFlightMax,
   groupsPerEntryMax,

@@ -6,7 +6,7 @@ import { networkRemovalController } from "./allocator/network-removal.ts";
 import { nodeAddressController } from "./allocator/node-addresses.ts";
 import { backupController } from "./backups/controller.ts";
 import { rootRotationController } from "./ca/root-rotation.ts";
-import type { Controller } from "./controller.ts";
+import type { Controller } from "./common/controller.ts";
 import { networkMtuController } from "./network-mtu.ts";
 import { networkSecretsController } from "./network-secrets.ts";
 import { orchestratorControllers } from "./orchestrator/controllers.ts";

@@ -10,9 +10,9 @@ import { findRequiredFeature } from "../scheduler/required-feature.ts";
 import { insertRow } from "../store/actions.ts";
 import { createStore } from "../store/store.ts";
 import type { View } from "../store/types.ts";
+import { isDirty } from "./common/dirty.ts";
 import { checkServiceLabels } from "./control/service-labels.ts";
 import { serviceLabelWarnings } from "./label-warnings.ts";
-import { isDirty } from "./orchestrator/dirty.ts";
 
 const candidates = [
   ...["30s", "5", "5%", "discover", "tcp://:80", "A=b", "7d", "one", "web"],

@@ -8,7 +8,7 @@ import type { LabelTarget } from "../model/labels.ts";
 import type { ServiceSpec } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
 import type { View } from "../store/types.ts";
-import { managerBelowLevel } from "./feature-levels.ts";
+import { managerBelowLevel } from "./common/feature-levels.ts";
 import { missingSecretWarnings } from "./volumes/protection-warnings.ts";
 import { exclusiveSharingWarnings } from "./volumes/writer-warnings.ts";
 

@@ -7,6 +7,7 @@ import { assert } from "../lib/assert.ts";
 import { after } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Proposer, Store } from "../store/types.ts";
+import type { CertificateAuthority, Identity } from "../wire/authority.ts";
 import type { Channel } from "../wire/channel.ts";
 import type {
   JoinReply,
@@ -23,8 +24,7 @@ import {
   renewCertificate,
 } from "./admission.ts";
 import { handleAttachmentRequest } from "./attachments.ts";
-import type { CertificateAuthority, Identity } from "./ca/authority.ts";
-import type { Controller } from "./controller.ts";
+import type { Controller } from "./common/controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
 import { createControllers } from "./controllers.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";

@@ -4,7 +4,7 @@ import { silentLog } from "../lib/log.ts";
 import { insertRow } from "../store/actions.ts";
 import { Table } from "../store/table.ts";
 import { nodeAddressController } from "./allocator/node-addresses.ts";
-import { type Controller, noChange } from "./controller.ts";
+import { type Controller, noChange } from "./common/controller.ts";
 import { createControllerLoop } from "./controller-loop.ts";
 import { peerAddresses } from "./raft-node.ts";
 import { settle } from "./testing/clock.ts";

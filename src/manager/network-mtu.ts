@@ -7,7 +7,7 @@ import type { Node } from "../model/node.ts";
 import { automaticMtu, mtuWithin, smallestUnderlay } from "../model/overlay-mtu.ts";
 import { updateRow } from "../store/actions.ts";
 import type { ActionGroup, View } from "../store/types.ts";
-import { type Controller, noChange } from "./controller.ts";
+import { type Controller, noChange } from "./common/controller.ts";
 
 /**
  * An MTU is lowered immediately. It is raised only after all nodes have been ready and have

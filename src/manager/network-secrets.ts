@@ -8,9 +8,9 @@ import type { Cluster } from "../model/cluster.ts";
 import { isEncrypted, type NetworkSecret, type StoredNetworkSecrets } from "../model/encryption.ts";
 import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
-import { type Controller, type Decision, noChange } from "./controller.ts";
+import { type Controller, type Decision, noChange } from "./common/controller.ts";
+import { isInFuture } from "./common/slots.ts";
 import { findCluster } from "./dispatcher/node-rows.ts";
-import { isInFuture } from "./orchestrator/slots.ts";
 
 /** How long one secret is used for sending, as in Docker. */
 const rotationIntervalMs: number = 12 * 60 * 60 * 1000;

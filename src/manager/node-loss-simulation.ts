@@ -9,14 +9,14 @@ import type { Task } from "../model/task.ts";
 import { isTerminal } from "../model/task-state.ts";
 import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
+import { isLive } from "./common/slots.ts";
+import { taskVolumes } from "./common/task-volumes.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
 import { heartbeatScale, silenceTimeoutMs } from "./dispatcher/session.ts";
-import { isLive } from "./orchestrator/slots.ts";
 import { shortTaskName } from "./placement/priorities.ts";
 import { defaultStartMs } from "./rehearsal/ideal-nodes.ts";
 import { findEvictedTasks, findSuccessors, slotId } from "./rehearsal/outcomes.ts";
 import { type Rehearsal, rehearse, type Write } from "./rehearsal/rehearse.ts";
-import { taskVolumes } from "./volumes/lookup.ts";
 
 /** A task that took longer to start has waited for something else, such as room. */
 const startMsMax = 5 * 60_000;

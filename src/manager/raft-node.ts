@@ -24,7 +24,7 @@ import type {
 import { snapshotInSteps } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
 import { decodeBody, decodeStore, decodeStoreInSteps, encodeStoreInSteps } from "../wire/codec.ts";
-import { requireTables } from "./feature-levels.ts";
+import { requireTables } from "./common/feature-levels.ts";
 import { diskCheckMs, snapshotSyncDecodeBytesMax, tickMs } from "./limits.ts";
 import { admitsRequest, admitsUpkeep } from "./raft-disk/admission.ts";
 import { fullHysteresisBytes } from "./raft-disk/limits.ts";

@@ -6,7 +6,7 @@
 import { type Node, withoutManager } from "../model/node.ts";
 import type { PeerId } from "../raft/types.ts";
 import { updateRow } from "../store/actions.ts";
-import { type Controller, type Decision, noChange } from "./controller.ts";
+import { type Controller, type Decision, noChange } from "./common/controller.ts";
 
 /**
  * Creates the roles controller. `members` returns the peers in the locally applied Raft membership.

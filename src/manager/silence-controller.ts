@@ -7,7 +7,7 @@ import { after, type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import type { Node, NodeSilence } from "../model/node.ts";
 import { updateRow } from "../store/actions.ts";
 import type { ActionGroup, Change, View } from "../store/types.ts";
-import { type Controller, type Decision, noChange } from "./controller.ts";
+import { type Controller, type Decision, noChange } from "./common/controller.ts";
 import { isSilent, stageDurationsMs, waitsDiffer } from "./silence-policy.ts";
 
 /** Nodes that go down within this time of each other count as one outage. */

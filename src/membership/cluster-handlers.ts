@@ -3,7 +3,7 @@
  * manager. Other requests, such as task logs, are always served.
  */
 
-import type { ImageNameServer } from "../image/store/content/image-names.ts";
+import type { ImageNameServer } from "../io/cluster/image-names.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { createWebSocketChannel } from "../io/cluster/ws-channel.ts";
 import { failure } from "../lib/errors.ts";

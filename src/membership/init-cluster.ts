@@ -8,7 +8,6 @@ import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Random } from "../lib/random.ts";
-import type { RootCa } from "../manager/ca/authority.ts";
 import { firstSubnet, validatePools } from "../manager/control/pools.ts";
 import { createCluster } from "../manager/control/swarm.ts";
 import {
@@ -19,6 +18,7 @@ import {
 } from "../model/defaults.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
+import type { RootCa } from "../wire/authority.ts";
 import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
 import {
   isLocalAddress,

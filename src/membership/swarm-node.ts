@@ -5,8 +5,8 @@
 
 import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
 import type { LocalSwarm } from "../backend/system.ts";
-import { type FindImage, ImageNameServer } from "../image/store/content/image-names.ts";
 import { rootDigest } from "../io/cluster/certificates.ts";
+import { type FindImage, ImageNameServer } from "../io/cluster/image-names.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
 import { present } from "../lib/assert.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
@@ -15,8 +15,8 @@ import { Timeouts } from "../lib/timeouts.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { parseUnlockKey } from "../manager/ca/unlock-key.ts";
+import { requireCluster } from "../manager/common/lookup.ts";
 import { conditionWarnings } from "../manager/condition-warnings.ts";
-import { requireCluster } from "../manager/control/swarm.ts";
 import { encryptionWarnings } from "../manager/encryption-warnings.ts";
 import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";

@@ -5,7 +5,6 @@ import type { BackupRetention } from "./backup-retention.ts";
 import { invalidLabel, labelText, readLabel, shoalLabels } from "./labels.ts";
 import { nextDueTime, parseSchedule, type Schedule, scheduleLabel } from "./schedule.ts";
 import type { Labels } from "./stored.ts";
-import type { BackupMode } from "./volume-backup.ts";
 
 export interface BackupPolicy {
   readonly secretName: string;
@@ -88,3 +87,5 @@ function parseBackupSchedule(text: string, timeZone: string): Schedule {
     throw failure("invalid", errorMessage(error).replace(scheduleLabel, key), error);
   }
 }
+
+export type BackupMode = "pause" | "stop" | "live";

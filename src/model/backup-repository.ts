@@ -2,7 +2,6 @@
  * Parses the secret that describes a restic repository. Error messages never contain its values.
  */
 import { failure, type ShoalError } from "../lib/errors.ts";
-import type { LabelParser } from "./label-parsers.ts";
 
 export interface BackupRepository {
   readonly location:
@@ -62,11 +61,6 @@ const credentialVariables = [
   "AZURE_ACCOUNT_KEY",
   "AZURE_ACCOUNT_SAS",
 ];
-
-export const backupSecretName: LabelParser<string> = {
-  expected: "the name of a secret that sets RESTIC_REPOSITORY and RESTIC_PASSWORD",
-  parse: (text) => (/^[a-zA-Z0-9][\w.-]{0,63}$/.test(text) ? text : undefined),
-};
 
 type Reject = (reason: string) => ShoalError;
 

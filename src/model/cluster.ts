@@ -6,7 +6,6 @@ import type { StoredNetworkSecrets } from "./encryption.ts";
 import type { JoinToken } from "./join-token.ts";
 import type { SignInRecord } from "./sign-ins.ts";
 import type { Labels, Stored } from "./stored.ts";
-import type { UserAuthority } from "./user.ts";
 
 export interface ClusterSpec {
   readonly name: string;
@@ -98,4 +97,19 @@ export interface Cluster extends Stored {
   readonly recoveryId?: string;
   /** The IDs of removed nodes. Their certificates are rejected. */
   readonly removedNodes: readonly string[];
+}
+
+export interface AuthorityKeys {
+  readonly certificatePem: string;
+  readonly keyPem: string;
+  /** The number of rotations before this authority. Absent means 0. */
+  readonly generation?: number;
+}
+
+/** The certificate authority for users. It is independent of the authority for nodes. */
+export interface UserAuthority extends AuthorityKeys {
+  /** During a rotation, the successor. It signs new users' certificates, but not yet the managers'. */
+  readonly next?: AuthorityKeys;
+  /** Additional DNS names and IP addresses under which users reach the managers. */
+  readonly hosts: readonly string[];
 }

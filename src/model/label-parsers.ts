@@ -175,3 +175,8 @@ export const manualOrDurationMs: LabelParser<"manual" | number> = {
   parse: (value) => (value === "manual" ? value : durationMs.parse(value)),
   valueLevel: longDurationLevel,
 };
+
+export const backupSecretName: LabelParser<string> = {
+  expected: "the name of a secret that sets RESTIC_REPOSITORY and RESTIC_PASSWORD",
+  parse: (text) => (/^[a-zA-Z0-9][\w.-]{0,63}$/.test(text) ? text : undefined),
+};

@@ -6,10 +6,10 @@
 
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { type AllowRule, allowFromRules } from "./allow-from.ts";
-import { backupSecretName } from "./backup-repository.ts";
 import { type BackupRetention, backupRetention } from "./backup-retention.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import * as parse from "./label-parsers.ts";
+import { backupSecretName } from "./label-parsers.ts";
 import { type ProbeAddress, probeAddress } from "./probe-address.ts";
 import type { Labels } from "./stored.ts";
 

@@ -5,6 +5,7 @@
 
 import type { InstantMs } from "../lib/clock.ts";
 import type { Labels, Stored } from "./stored.ts";
+import type { KeptFrom } from "./volume.ts";
 import { isStoppedForBackup, type RestoreSource, type VolumeBackup } from "./volume-backup.ts";
 
 export type ManagedVolumeState =
@@ -41,14 +42,6 @@ export interface OldCopy extends VolumeCopy {
   readonly movedAt?: InstantMs;
   /** True if it was the volume's `fallback`, and its time is over. */
   readonly isExpired?: boolean;
-}
-
-/** The origin of a kept copy. */
-export interface KeptFrom {
-  /** The name of the volume whose data it was. */
-  readonly name: string;
-  /** When it was set aside. */
-  readonly at: InstantMs;
 }
 
 /** A complete copy of the data as it was at some time. */
@@ -198,12 +191,6 @@ export interface ManagedVolume extends Stored {
 
 export type TransferredVolume = ManagedVolume & { readonly transfer: Transfer };
 export type ActivatingVolume = ManagedVolume & { readonly activation: Activation };
-
-/** The copy of a managed volume that a task was placed on. */
-export interface VolumeBinding {
-  readonly name: string;
-  readonly copyId: string;
-}
 
 /** Returns the row of a volume that has no data yet. */
 export function newManagedVolume(

@@ -1,11 +1,9 @@
 /** The label `shoal.api`, which gives a service's tasks a Docker socket with limited rights. */
-import type { InstantMs } from "../lib/clock.ts";
 import { canaryShare } from "./canary.ts";
 import { invalidLabel, readLabel, shoalLabels } from "./labels.ts";
 import type { Service, ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 import type { Task } from "./task.ts";
-import type { User } from "./user.ts";
 
 /** The path of the socket in the container. */
 export const taskSocketTarget = "/var/run/docker.sock";
@@ -15,24 +13,6 @@ const socketPaths: readonly string[] = [taskSocketTarget, "/run/docker.sock"];
 export type TaskApiAccess =
   | { readonly kind: "discover" }
   | { readonly kind: "user"; readonly userName: string };
-
-/**
- * The user that tasks with `shoal.api=discover` act as. It has no row, and its name is not a valid
- * user name. It has no stacks, so code that treats it as an ordinary user shows it nothing.
- */
-export const discoveryUser: User = {
-  id: "",
-  meta: { version: 0, createdAt: 0 as InstantMs, updatedAt: 0 as InstantMs },
-  spec: {
-    name: "shoal.api=discover",
-    role: "viewer",
-    stacks: [],
-    shares: [],
-    ports: [],
-    grants: [],
-  },
-  certificates: [],
-};
 
 /** Returns the rights that the labels give to a task, or null if the task gets no socket. */
 export function readTaskApiAccess(labels: Labels): TaskApiAccess | null {

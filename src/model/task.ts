@@ -3,7 +3,6 @@
  * design/task_model.md).
  */
 import type { InstantMs } from "../lib/clock.ts";
-import type { VolumeBinding } from "./managed-volume.ts";
 import type { PublishedPort } from "./port.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
@@ -388,4 +387,10 @@ export function displaySlot({ slot, jobIteration }: TaskSlot): number {
 /** Returns the key of a task's slot: the slot number, or the node ID for a global service. */
 export function slotKey(task: Pick<Task, "slot" | "nodeId">): string {
   return task.slot > 0 ? String(task.slot) : (task.nodeId ?? "");
+}
+
+/** The copy of a managed volume that a task was placed on. */
+export interface VolumeBinding {
+  readonly name: string;
+  readonly copyId: string;
 }

@@ -1,6 +1,7 @@
 /** Users of the API: their roles, the stacks that they work on, and their client certificates. */
 import type { InstantMs } from "../lib/clock.ts";
 import { failure, ShoalError } from "../lib/errors.ts";
+import type { AuthorityKeys, UserAuthority } from "./cluster.ts";
 import type { Labels, Stored } from "./stored.ts";
 
 /** The roles in ascending order. Each role includes the rights of the roles before it. */
@@ -60,20 +61,6 @@ export interface User extends Stored {
    * replaces it. Users of earlier releases have none until then.
    */
   readonly delegationId?: string;
-}
-
-export interface AuthorityKeys {
-  readonly certificatePem: string;
-  readonly keyPem: string;
-  /** The number of rotations before this authority. Absent means 0. */
-  readonly generation?: number;
-}
-/** The certificate authority for users. It is independent of the authority for nodes. */
-export interface UserAuthority extends AuthorityKeys {
-  /** During a rotation, the successor. It signs new users' certificates, but not yet the managers'. */
-  readonly next?: AuthorityKeys;
-  /** Additional DNS names and IP addresses under which users reach the managers. */
-  readonly hosts: readonly string[];
 }
 
 /** Returns the authorities whose certificates are accepted, with the current one first. */
@@ -236,3 +223,21 @@ export function validateUserSpec({ name, role, stacks, shares, ports, grants }: 
 function invalid(what: string, text: string, reason: string): ShoalError {
   return failure("invalid", `invalid ${what} ${JSON.stringify(text.slice(0, 100))}: ${reason}`);
 }
+
+/**
+ * The user that tasks with `shoal.api=discover` act as. It has no row, and its name is not a valid
+ * user name. It has no stacks, so code that treats it as an ordinary user shows it nothing.
+ */
+export const discoveryUser: User = {
+  id: "",
+  meta: { version: 0, createdAt: 0 as InstantMs, updatedAt: 0 as InstantMs },
+  spec: {
+    name: "shoal.api=discover",
+    role: "viewer",
+    stacks: [],
+    shares: [],
+    ports: [],
+    grants: [],
+  },
+  certificates: [],
+};

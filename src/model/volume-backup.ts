@@ -1,8 +1,7 @@
 /** The state of the backups of a managed volume. */
 import type { InstantMs } from "../lib/clock.ts";
+import type { BackupMode } from "./backup-policy.ts";
 import type { BackupProgress, BackupSnapshot } from "./backup-snapshot.ts";
-
-export type BackupMode = "pause" | "stop" | "live";
 
 /** A backup, the check and prune of a repository, or a trial restore, that the volume's node runs. */
 export interface BackupJob {

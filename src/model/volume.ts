@@ -2,7 +2,6 @@
 
 import type { InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
-import type { KeptFrom } from "./managed-volume.ts";
 import type { Labels } from "./stored.ts";
 import type { VolumeOptions } from "./task.ts";
 import { isLocalDriver } from "./volume-driver.ts";
@@ -131,4 +130,12 @@ export function volumeSpecForMount(
     driver: driver?.name ?? "",
     spec: { name, labels: options?.labels ?? {}, options: driver?.options ?? {} },
   };
+}
+
+/** The origin of a kept copy. */
+export interface KeptFrom {
+  /** The name of the volume whose data it was. */
+  readonly name: string;
+  /** When it was set aside. */
+  readonly at: InstantMs;
 }

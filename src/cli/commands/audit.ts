@@ -3,8 +3,8 @@ import { type AuditEntry, type AuditPage, auditEntriesMax } from "../../model/au
 import { parseTimestamp } from "../../specs/values.ts";
 import { printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
+import { listFormatFlag } from "../common-flags.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
-import { listFormatFlag } from "./common-flags.ts";
 
 export const audit: CommandSpec = {
   name: "audit",

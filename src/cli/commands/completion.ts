@@ -1,9 +1,7 @@
 /** `shoal completion` prints a shell completion script for commands and flags. */
 import { failure } from "../../lib/errors.ts";
 import type { CommandSpec } from "../command.ts";
-
-const shells = ["bash", "zsh", "fish"] as const;
-export type Shell = (typeof shells)[number];
+import { type Shell, shells } from "../completion.ts";
 
 /**
  * Creates the command. The caller supplies `generateScript`, because only the caller has the full

@@ -5,18 +5,18 @@ import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
 import type { Cli } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
-import { inspectAll } from "../output/inspect.ts";
-import { type ListLayout, renderList } from "../output/list.ts";
-import { readFrames } from "../output/stdcopy.ts";
-import { renderColumns } from "../output/table.ts";
-import { ellipsis, humanSize, shortId, timeAgo } from "../output/units.ts";
 import {
   filterFlag,
   inspectFormatFlag,
   listFormatFlag,
   logFlags,
   quietFlag,
-} from "./common-flags.ts";
+} from "../common-flags.ts";
+import { inspectAll } from "../output/inspect.ts";
+import { type ListLayout, renderList } from "../output/list.ts";
+import { readFrames } from "../output/stdcopy.ts";
+import { renderColumns } from "../output/table.ts";
+import { ellipsis, humanSize, shortId, timeAgo } from "../output/units.ts";
 import { formatUtcTime } from "./image.ts";
 
 const commandLengthMax = 20;

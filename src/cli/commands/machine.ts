@@ -16,6 +16,7 @@ import { parseCopyLocation, scp } from "../../machine/scp.ts";
 import { ssh } from "../../machine/ssh.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
+import { inspectFormatFlag } from "../common-flags.ts";
 import { confirmAction } from "../confirm.ts";
 import type { FlagSpec } from "../flag.ts";
 import {
@@ -25,7 +26,6 @@ import {
 } from "../machines.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { shoalVersion } from "../shoal-version.ts";
-import { inspectFormatFlag } from "./common-flags.ts";
 import { connectCommands, storageFlag } from "./machine-connect.ts";
 import { create, machineFlags } from "./machine-create.ts";
 import { activeUrl, ls } from "./machine-list.ts";

@@ -6,20 +6,20 @@ import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { printLine } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
-import { doctorText } from "../output/doctor.ts";
-import { inspectAll } from "../output/inspect.ts";
-import { type ListLayout, renderList } from "../output/list.ts";
-import { goTime } from "../output/node-pretty.ts";
-import { goJson } from "../output/template.ts";
-import { naturalOrder, shortId } from "../output/units.ts";
 import {
   filterFlag,
   inspectFormatFlag,
   listFormatFlag,
   noTruncFlag,
   quietFlag,
-} from "./common-flags.ts";
-import { forEach } from "./each.ts";
+} from "../common-flags.ts";
+import { forEach } from "../each.ts";
+import { doctorText } from "../output/doctor.ts";
+import { inspectAll } from "../output/inspect.ts";
+import { type ListLayout, renderList } from "../output/list.ts";
+import { goTime } from "../output/node-pretty.ts";
+import { goJson } from "../output/template.ts";
+import { naturalOrder, shortId } from "../output/units.ts";
 import { reach } from "./network-reach.ts";
 
 const create: CommandSpec = {

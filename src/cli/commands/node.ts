@@ -6,11 +6,6 @@ import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { type Cli, printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
-import { inspectAll } from "../output/inspect.ts";
-import { type ListLayout, renderList } from "../output/list.ts";
-import { nodePretty } from "../output/node-pretty.ts";
-import { taskTable } from "../output/tasks.ts";
-import { naturalOrder } from "../output/units.ts";
 import {
   filterFlag,
   inspectFormatFlag,
@@ -19,10 +14,15 @@ import {
   noTruncFlag,
   prettyFlag,
   quietFlag,
-} from "./common-flags.ts";
+} from "../common-flags.ts";
+import { forEach } from "../each.ts";
+import { inspectAll } from "../output/inspect.ts";
+import { type ListLayout, renderList } from "../output/list.ts";
+import { nodePretty } from "../output/node-pretty.ts";
+import { taskTable } from "../output/tasks.ts";
+import { naturalOrder } from "../output/units.ts";
 import { nodeDf } from "./disk-space.ts";
 import { waitUntilDrained } from "./drain.ts";
-import { forEach } from "./each.ts";
 
 /** The default timeout of `drain --wait`. */
 const defaultDrainTimeoutMs = 600_000;

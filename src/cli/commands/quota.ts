@@ -3,11 +3,11 @@ import { failure } from "../../lib/errors.ts";
 import { nanoCpus, parseByteSize } from "../../specs/values.ts";
 import { printLine, warn } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
+import { listFormatFlag, quietFlag } from "../common-flags.ts";
+import { forEach } from "../each.ts";
 import type { Flags } from "../flag.ts";
 import { type Column, type ListLayout, renderList } from "../output/list.ts";
 import { bytesSize } from "../output/units.ts";
-import { listFormatFlag, quietFlag } from "./common-flags.ts";
-import { forEach } from "./each.ts";
 
 type Resource = "NanoCPUs" | "MemoryBytes" | "Tasks";
 interface QuotaJson {

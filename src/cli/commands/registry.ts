@@ -4,10 +4,10 @@ import { failure } from "../../lib/errors.ts";
 import { describeLoginScope } from "../../model/registry-login.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
+import { listFormatFlag, quietFlag } from "../common-flags.ts";
 import type { Flags } from "../flag.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { readSecret } from "../read-secret.ts";
-import { listFormatFlag, quietFlag } from "./common-flags.ts";
 
 type LoginJson = Readonly<Record<"Host" | "Stack" | "Username" | "Program" | "UpdatedAt", string>>;
 

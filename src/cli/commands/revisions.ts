@@ -9,6 +9,7 @@ import type {
 } from "../../model/stack-plan.ts";
 import { type Cli, printLine, printLines, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
+import { listFormatFlag } from "../common-flags.ts";
 import type { Flags } from "../flag.ts";
 import { escapeLine } from "../output/escape.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
@@ -23,7 +24,6 @@ import {
   showValuesFlag,
   waitFlags,
 } from "../stack/flags.ts";
-import { listFormatFlag } from "./common-flags.ts";
 
 const dataNotice = "Only settings are rolled back. The data in volumes and databases is not.";
 

@@ -3,9 +3,9 @@ import { failure } from "../../lib/errors.ts";
 import type { ServiceJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
+import { forEach } from "../each.ts";
 import { escapeLine } from "../output/escape.ts";
 import { pauseOrAbort } from "../output/progress.ts";
-import { forEach } from "./each.ts";
 
 const pollIntervalMs = 200;
 

@@ -16,6 +16,18 @@ import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
 import { type Cli, printLine, printLines, terminalWidth, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
+import {
+  detachFlag,
+  filterFlag,
+  inspectFormatFlag,
+  listFormatFlag,
+  logFlags,
+  noResolveFlag,
+  noTruncFlag,
+  prettyFlag,
+  quietFlag,
+} from "../common-flags.ts";
+import { forEach } from "../each.ts";
 import { readEnvFile } from "../env-file.ts";
 import type { Flags } from "../flag.ts";
 import { escapeLine, escapeValues } from "../output/escape.ts";
@@ -33,18 +45,6 @@ import { serviceCreateFlags, serviceUpdateFlags } from "../service-flags.ts";
 import { lookUpIds, pinImage } from "../service-lookup.ts";
 import { createSpec } from "../service-spec.ts";
 import { updateSpec } from "../service-update.ts";
-import {
-  detachFlag,
-  filterFlag,
-  inspectFormatFlag,
-  listFormatFlag,
-  logFlags,
-  noResolveFlag,
-  noTruncFlag,
-  prettyFlag,
-  quietFlag,
-} from "./common-flags.ts";
-import { forEach } from "./each.ts";
 import { rebalance } from "./rebalance.ts";
 import { parseRevisionFlag, restoreServiceRevision, serviceHistory } from "./revisions.ts";
 import { rolloutCommands } from "./rollout.ts";

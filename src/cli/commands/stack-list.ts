@@ -5,16 +5,16 @@ import { stackLabel } from "../../specs/stack/stack.ts";
 import { parseFilterFlags } from "../../specs/values.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
-import { type ListLayout, renderList } from "../output/list.ts";
-import { taskTable } from "../output/tasks.ts";
-import { naturalOrder } from "../output/units.ts";
 import {
   filterFlag,
   listFormatFlag,
   noResolveFlag,
   noTruncFlag,
   quietFlag,
-} from "./common-flags.ts";
+} from "../common-flags.ts";
+import { type ListLayout, renderList } from "../output/list.ts";
+import { taskTable } from "../output/tasks.ts";
+import { naturalOrder } from "../output/units.ts";
 
 const layout: ListLayout<readonly [name: string, services: number]> = {
   columns: {

@@ -5,6 +5,7 @@ import { stackLabel } from "../../specs/stack/stack.ts";
 import { printLine, printLines } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
+import { forEach } from "../each.ts";
 import { formatPlan, planExitCode } from "../output/plan.ts";
 import { deployStack, planStack } from "../stack/deploy.ts";
 import {
@@ -18,7 +19,6 @@ import {
   waitFlags,
 } from "../stack/flags.ts";
 import { loadStack } from "../stack/load.ts";
-import { forEach } from "./each.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
 

@@ -8,11 +8,11 @@ import { parseKeyValuePairs } from "../../specs/values.ts";
 import { printLine } from "../cli.ts";
 import { cloudConfig, type PackageSource, parsePackageSource } from "../cloud-init.ts";
 import type { CommandSpec } from "../command.ts";
+import { listFormatFlag, quietFlag } from "../common-flags.ts";
+import { forEach } from "../each.ts";
 import type { Flags } from "../flag.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { humanDuration, timeAgo } from "../output/units.ts";
-import { listFormatFlag, quietFlag } from "./common-flags.ts";
-import { forEach } from "./each.ts";
 
 interface JoinTokenJson {
   readonly ID: string;

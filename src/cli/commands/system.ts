@@ -6,13 +6,13 @@ import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
 import { printLine, printLines, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
+import { filterFlag, inspectFormatFlag } from "../common-flags.ts";
 import { escapeValues } from "../output/escape.ts";
 import { infoText } from "../output/info.ts";
 import { readJsonLines } from "../output/json-lines.ts";
 import { renderColumns } from "../output/table.ts";
 import { goJson, parseTemplate } from "../output/template.ts";
 import { shoalVersion } from "../shoal-version.ts";
-import { filterFlag, inspectFormatFlag } from "./common-flags.ts";
 
 interface VersionJson {
   readonly Platform?: { readonly Name?: string };

@@ -2,12 +2,12 @@
 import { failure } from "../../lib/errors.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
+import { inspectFormatFlag, listFormatFlag, quietFlag } from "../common-flags.ts";
+import { forEach } from "../each.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { readUserFile } from "../user-file.ts";
-import { inspectFormatFlag, listFormatFlag, quietFlag } from "./common-flags.ts";
-import { forEach } from "./each.ts";
 import { userCa } from "./user-ca.ts";
 
 type ListField = "Stacks" | "Shares" | "Ports" | "Grants";

@@ -8,12 +8,12 @@ import type {
 } from "../../specs/volume-types.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
+import { listFormatFlag, quietFlag } from "../common-flags.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import { escapeLine } from "../output/escape.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { humanSize, timeAgo } from "../output/units.ts";
 import { getVolume, volumePath, waitForTransfer, watchVolume } from "../volume-transfer.ts";
-import { listFormatFlag, quietFlag } from "./common-flags.ts";
 
 /** The number of digits with which restic abbreviates the ID of a snapshot. */
 const shortIdDigits = 8;

@@ -3,9 +3,9 @@ import { failure } from "../../lib/errors.ts";
 import type { ManagedVolumeJson } from "../../specs/volume-types.ts";
 import { printLine } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
+import { forEach } from "../each.ts";
 import { escapeLine } from "../output/escape.ts";
 import { postVolume, printLocation, volumePath, watchVolume } from "../volume-transfer.ts";
-import { forEach } from "./each.ts";
 
 /** How long `adopt` waits for the node, which may first have to stop the volume's tasks. */
 const adoptionMsMax = 10 * 60_000;

@@ -4,13 +4,13 @@ import { failure } from "../../lib/errors.ts";
 import type { ManagedVolumeJson, StartedTransferJson } from "../../specs/volume-types.ts";
 import { printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
+import { inspectFormatFlag, listFormatFlag, quietFlag } from "../common-flags.ts";
 import type { FlagSpec } from "../flag.ts";
 import { escapeLine } from "../output/escape.ts";
 import { inspectAll } from "../output/inspect.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { humanDuration, humanSize, naturalOrder, timeAgo } from "../output/units.ts";
 import { getVolume, postVolume, printLocation, waitForTransfer } from "../volume-transfer.ts";
-import { inspectFormatFlag, listFormatFlag, quietFlag } from "./common-flags.ts";
 import { backup, describeLastBackup, restore, snapshots } from "./volume-backup.ts";
 import { adopt, forget, rm } from "./volume-recovery.ts";
 

@@ -3,7 +3,7 @@ import { resolveModes } from "../../deploy/deploy-plan.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cli } from "../cli.ts";
-import { quietFlag } from "../commands/common-flags.ts";
+import { quietFlag } from "../common-flags.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import type { StackOptions } from "./deploy.ts";
 import { type StackGoal, waitForStack } from "./wait.ts";

@@ -7,17 +7,23 @@ import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { authenticate } from "../../manager/access/authenticate.ts";
 import { checkActions, checkTaskAccess } from "../../manager/access/check.ts";
-import { getTaskLabels, getVolumeStack, restrictView } from "../../manager/access/visibility.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { restrictView } from "../../manager/access/visibility.ts";
+import { getTaskLabels, lookUp } from "../../manager/common/lookup.ts";
+import { findVolume } from "../../manager/common/task-volumes.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
-import { findVolume } from "../../manager/volumes/lookup.ts";
+import { getVolumeStack } from "../../manager/volumes/lookup.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
-import { discoveryUser } from "../../model/task-api.ts";
-import { getStack, notFoundError, type User, type UserSpec } from "../../model/user.ts";
+import {
+  discoveryUser,
+  getStack,
+  notFoundError,
+  type User,
+  type UserSpec,
+} from "../../model/user.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
-import type { RequestHooks } from "../backend/store-access.ts";
+import type { RequestHooks } from "../common/store-access.ts";
 import { createNodeDiscovery, createSwarmDiscovery } from "./discovery-backend.ts";
 import { PrincipalWatcher } from "./principal-watcher.ts";
 import { restrictBackend } from "./restricted-backend.ts";

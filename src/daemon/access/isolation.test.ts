@@ -1,7 +1,7 @@
 /** Checks with generated requests that a deployer can neither change nor discover another stack. */
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { stackLabel } from "../../model/user.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";

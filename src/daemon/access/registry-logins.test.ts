@@ -1,6 +1,6 @@
 /** Tests which users may change registry logins, and which nodes receive them. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { selectLoginsForNode } from "../../manager/control/registry-logins.ts";
 import type { Transfer } from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";

@@ -13,7 +13,7 @@ import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
 import type { View } from "../../store/types.ts";
 import type { LoginsReply, LoginsRequest } from "../../wire/registry-logins.ts";
-import type { SwarmAccess } from "../backend/secrets.ts";
+import type { SwarmAccess } from "../common/store-access.ts";
 
 /** The number of stacks whose logins are tried to resolve one image. */
 const resolvingStacksMax = 10;

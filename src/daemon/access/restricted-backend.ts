@@ -28,9 +28,9 @@ import {
   redactVolume,
 } from "../../manager/access/redact.ts";
 import { findSharedClient, isVisible, restrictView } from "../../manager/access/visibility.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
+import { findVolume, taskVolumes } from "../../manager/common/task-volumes.ts";
 import { explainReach } from "../../manager/network-policy/reach.ts";
-import { findVolume, taskVolumes } from "../../manager/volumes/lookup.ts";
 import { findListedCopies } from "../../manager/volumes/node-lists.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {

@@ -20,8 +20,8 @@ import {
   requireRestoreNode,
 } from "../../manager/access/volume-backups.ts";
 import { findSecretProblem } from "../../manager/backups/status.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
-import { findVolume } from "../../manager/volumes/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
+import { findVolume } from "../../manager/common/task-volumes.ts";
 import { AccessDenied, deny, notFoundError, type UserSpec } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
 

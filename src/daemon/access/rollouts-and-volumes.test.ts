@@ -1,6 +1,6 @@
 /** Checks that canaries, managed volumes and task sockets respect a user's rights and quota. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { failTransfer, newTransfer } from "../../manager/volumes/transfers.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";

@@ -6,7 +6,7 @@ import { fakeBackend } from "../../api/testing/fake-backend.ts";
 import { aFakeState } from "../../api/testing/fake-state.ts";
 import { acceptWebSocket } from "../../io/connections/web-socket.ts";
 import { silentLog } from "../../lib/log.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { hasRole, roles, stackLabel } from "../../model/user.ts";
 import {
   type AccessFixture,

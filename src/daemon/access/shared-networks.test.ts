@@ -1,8 +1,8 @@
 /** Follows the names of two teams on a shared network from the API to the zones of a node's resolver. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { allocatorController } from "../../manager/allocator/allocator.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
-import type { Decision } from "../../manager/controller.ts";
+import type { Decision } from "../../manager/common/controller.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { networkPeers, serviceEndpoint } from "../../manager/dispatcher/assignments-peers.ts";
 import { createTestRandom } from "../../manager/testing/random.ts";
 import { aStatus, aTask } from "../../model/testing/rows.ts";

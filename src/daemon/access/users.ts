@@ -27,7 +27,7 @@ import {
   updateUser,
 } from "../../manager/control/users.ts";
 import { certificateLifetimeMsMax, listTrustedAuthorities } from "../../model/user.ts";
-import type { SwarmAccess } from "../backend/secrets.ts";
+import type { SwarmAccess } from "../common/store-access.ts";
 import type { UserListener } from "./user-listener.ts";
 
 const hostNamePattern = /^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,251}[a-zA-Z0-9])?$/;

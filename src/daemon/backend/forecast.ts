@@ -4,10 +4,10 @@
 import type { LossForecast } from "../../backend/nodes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { keepsMajority, simulateNodeLoss } from "../../manager/node-loss-simulation.ts";
-import { predict } from "./predictions.ts";
-import type { StoreAccess } from "./store-access.ts";
+import { predict } from "../common/predictions.ts";
+import type { StoreAccess } from "../common/store-access.ts";
 
 /** Runs the simulation. It stops early if `signal` is aborted. */
 export async function simulateLoss(

@@ -10,7 +10,7 @@ import { UnknownImage } from "../../image/registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../../image/registry-client/limits.ts";
 import { type LoginOptions, tryLogins } from "../../image/registry-client/logins.ts";
 import { type LocalBlobs, Repository } from "../../image/registry-client/repository.ts";
-import { abortable } from "../../image/store/content/abortable.ts";
+import { abortable } from "../../lib/abortable.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";

@@ -1,8 +1,8 @@
 /** The backend operations for user-created join tokens. */
 import type { SwarmBackend } from "../../backend/swarm.ts";
+import { requireCluster } from "../../manager/common/lookup.ts";
 import { createJoinToken, removeJoinToken } from "../../manager/control/join-tokens.ts";
-import { requireCluster } from "../../manager/control/swarm.ts";
-import type { SwarmAccess } from "./secrets.ts";
+import type { SwarmAccess } from "../common/store-access.ts";
 
 export function createJoinTokenBackend({
   clock,

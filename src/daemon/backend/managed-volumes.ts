@@ -6,7 +6,6 @@ import type {
 } from "../../backend/managed-volumes.ts";
 import { present } from "../../lib/assert.ts";
 import { mapInSteps, type Steps } from "../../lib/steps.ts";
-import { getVolumeStack } from "../../manager/access/visibility.ts";
 import {
   cancelTransfer,
   forgetVolume,
@@ -14,18 +13,23 @@ import {
   promoteStandby,
   type VolumeChange,
 } from "../../manager/control/volumes.ts";
-import { nodeName, requireVolume, serviceVolumes } from "../../manager/volumes/lookup.ts";
+import {
+  getVolumeStack,
+  nodeName,
+  requireVolume,
+  serviceVolumes,
+} from "../../manager/volumes/lookup.ts";
 import { displayState, listKeptCopies, volumeNotice } from "../../manager/volumes/status.ts";
 import { involvedNodeIds, type ManagedVolume } from "../../model/managed-volume.ts";
 import type { View } from "../../store/types.ts";
-import type { ServiceBackendOptions } from "./services.ts";
+import type { StoreAccess, SwarmAccess } from "../common/store-access.ts";
 
 export function createManagedVolumeBackend({
   clock,
   random,
   change,
   read,
-}: Pick<ServiceBackendOptions, "clock" | "random" | "change" | "read">): Omit<
+}: Pick<SwarmAccess, "clock" | "random" | "change"> & Pick<StoreAccess, "read">): Omit<
   ManagedVolumeBackend,
   "adopt" | "adoptCopy" | "findElsewhere" | "remove"
 > {

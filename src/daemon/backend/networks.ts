@@ -9,7 +9,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { usedAddresses } from "../../manager/allocator/network-addresses.ts";
 import { findBlockingRemovedNetwork } from "../../manager/allocator/plan-network.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { createNetwork, removeNetwork } from "../../manager/control/networks.ts";
 import { explainReach } from "../../manager/network-policy/reach.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -18,7 +18,7 @@ import { labelText, shoalLabels } from "../../model/labels.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { optionWarnings } from "../../overlay-net/plan/plan-local.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import type { LocalNetworks } from "./local-networks.ts";
+import type { LocalNetworks } from "../common/local-networks.ts";
 import { diagnoseNetworks } from "./network-doctor.ts";
 
 /** How long `network create` waits for a removed network to release its subnet. */

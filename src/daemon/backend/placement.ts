@@ -7,7 +7,7 @@ import type { PlacementBackend, RebalanceView } from "../../backend/services.ts"
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { countMoves, planRebalance, requestRebalance } from "../../manager/placement/rebalance.ts";
 import { predictPlacement } from "../../manager/placement/trial.ts";
 import { slotName } from "../../manager/rehearsal/outcomes.ts";
@@ -17,10 +17,10 @@ import { isExclusive } from "../../model/exclusive.ts";
 import type { Service } from "../../model/service.ts";
 import type { PlannedMove } from "../../scheduler/rebalance.ts";
 import type { View } from "../../store/types.ts";
-import type { LocalNetworks } from "./local-networks.ts";
-import { predict } from "./predictions.ts";
+import type { LocalNetworks } from "../common/local-networks.ts";
+import { predict } from "../common/predictions.ts";
+import type { StoreAccess } from "../common/store-access.ts";
 import { decideCreation } from "./services.ts";
-import type { StoreAccess } from "./store-access.ts";
 
 /** The maximum number of moves in a response. */
 const movesShownMax = 1_000;

@@ -1,7 +1,6 @@
 /** The backend operations for managed plugins. */
 import { PassThrough } from "node:stream";
 import type { PluginBackend, PluginPull, RegistryAccess } from "../../backend/plugins.ts";
-import type { NativeCore } from "../../engine/native-core.ts";
 import type { ManagedPlugins } from "../../engine/plugins/managed-plugins.ts";
 import type { PluginStore } from "../../engine/plugins/plugin-host.ts";
 import { normalizePlatform } from "../../image/format/platform.ts";
@@ -26,6 +25,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { computePrivileges, type PluginContent, requirePrivileges } from "../../model/plugin.ts";
 import type { PullProgress } from "../../model/registry.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 
 export interface PluginBackendOptions {
   readonly managed: ManagedPlugins;

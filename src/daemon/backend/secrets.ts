@@ -1,28 +1,10 @@
 /** The backend operations for secrets and configs. */
 import type { Backend } from "../../backend/backend.ts";
 import type { SecretBackend } from "../../backend/secrets.ts";
-import type { Clock } from "../../lib/clock.ts";
-import type { Random } from "../../lib/random.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import type { FileTable } from "../../manager/control/renew-file.ts";
 import { createFile, removeFile, updateFile } from "../../manager/control/secrets.ts";
-import type { ActionGroup, View } from "../../store/types.ts";
-
-/** Read and write access to the manager's store. */
-export interface SwarmAccess {
-  readonly random: Random;
-  readonly clock: Clock;
-  /** Returns a view that includes everything that was committed before the call. */
-  view(): Promise<View>;
-  /**
-   * Computes a change from the current view and commits it. Retries if it conflicts with a
-   * concurrent write.
-   */
-  change<T extends { readonly group: ActionGroup }>(
-    name: string,
-    decide: (view: View) => T,
-  ): Promise<T>;
-}
+import type { SwarmAccess } from "../common/store-access.ts";
 
 export function createSecretAndConfigBackends(
   swarm: SwarmAccess,

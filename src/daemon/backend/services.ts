@@ -5,8 +5,9 @@ import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps, type Steps } from "../../lib/steps.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
+import { connectionPoolWarnings } from "../../manager/common/proxies.ts";
 import { blockedNodeWarnings } from "../../manager/condition-warnings.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
 import { controlRollout } from "../../manager/control/rollouts.ts";
 import { withName } from "../../manager/control/service-name.ts";
 import {
@@ -20,7 +21,6 @@ import { assessServices } from "../../manager/health/service-health.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { policyWarnings } from "../../manager/network-policy/refused-clients.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
-import { connectionPoolWarnings } from "../../manager/proxies.ts";
 import { restrictionText } from "../../manager/raft-disk/messages.ts";
 import {
   labelChangeWarnings,
@@ -34,7 +34,7 @@ import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { type LocalNetworks, refuseLocalNetworks } from "./local-networks.ts";
+import { type LocalNetworks, refuseLocalNetworks } from "../common/local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
 
 export interface ServiceBackendOptions {

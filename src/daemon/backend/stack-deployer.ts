@@ -8,8 +8,8 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import type { Steps } from "../../lib/steps.ts";
-import { requireCluster } from "../../manager/control/swarm.ts";
-import { managersHaveLevel, requireLevel } from "../../manager/feature-levels.ts";
+import { managersHaveLevel, requireLevel } from "../../manager/common/feature-levels.ts";
+import { requireCluster } from "../../manager/common/lookup.ts";
 import {
   type DeploymentStep,
   decideStep,
@@ -35,9 +35,9 @@ import { stackFileBytesMax } from "../../model/revision.ts";
 import type { DeploymentJson, PlanJson } from "../../model/stack-plan.ts";
 import { AccessDenied } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
-import { type LocalNetworks, refuseLocalNetworks } from "./local-networks.ts";
-import { predict } from "./predictions.ts";
-import type { StoreAccess } from "./store-access.ts";
+import { type LocalNetworks, refuseLocalNetworks } from "../common/local-networks.ts";
+import { predict } from "../common/predictions.ts";
+import type { StoreAccess } from "../common/store-access.ts";
 
 const tokenLength = 32;
 /** Each rehearsal holds a copy of the store, so all requests of the daemon share this limit. */

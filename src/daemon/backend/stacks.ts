@@ -4,8 +4,8 @@ import type { StackBackend } from "../../backend/stacks.ts";
 import { present } from "../../lib/assert.ts";
 import { failure } from "../../lib/errors.ts";
 import { restrictView } from "../../manager/access/visibility.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
-import { requireLevel } from "../../manager/feature-levels.ts";
+import { requireLevel } from "../../manager/common/feature-levels.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { decideStep, listSteps, visibleRows } from "../../manager/stacks/deployment-steps.ts";
 import { describeStepError } from "../../manager/stacks/rehearsal.ts";
 import {

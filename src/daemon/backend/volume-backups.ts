@@ -33,8 +33,8 @@ import type { Secret } from "../../model/secret.ts";
 import { isVolumeName } from "../../model/volume.ts";
 import type { View } from "../../store/types.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
+import type { StoreAccess } from "../common/store-access.ts";
 import { findStartedTransfer } from "./managed-volumes.ts";
-import type { StoreAccess } from "./store-access.ts";
 
 /** Has a node list snapshots. `operation` begins the message of an error. */
 export type SnapshotLister = (

@@ -4,10 +4,15 @@ import { requestVolume } from "../../io/cluster/client.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { checkVolumeRemoval } from "../../manager/access/check.ts";
-import { getVolumeStack } from "../../manager/access/visibility.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
+import { findVolume } from "../../manager/common/task-volumes.ts";
 import { adoptKeptCopy, adoptVolume, refusal } from "../../manager/control/volumes.ts";
-import { findVolume, hostnameOf, nodeName, requireVolume } from "../../manager/volumes/lookup.ts";
+import {
+  getVolumeStack,
+  hostnameOf,
+  nodeName,
+  requireVolume,
+} from "../../manager/volumes/lookup.ts";
 import { findListedCopies } from "../../manager/volumes/node-lists.ts";
 import { checkLoss, notFound, planRemoval } from "../../manager/volumes/removal.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
@@ -17,7 +22,7 @@ import type { Node } from "../../model/node.ts";
 import { ownsStack } from "../../model/user.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
-import type { StoreAccess } from "./store-access.ts";
+import type { StoreAccess } from "../common/store-access.ts";
 
 /** Sends a request about a volume to a node. `operation` begins the message of an error. */
 export type VolumeRequester = (

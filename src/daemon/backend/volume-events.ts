@@ -1,9 +1,8 @@
 /** Publishes the operations on managed volumes for `docker events`, and writes them to the leader's log. */
 import type { EventLog } from "../../engine/event-log.ts";
 import type { Log } from "../../lib/log.ts";
-import { getVolumeStack } from "../../manager/access/visibility.ts";
 import type { Manager } from "../../manager/manager.ts";
-import { nodeName } from "../../manager/volumes/lookup.ts";
+import { getVolumeStack, nodeName } from "../../manager/volumes/lookup.ts";
 import { findOperationChanges } from "../../manager/volumes/operations.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import { stackLabel } from "../../model/user.ts";

@@ -3,7 +3,7 @@ import type { NodeDiskBackend, NodeResult } from "../../backend/nodes.ts";
 import { requestDisk } from "../../io/cluster/client.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
-import { lookUp } from "../../manager/control/lookup.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";

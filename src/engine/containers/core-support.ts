@@ -1,7 +1,7 @@
 /** Keeps a core of an earlier release from ignoring parts of a create request. */
 import { failure } from "../../lib/errors.ts";
 import type { NativeCreate } from "../../wire/native.ts";
-import { isNativeError, type NativeCore } from "../native-core.ts";
+import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
 
 /** The call `boot-time` was added in the same release as these fields. */
 export async function requireCoreSupport(native: NativeCore, request: NativeCreate): Promise<void> {

@@ -3,7 +3,7 @@
  * not running: the end of a pause, and the end of a lease.
  */
 import { failure } from "../../lib/errors.ts";
-import { isNativeError, type NativeCore } from "../native-core.ts";
+import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 
 export class ContainerDeadlines {

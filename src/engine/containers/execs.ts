@@ -11,7 +11,7 @@ import type {
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
 import type { NativeExec } from "../../wire/native.ts";
-import { type NativeCore, NativeError } from "../native-core.ts";
+import { type NativeCore, NativeError } from "../../wire/native-core.ts";
 import { containerCapabilities, resolveCapabilities } from "../oci/capabilities.ts";
 import { mergedEnvironment, ociProcess } from "../oci/process.ts";
 import type { ContainerUser } from "../oci/user.ts";

@@ -8,7 +8,7 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { requestedAppArmorProfile } from "../../model/apparmor.ts";
 import type { Container } from "../../model/container.ts";
-import { isNativeError, type NativeCore, NativeError } from "../native-core.ts";
+import { isNativeError, type NativeCore, NativeError } from "../../wire/native-core.ts";
 import { retryOnCoreCrash } from "../retrying-core.ts";
 import { requireCoreSupport } from "./core-support.ts";
 import { withLinks } from "./links.ts";

@@ -1,6 +1,6 @@
 /** Maps a failure to start a container to the exit code and error that Docker would report. */
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
-import { NativeError } from "../native-core.ts";
+import { NativeError } from "../../wire/native-core.ts";
 
 /**
  * The shell's exit codes for a command that is not found and for a command that is not executable.

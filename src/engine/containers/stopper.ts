@@ -6,7 +6,7 @@ import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { signalNumber } from "../../lib/signals.ts";
 import type { Container } from "../../model/container.ts";
-import { isNativeError, type NativeCore } from "../native-core.ts";
+import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
 import { shortIdDigits } from "./request.ts";
 import type { ContainerTable, Entry } from "./table.ts";
 

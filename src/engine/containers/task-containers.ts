@@ -11,7 +11,7 @@ import { taskStartBytesMin } from "../../model/disk-level.ts";
 import { withDefaultLog, withTaskLogLimit } from "../../model/log-options.ts";
 import type { TaskSpec } from "../../model/task.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
-import { isNativeError, type NativeCore } from "../native-core.ts";
+import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { requireCoreSupport } from "./core-support.ts";
 import { dieAttributes, getStartTime, lostExit, toContainerExit, toExitedFields } from "./exit.ts";

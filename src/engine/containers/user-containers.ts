@@ -7,8 +7,8 @@ import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container } from "../../model/container.ts";
 import type { NativeContainer, NativeExit } from "../../wire/native.ts";
+import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
-import { isNativeError, type NativeCore } from "../native-core.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import {
   dieAttributes,

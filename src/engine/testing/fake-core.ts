@@ -11,7 +11,7 @@ import type {
   NativeExit,
   NativeFailure,
 } from "../../wire/native.ts";
-import { type NativeCore, NativeError } from "../native-core.ts";
+import { type NativeCore, NativeError } from "../../wire/native-core.ts";
 
 interface FakeContainer {
   readonly request: NativeCreate;

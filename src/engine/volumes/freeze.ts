@@ -9,10 +9,10 @@ import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import type { Container } from "../../model/container.ts";
+import { isNativeError, type NativeCore, NativeError } from "../../wire/native-core.ts";
 import type { ContainerDeadlines } from "../containers/deadlines.ts";
 import type { ContainerTable, Entry } from "../containers/table.ts";
 import type { EventLog } from "../event-log.ts";
-import { isNativeError, type NativeCore, NativeError } from "../native-core.ts";
 import { retryOnCoreCrash } from "../retrying-core.ts";
 
 /** The monitor's deadline is later than the daemon's, so that it applies only if the daemon fails. */

@@ -4,9 +4,9 @@ import { lstat, readdir, readlink } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import type { BuildFile, BuiltImage } from "../../backend/builds.ts";
-import type { NativeCore } from "../../engine/native-core.ts";
 import { mountLayers } from "../../io/files/layered-root.ts";
 import { packArchive } from "../../io/native/archives.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import type { StageState } from "../dockerfile/stage-state.ts";
 import type { ImageContents, ImageStore, ImageWorkspace } from "../format/image-store.ts";
 import {

@@ -5,13 +5,13 @@
 
 import { lstat, mkdir, opendir, readFile, unlink } from "node:fs/promises";
 import { join, posix } from "node:path";
-import type { NativeCore } from "../../engine/native-core.ts";
 import { resolveWithin } from "../../io/files/link-free-path.ts";
 import { removeIfEmpty } from "../../io/files/remove-tree.ts";
 import { unpackStream } from "../../io/native/archives.ts";
 import { digestEntries } from "../../io/tar/tar-entries.ts";
 import { failure } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import { type IgnoreMatcher, parseIgnore } from "../dockerfile/ignore.ts";
 import { decodeSourceText } from "../dockerfile/source-text.ts";
 import { detectCompression } from "../format/compression.ts";

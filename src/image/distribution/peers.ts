@@ -1,11 +1,11 @@
 /** Uses the managers of this node's swarm as image sources. */
 
 import { requestImageHolders } from "../../io/cluster/client.ts";
+import type { FindImage } from "../../io/cluster/image-names.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
-import type { FindImage } from "../store/content/image-names.ts";
 import type { PeerBlobs } from "../store/content/peer-blobs.ts";
 import { findImageByName, newestImage, type PeerOptions } from "../store/content/peer-images.ts";
 

@@ -3,6 +3,7 @@
  * daemon/cluster/executor/container/adapter.go).
  */
 
+import { abortable } from "../../lib/abortable.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -27,7 +28,6 @@ import { UnknownImage } from "../registry-client/errors.ts";
 import { localLookupMs, lookupMs } from "../registry-client/limits.ts";
 import { type LoginOptions, LoginsUnavailable, tryLogins } from "../registry-client/logins.ts";
 import { Repository } from "../registry-client/repository.ts";
-import { abortable } from "../store/content/abortable.ts";
 
 /**
  * How long a successful image check stays valid. This avoids repeated pulls, because the tasks of a

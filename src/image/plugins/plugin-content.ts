@@ -2,7 +2,6 @@
 import { createReadStream } from "node:fs";
 import { lstat, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { NativeCore } from "../../engine/native-core.ts";
 import { removeTree } from "../../io/files/remove-tree.ts";
 import { packArchive, unpackStream } from "../../io/native/archives.ts";
 import { layerDirectory } from "../../io/plugins/plugin-store.ts";
@@ -11,6 +10,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { PluginConfig, PluginContent } from "../../model/plugin.ts";
 import { parsePluginConfig, pluginConfigBytesMax } from "../../model/plugin-config.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import { digestHex } from "../format/content-store.ts";
 import { manifestKind, parseIndex, parseOciManifest } from "../format/manifest.ts";
 import { bestPlatformMatch, type Platform, platformName } from "../format/platform.ts";

@@ -7,8 +7,9 @@ import * as x509 from "@peculiar/x509";
 import type { UserCredential } from "../../backend/requests.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { backdateMs } from "../../manager/ca/renewal.ts";
-import type { AuthorityKeys, UserCertificate } from "../../model/user.ts";
+import type { AuthorityKeys } from "../../model/cluster.ts";
+import type { UserCertificate } from "../../model/user.ts";
+import { backdateMs } from "../../wire/authority.ts";
 import { authorityKeyId, importSigningKey, randomSerialNumber } from "../cluster/authority-keys.ts";
 
 const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;

@@ -1,7 +1,7 @@
 /** Takes one backup: captures the volume, confirms the snapshot, and removes the obsolete ones. */
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { findExpiredSnapshots } from "../../model/backup-expiry.ts";
 import { isOwnSnapshot, isRemovableSnapshot } from "../../model/backup-owner.ts";
-import { findExpiredSnapshots } from "../../model/backup-retention.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import { writeOriginTags } from "../../model/backup-tags.ts";
 import type { BackupRequest, BackupResult } from "../../worker/backup/backup-store.ts";

@@ -12,7 +12,7 @@ import {
 import * as x509 from "@peculiar/x509";
 import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import type { RootCa } from "../../manager/ca/authority.ts";
+import type { RootCa } from "../../wire/authority.ts";
 
 /** The minimum remaining validity of a user-supplied root certificate. */
 const userRootValidityMinMs = 365 * 24 * 3600 * 1000;

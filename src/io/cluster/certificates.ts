@@ -9,9 +9,9 @@ import * as x509 from "@peculiar/x509";
 import { assert } from "../../lib/assert.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import type { CertificateAuthority, Identity, NodeKey } from "../../manager/ca/authority.ts";
-import { backdateMs } from "../../manager/ca/renewal.ts";
 import type { CertificateDigests, NodeRole } from "../../model/node.ts";
+import type { CertificateAuthority, Identity, NodeKey } from "../../wire/authority.ts";
+import { backdateMs } from "../../wire/authority.ts";
 import {
   authorityKeyId,
   crossSign,

@@ -15,8 +15,8 @@ import {
 } from "node:tls";
 import { WebSocket } from "ws";
 import { type ErrorCode, errorMessage, failure, ShoalError } from "../../lib/errors.ts";
-import type { Identity } from "../../manager/ca/authority.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
+import type { Identity } from "../../wire/authority.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { type DiskRequest, diskTimeoutsMs } from "../../wire/disk.ts";

@@ -6,7 +6,7 @@ import { X509Certificate } from "node:crypto";
 import { type RequestOptions, request } from "node:https";
 import * as x509 from "@peculiar/x509";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import type { CertificateAuthority, Identity, RootCa } from "../../manager/ca/authority.ts";
+import type { CertificateAuthority, Identity, RootCa } from "../../wire/authority.ts";
 import { importSigningKey, keyDigest, splitCertificates } from "./authority-keys.ts";
 import { certificateAuthority, parseIdentity, roleUnits } from "./certificates.ts";
 import type { TlsIdentity } from "./listener.ts";

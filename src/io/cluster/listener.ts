@@ -12,7 +12,7 @@ import { type WebSocket, WebSocketServer } from "ws";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../../lib/errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Log } from "../../lib/log.ts";
-import type { Identity } from "../../manager/ca/authority.ts";
+import type { Identity } from "../../wire/authority.ts";
 import {
   joinBodyBytesMax,
   messageBytesMax,

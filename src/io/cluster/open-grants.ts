@@ -5,7 +5,7 @@
 import type { Duplex } from "node:stream";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
-import type { Identity } from "../../manager/ca/authority.ts";
+import type { Identity } from "../../wire/authority.ts";
 
 /**
  * The right that a path requires of a node with a valid certificate.

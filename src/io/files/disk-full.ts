@@ -1,7 +1,7 @@
 /** Detects and reports disk-full errors. */
 import { statfs } from "node:fs/promises";
-import { isNativeError } from "../../engine/native-core.ts";
 import { failure } from "../../lib/errors.ts";
+import { isNativeError } from "../../wire/native-core.ts";
 
 /** A database or a log needs a few new files at the same time. */
 const freeInodesMin = 8;

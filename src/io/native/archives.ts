@@ -3,7 +3,6 @@
  * frame is the result (native/crates/core/src/layers.rs).
  */
 import type { Duplex } from "node:stream";
-import { type NativeArguments, NativeError } from "../../engine/native-core.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import {
   type NativePacked,
@@ -11,6 +10,7 @@ import {
   type NativeUnpacked,
   nativeFrameBytesMax,
 } from "../../wire/native.ts";
+import { type NativeArguments, NativeError } from "../../wire/native-core.ts";
 import type { NativeClient } from "./client.ts";
 
 /** The size of the length prefix of each chunk and frame. */

@@ -2,8 +2,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { isNativeError } from "../../engine/native-core.ts";
 import { silentLog } from "../../lib/log.ts";
+import { isNativeError } from "../../wire/native-core.ts";
 import { connectNative, type NativeClient } from "./client.ts";
 
 let directory: string;

@@ -4,12 +4,6 @@
  */
 import { connect, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import {
-  type NativeArguments,
-  type NativeCore,
-  NativeError,
-  type NativeStreamCall,
-} from "../../engine/native-core.ts";
 import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import {
@@ -20,6 +14,12 @@ import {
   nativeFrameBytesMax,
   nativeVersion,
 } from "../../wire/native.ts";
+import {
+  type NativeArguments,
+  type NativeCore,
+  NativeError,
+  type NativeStreamCall,
+} from "../../wire/native-core.ts";
 
 /** The initial delay before reconnecting. It doubles up to the maximum. */
 const reconnectMsMin = 5;

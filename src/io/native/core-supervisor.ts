@@ -14,9 +14,9 @@ import {
 } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { dirname, join } from "node:path";
-import type { NativeCore } from "../../engine/native-core.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import { execute } from "../programs/execute.ts";
 import { connectNative } from "./client.ts";
 

@@ -2,9 +2,9 @@
 import type { Principal, TaskCredential } from "../../backend/requests.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { taskName } from "../../model/task.ts";
-import { discoveryUser, readTaskApiAccess } from "../../model/task-api.ts";
+import { readTaskApiAccess } from "../../model/task-api.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { AccessDenied } from "../../model/user.ts";
+import { AccessDenied, discoveryUser } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
 import { hasDelegation } from "./delegation.ts";
 

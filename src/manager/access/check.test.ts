@@ -5,7 +5,7 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { aMount, aNetwork, aService, aTask, instant } from "../../model/testing/rows.ts";
 import { stackLabel, type UserSpec } from "../../model/user.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
-import { lookUp } from "../control/lookup.ts";
+import { lookUp } from "../common/lookup.ts";
 import {
   checkActions,
   checkNetwork,

@@ -24,8 +24,9 @@ import {
 } from "../../model/user.ts";
 import type { VolumeSpec } from "../../model/volume.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
-import { lookUp } from "../control/lookup.ts";
-import { isDeepEqual } from "../orchestrator/dirty.ts";
+import { isDeepEqual } from "../common/dirty.ts";
+import { getTaskLabels, lookUp } from "../common/lookup.ts";
+import { getVolumeStack } from "../volumes/lookup.ts";
 import {
   checkPlacement,
   checkTaskNode,
@@ -35,7 +36,7 @@ import {
 import { requireOwnName, restrictMounts } from "./names.ts";
 import { checkFields, type RuleContext, requireAdmin } from "./rule.ts";
 import { fileRules, networkRules, notShared, serviceRules, volumeRules } from "./spec-rules.ts";
-import { getTaskLabels, getVolumeStack, ownsLabels, restrictView } from "./visibility.ts";
+import { ownsLabels, restrictView } from "./visibility.ts";
 import { checkBackupAction } from "./volume-backups.ts";
 import { checkBackupSecret } from "./volume-labels.ts";
 

@@ -16,10 +16,11 @@ import {
 } from "../../model/user.ts";
 import { withAllowedStacks } from "../../model/volume-owner.ts";
 import type { View } from "../../store/types.ts";
-import { managersHaveLevel } from "../feature-levels.ts";
+import { managersHaveLevel } from "../common/feature-levels.ts";
+import { getVolumeStack } from "../volumes/lookup.ts";
 import { findListedCopies } from "../volumes/node-lists.ts";
 import type { RuleContext } from "./rule.ts";
-import { getVolumeStack, ownsLabels } from "./visibility.ts";
+import { ownsLabels } from "./visibility.ts";
 
 /** Returns the stack of a new object. Throws unless both its label and its name are the user's. */
 export function requireOwnName(

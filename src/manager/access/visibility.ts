@@ -1,12 +1,12 @@
 /** Decides which rows a user who is limited to some stacks can see. */
-import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Secret } from "../../model/secret.ts";
 import type { Service } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
-import type { Task } from "../../model/task.ts";
 import { readTaskApiAccess } from "../../model/task-api.ts";
 import { getStack, isShared, ownsStack, type UserSpec } from "../../model/user.ts";
 import type { TableName, Tables, TableView, View } from "../../store/types.ts";
+import { getTaskLabels } from "../common/lookup.ts";
+import { getVolumeStack } from "../volumes/lookup.ts";
 
 type VisibilityRule<T extends TableName> = (user: UserSpec, row: Tables[T], view: View) => boolean;
 
@@ -28,19 +28,6 @@ const rules: { readonly [T in TableName]?: VisibilityRule<T> } = {
 
 export function ownsLabels(user: UserSpec, labels: Labels): boolean {
   return ownsStack(user, getStack(labels));
-}
-
-/** Returns the labels of the task's service, which an admin may have moved to another stack. */
-export function getTaskLabels(view: View, task: Task): Labels {
-  return view.table("services").get(task.serviceId)?.spec.labels ?? task.serviceLabels;
-}
-
-/** Returns the stack that owns a volume. A row of an earlier release does not record it. */
-export function getVolumeStack(view: View, volume: ManagedVolume): string | undefined {
-  if (volume.stack !== undefined) return volume.stack || undefined;
-  const source = view.table("services").get(volume.labelSource?.serviceId ?? "");
-  const namedStack = /^([^_]+)_/.exec(volume.name)?.[1];
-  return getStack(volume.labels) ?? (source ? getStack(source.spec.labels) : namedStack);
 }
 
 export function isVisible<T extends TableName>(

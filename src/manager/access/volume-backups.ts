@@ -15,10 +15,10 @@ import {
 } from "../../model/user.ts";
 import type { Action, View } from "../../store/types.ts";
 import { findSecret } from "../backups/jobs.ts";
+import { getVolumeStack } from "../volumes/lookup.ts";
 import { mayUseNode } from "./managers.ts";
 import { isOwnVolumeName } from "./names.ts";
 import { requireGrant } from "./rule.ts";
-import { getVolumeStack } from "./visibility.ts";
 
 /** A volume that is only shared with the user is not the user's own. */
 export function ownsVolume(user: UserSpec, view: View, volume: ManagedVolume): boolean {

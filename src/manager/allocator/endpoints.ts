@@ -6,7 +6,7 @@ import { formatIpv4 } from "../../lib/ipv4.ts";
 import { noEndpoint, publishesIngress, virtualNetworks } from "../../model/endpoint.ts";
 import type { Endpoint, Service, VirtualAddress } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
-import { ingressNetwork } from "../ingress.ts";
+import { ingressNetwork } from "../common/ingress.ts";
 import type { NetworkAddresses } from "./network-addresses.ts";
 import type { PublishedPorts } from "./published-ports.ts";
 

@@ -4,7 +4,7 @@ import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { Change, View } from "../../store/types.ts";
-import { type Controller, type Decision, noChange } from "../controller.ts";
+import { type Controller, type Decision, noChange } from "../common/controller.ts";
 
 /** The controller's keys are network IDs. */
 export const networkRemovalController: Controller = {

@@ -10,8 +10,8 @@ import type { Node } from "../../model/node.ts";
 import { isHostAddress } from "../../overlay-net/plan/addresses.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
-import type { Controller } from "../controller.ts";
-import { ingressNetwork } from "../ingress.ts";
+import type { Controller } from "../common/controller.ts";
+import { ingressNetwork } from "../common/ingress.ts";
 import { NetworkAddresses } from "./network-addresses.ts";
 
 /**

@@ -8,7 +8,7 @@ import { insertRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import type { BackupOutcome } from "../../wire/backups.ts";
-import { lookUp } from "../control/lookup.ts";
+import { lookUp } from "../common/lookup.ts";
 import { checkServiceLabels } from "../control/service-labels.ts";
 import { cancelTransfer } from "../control/volumes.ts";
 import { createTestClock } from "../testing/clock.ts";

@@ -16,9 +16,9 @@ import {
 } from "../../model/volume-backup.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Change, View } from "../../store/types.ts";
-import { type Controller, type Decision, inSteps } from "../controller.ts";
-import { DecisionBuilder } from "../orchestrator/rows.ts";
-import { isInFuture } from "../orchestrator/slots.ts";
+import { type Controller, type Decision, inSteps } from "../common/controller.ts";
+import { DecisionBuilder } from "../common/rows.ts";
+import { isInFuture } from "../common/slots.ts";
 import { tasksOnVolume } from "../volumes/lookup.ts";
 import { computeOverdueTime, failJob, findSecret } from "./jobs.ts";
 import { jobMsMax, jobSilenceMsMax, stoppedMsMax } from "./limits.ts";

@@ -3,7 +3,7 @@ import type { BackupOwner } from "../../model/backup-owner.ts";
 import type { SwarmIdentity } from "../../model/backup-snapshot.ts";
 import { lineageOf, type ManagedVolume } from "../../model/managed-volume.ts";
 import type { View } from "../../store/types.ts";
-import { getVolumeStack } from "../access/visibility.ts";
+import { getVolumeStack } from "../volumes/lookup.ts";
 
 export function getSwarmIdentity(view: View): SwarmIdentity {
   const [cluster] = view.table("clusters").all();

@@ -14,17 +14,12 @@ import { isVolumeName } from "../../model/volume.ts";
 import type { RestoreSource } from "../../model/volume-backup.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { lookUp } from "../control/lookup.ts";
+import { requireLevel } from "../common/feature-levels.ts";
+import { lookUp } from "../common/lookup.ts";
+import { findVolume, taskVolumes } from "../common/task-volumes.ts";
 import { requireNoTransfer } from "../control/volumes.ts";
-import { requireLevel } from "../feature-levels.ts";
 import { managedVolumesMax } from "../volumes/limits.ts";
-import {
-  findVolume,
-  nodeName,
-  requireVolume,
-  servicesUsing,
-  taskVolumes,
-} from "../volumes/lookup.ts";
+import { nodeName, requireVolume, servicesUsing } from "../volumes/lookup.ts";
 import { chooseTarget, findGroup, findVolumeUsers, targetProblem } from "../volumes/targets.ts";
 import { newTransfer } from "../volumes/transfers.ts";
 import { withSchedule } from "./controller.ts";

@@ -11,7 +11,7 @@ import {
 import { selectSnapshot } from "../../model/backup-selection.ts";
 import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import type { View } from "../../store/types.ts";
-import { findVolume } from "../volumes/lookup.ts";
+import { findVolume } from "../common/task-volumes.ts";
 import { restoreChoicesMax } from "./limits.ts";
 import { getBackupOwner, getSwarmIdentity } from "./owner.ts";
 

@@ -4,12 +4,8 @@
  */
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { backdateMs } from "../../wire/authority.ts";
 
-/**
- * Certificates are backdated by this much, so that a joining node whose clock is behind accepts
- * them.
- */
-export const backdateMs: number = 3600 * 1000;
 const lifetimeFractionMin = 0.5;
 const lifetimeFractionMax = 0.8;
 const randomSteps = 10_000;

@@ -13,9 +13,9 @@ import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
-import { type Controller, noChange } from "../controller.ts";
+import type { CertificateAuthority, Signer } from "../../wire/authority.ts";
+import { type Controller, noChange } from "../common/controller.ts";
 import { findCluster } from "../dispatcher/node-rows.ts";
-import type { CertificateAuthority, Signer } from "./authority.ts";
 import { createToken } from "./join-token.ts";
 
 /**

@@ -13,8 +13,8 @@ import { insertRow, removeRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { AttachReply, AttachRequest } from "../../wire/session.ts";
 import { NetworkAddresses } from "../allocator/network-addresses.ts";
+import { lookUp } from "../common/lookup.ts";
 import { rpcError } from "./commit.ts";
-import { lookUp } from "./lookup.ts";
 
 /**
  * Returns the network if it is attachable. Otherwise throws with Docker's message (swarmkit

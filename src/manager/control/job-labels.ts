@@ -5,7 +5,7 @@ import { invalidLabel, type LabelDefinition, labelText, shoalLabels } from "../.
 import { isEverDue, parseSchedule, usesScheduleMacro } from "../../model/schedule.ts";
 import { isJob, type ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
-import { requireLevel } from "../feature-levels.ts";
+import { requireLevel } from "../common/feature-levels.ts";
 import { rpcError } from "./commit.ts";
 
 export function checkJobLabels(view: View, spec: ServiceSpec, before: ServiceSpec | null): void {

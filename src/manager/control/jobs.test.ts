@@ -4,11 +4,11 @@ import type { Service, ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
+import { lookUp } from "../common/lookup.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testCluster, testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { lookUp } from "./lookup.ts";
 import { createService, rollBackService, updateService } from "./services.ts";
 
 const specOf = (forceUpdate: number, labels: ServiceSpec["labels"]): ServiceSpec =>

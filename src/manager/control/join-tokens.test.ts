@@ -8,12 +8,12 @@ import { instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import { verifyJoinToken } from "../ca/join-token.ts";
+import { requireCluster } from "../common/lookup.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testCluster } from "../testing/rows.ts";
 import { createJoinToken, removeJoinToken, useJoinToken } from "./join-tokens.ts";
-import { requireCluster } from "./swarm.ts";
 
 const now = instant(1_000);
 const spec: JoinTokenSpec = {

@@ -7,7 +7,7 @@ import { type JoinToken, type JoinTokenSpec, tokenInvalidReason } from "../../mo
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { createToken } from "../ca/join-token.ts";
-import { requireCluster } from "./swarm.ts";
+import { requireCluster } from "../common/lookup.ts";
 
 /**
  * The maximum number of tokens. At this limit, expired and used-up tokens are dropped to make room.

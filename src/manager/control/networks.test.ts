@@ -7,11 +7,11 @@ import { aNetwork, aNode, aStatus, aTask, aTaskSpec } from "../../model/testing/
 import { insertRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import { networkRemovalController } from "../allocator/network-removal.ts";
+import { lookUp } from "../common/lookup.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testCluster, testDescription, testService, testServiceSpec } from "../testing/rows.ts";
-import { lookUp } from "./lookup.ts";
 import { createNetwork, removeNetwork } from "./networks.ts";
 
 const spec = (over: Partial<NetworkSpec> = {}): NetworkSpec => ({

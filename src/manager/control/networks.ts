@@ -18,11 +18,11 @@ import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { isAttached } from "../allocator/network-removal.ts";
 import { planNetwork } from "../allocator/plan-network.ts";
-import { managerBelowLevel } from "../feature-levels.ts";
-import { ingressNetwork } from "../ingress.ts";
+import { managerBelowLevel } from "../common/feature-levels.ts";
+import { ingressNetwork } from "../common/ingress.ts";
+import { lookUp } from "../common/lookup.ts";
 import { checkNetworkPolicy } from "../network-policy/checks.ts";
 import { rpcError } from "./commit.ts";
-import { lookUp } from "./lookup.ts";
 
 const predefinedNames = new Set(["bridge", "host", "none"]);
 

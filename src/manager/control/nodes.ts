@@ -6,11 +6,10 @@ import { validateNodeSpec } from "../../model/validate.ts";
 import type { RaftStatus } from "../../raft/types.ts";
 import { checkRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
-import { requireManagerCandidate } from "../feature-levels.ts";
+import { requireManagerCandidate } from "../common/feature-levels.ts";
+import { lookUp, requireCluster } from "../common/lookup.ts";
 import { quorumWithout } from "../raft-membership.ts";
 import { rpcError } from "./commit.ts";
-import { lookUp } from "./lookup.ts";
-import { requireCluster } from "./swarm.ts";
 
 /**
  * Returns the actions that update a node's spec. Throws if a demotion would leave no manager or no

@@ -5,7 +5,8 @@
 import { type Node, withoutManager } from "../../model/node.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
-import { nodeRow, requireCluster } from "./swarm.ts";
+import { requireCluster } from "../common/lookup.ts";
+import { nodeRow } from "./swarm.ts";
 
 export interface SurvivingManager {
   readonly nodeId: string;

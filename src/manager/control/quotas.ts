@@ -19,7 +19,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { AccessDenied, getStack } from "../../model/user.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { isSameTaskSpec } from "../orchestrator/dirty.ts";
+import { isSameTaskSpec } from "../common/dirty.ts";
 
 type ServiceRow = Omit<Service, "meta">;
 

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { aTask, instant } from "../../model/testing/rows.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
-import { isDirty } from "../orchestrator/dirty.ts";
+import { isDirty } from "../common/dirty.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { createTestRandom } from "../testing/random.ts";

@@ -13,7 +13,7 @@ import { getStack } from "../../model/user.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";
-import { getTaskLabels } from "../access/visibility.ts";
+import { getTaskLabels } from "../common/lookup.ts";
 
 const stackLoginsMax = 100;
 

@@ -3,9 +3,9 @@ import { readCanaryPolicy } from "../../model/canary.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import type { View } from "../../store/types.ts";
+import { isDirty } from "../common/dirty.ts";
+import { isLive } from "../common/slots.ts";
 import { withCurrentFileNames } from "../file-names.ts";
-import { isDirty } from "../orchestrator/dirty.ts";
-import { isLive } from "../orchestrator/slots.ts";
 
 /**
  * Returns the spec that a rollback restores after `next` has replaced the current one. As in Docker,

@@ -7,10 +7,10 @@ import { shoalLabels } from "../../model/labels.ts";
 import type { RolloutOperation, Service, ServiceSpec } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { requireLevel } from "../feature-levels.ts";
+import { requireLevel } from "../common/feature-levels.ts";
+import { lookUp } from "../common/lookup.ts";
+import { isLive } from "../common/slots.ts";
 import { enterPhase, promote } from "../orchestrator/canary-hold.ts";
-import { isLive } from "../orchestrator/slots.ts";
-import { lookUp } from "./lookup.ts";
 import { hasOutdatedTasks } from "./rollback-target.ts";
 
 /** `acceptsUpdates` is false while the swarm's state is restricted. */

@@ -12,8 +12,8 @@ import {
 } from "../../model/validate-secret.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import { lookUp } from "../common/lookup.ts";
 import { rpcError } from "./commit.ts";
-import { lookUp } from "./lookup.ts";
 import { type FileTable, renewFile } from "./renew-file.ts";
 
 const nouns: Readonly<Record<FileTable, FileNoun>> = { secrets: "secret", configs: "config" };

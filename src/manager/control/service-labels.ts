@@ -6,7 +6,7 @@ import { logDriverLevel } from "../../model/log-options.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { readTaskApiAccess } from "../../model/task-api.ts";
 import type { View } from "../../store/types.ts";
-import { requireLabelSupport, requireLevel } from "../feature-levels.ts";
+import { requireLabelSupport, requireLevel } from "../common/feature-levels.ts";
 
 /** Throws if the swarm cannot apply a label or the log driver of the spec. `before` is null for a new service. */
 export function checkServiceLabels(

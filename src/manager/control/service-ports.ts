@@ -7,7 +7,7 @@ import type { Endpoint, Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 import { noIngressNetworkMessage } from "../allocator/endpoints.ts";
 import { PublishedPorts, portInUseMessage } from "../allocator/published-ports.ts";
-import { ingressNetwork } from "../ingress.ts";
+import { ingressNetwork } from "../common/ingress.ts";
 import { rpcError } from "./commit.ts";
 
 /** The highest port number. */

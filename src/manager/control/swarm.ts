@@ -3,7 +3,6 @@
  */
 
 import { present } from "../../lib/assert.ts";
-import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster, ClusterSpec } from "../../model/cluster.ts";
 import { defaultClusterSpec } from "../../model/defaults.ts";
@@ -13,20 +12,12 @@ import type { Labels } from "../../model/stored.ts";
 import { validateClusterSpec } from "../../model/validate.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import type { RootCa } from "../ca/authority.ts";
+import type { RootCa } from "../../wire/authority.ts";
 import { createToken } from "../ca/join-token.ts";
 import { type RootChange, requireRotationSupport } from "../ca/root-rotation.ts";
 import { createUnlockKey } from "../ca/unlock-key.ts";
+import { requireCluster } from "../common/lookup.ts";
 import { rpcError } from "./commit.ts";
-
-/** Returns the cluster row. Throws if this manager has not received it yet. */
-export function requireCluster(view: View): Cluster {
-  for (const cluster of view.table("clusters").all()) return cluster;
-  throw failure(
-    "unavailable",
-    "this manager has not received the cluster's state yet; try again in a moment",
-  );
-}
 
 export interface NewCluster {
   readonly id: string;

@@ -5,12 +5,13 @@
 import type { AuthorityStatus } from "../../backend/access.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
+import type { AuthorityKeys, UserAuthority } from "../../model/cluster.ts";
 import { featureLevels } from "../../model/feature-level.ts";
-import type { AuthorityKeys, UserAuthority, UserCertificate } from "../../model/user.ts";
+import type { UserCertificate } from "../../model/user.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { requireLevel } from "../feature-levels.ts";
-import { requireCluster } from "./swarm.ts";
+import { requireLevel } from "../common/feature-levels.ts";
+import { requireCluster } from "../common/lookup.ts";
 
 const rotation = "rotating the certificate authority for users";
 

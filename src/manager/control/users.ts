@@ -3,10 +3,10 @@ import type { Revocation } from "../../backend/access.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import type { UserAuthority } from "../../model/cluster.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import {
   type User,
-  type UserAuthority,
   type UserCertificate,
   type UserSpec,
   userCertificatesMax,
@@ -16,8 +16,8 @@ import {
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { hasDelegation, listDelegates } from "../access/delegation.ts";
-import { managerBelowLevel, managersHaveLevel, requireLevel } from "../feature-levels.ts";
-import { requireCluster } from "./swarm.ts";
+import { managerBelowLevel, managersHaveLevel, requireLevel } from "../common/feature-levels.ts";
+import { requireCluster } from "../common/lookup.ts";
 
 /** The audit log uses these names for callers that are not users. */
 const reservedNames: readonly string[] = ["root", "anonymous"];

@@ -19,15 +19,11 @@ import {
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { cancelJobs } from "../backups/jobs.ts";
+import { lookUp } from "../common/lookup.ts";
+import { findVolume } from "../common/task-volumes.ts";
 import { cancelActivation } from "../volumes/activation.ts";
 import { startMove } from "../volumes/controller.ts";
-import {
-  findVolume,
-  nodeName,
-  requireVolume,
-  servicesUsing,
-  serviceVolumes,
-} from "../volumes/lookup.ts";
+import { nodeName, requireVolume, servicesUsing, serviceVolumes } from "../volumes/lookup.ts";
 import { describeForcedAdoption, findNamesakeNodeIds } from "../volumes/namesakes.ts";
 import { isDataAvailable, listKeptCopies, unavailableReason } from "../volumes/status.ts";
 import { withNewCopy } from "../volumes/switch.ts";
@@ -39,7 +35,6 @@ import {
   targetProblem,
 } from "../volumes/targets.ts";
 import { failTransfer, isTransferred, newTransfer } from "../volumes/transfers.ts";
-import { lookUp } from "./lookup.ts";
 
 export interface VolumeChange {
   readonly group: ActionGroup;

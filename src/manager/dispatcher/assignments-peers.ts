@@ -17,7 +17,7 @@ import { getStack } from "../../model/user.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { getTaskLabels } from "../access/visibility.ts";
+import { getTaskLabels } from "../common/lookup.ts";
 
 /** The length of the container ID prefix that resolves as a DNS name. */
 const shortIdDigits = 12;

@@ -9,7 +9,7 @@ import type { Service } from "../../model/service.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
-import { ingressNetwork } from "../ingress.ts";
+import { ingressNetwork } from "../common/ingress.ts";
 import { isJsonEqual, isSameNetwork, type StaleParts } from "./assignments.ts";
 import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers.ts";
 

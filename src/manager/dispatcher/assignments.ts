@@ -11,7 +11,7 @@ import type {
   NetworkPeer,
   ServiceEndpoint,
 } from "../../wire/session.ts";
-import { ingressNetwork } from "../ingress.ts";
+import { ingressNetwork } from "../common/ingress.ts";
 import {
   networkPeers,
   nodePeerKey,

@@ -7,8 +7,8 @@ import { leaseDurationMs } from "../../model/exclusive.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import type { Store } from "../../store/types.ts";
 import type { LeaseMessage } from "../../wire/session.ts";
-import { markStopped, mayBeRunning } from "../orchestrator/exclusive.ts";
-import { isLive } from "../orchestrator/slots.ts";
+import { markStopped, mayBeRunning } from "../common/exclusive.ts";
+import { isLive } from "../common/slots.ts";
 import { statusesPerMessageMax } from "./limits.ts";
 import type { RowWriter } from "./row-writer.ts";
 

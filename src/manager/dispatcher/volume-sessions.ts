@@ -8,7 +8,7 @@ import type { Service } from "../../model/service.ts";
 import { isVolumeName } from "../../model/volume.ts";
 import type { Action, Change, Store, View } from "../../store/types.ts";
 import type { VolumeProbe, VolumeReport } from "../../wire/volumes.ts";
-import { managersHaveLevel } from "../feature-levels.ts";
+import { managersHaveLevel } from "../common/feature-levels.ts";
 import { volumeAssignments } from "../volumes/assignments.ts";
 import { storeLocation } from "../volumes/locate.ts";
 import { storeVolumeList } from "../volumes/node-lists.ts";

@@ -4,7 +4,7 @@ import { currentLevel } from "../../model/feature-level.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { RestartPolicy } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
-import { lookUp } from "../control/lookup.ts";
+import { lookUp } from "../common/lookup.ts";
 import { createService, updateService } from "../control/services.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { placementController } from "../placement/placement.ts";

@@ -10,12 +10,12 @@ import type { ServiceHealth } from "../../model/service-health.ts";
 import type { Task } from "../../model/task.ts";
 import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
 import type { View } from "../../store/types.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
 import {
   findRefusedProxy,
   formatNames,
   surveyOwnStack,
 } from "../network-policy/refused-clients.ts";
-import { taskVolumes } from "../volumes/lookup.ts";
 import { unavailableReason } from "../volumes/status.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";

@@ -7,10 +7,10 @@ import { notReadyPrefix, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
+import { isDirty } from "../common/dirty.ts";
+import { groupBySlot, type Slot } from "../common/slots.ts";
 import { findAwaitedNode } from "../orchestrator/blocked-slots.ts";
-import { isDirty } from "../orchestrator/dirty.ts";
 import { endedAt, isFinished } from "../orchestrator/restart.ts";
-import { groupBySlot, type Slot } from "../orchestrator/slots.ts";
 
 /** Failures that are older than this do not count. */
 const failureWindowMs = 15 * 60_000;

@@ -6,7 +6,7 @@ import type { NetworkSpec } from "../../model/network.ts";
 import { hasAllowFrom, hasStackPolicy } from "../../model/network-policy.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
-import { requireLabelSupport } from "../feature-levels.ts";
+import { requireLabelSupport } from "../common/feature-levels.ts";
 import { findOutdatedNode } from "./tasks.ts";
 
 /** Checks the spec that a service is about to get. `current` is null for a new service. */

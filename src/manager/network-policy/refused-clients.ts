@@ -13,7 +13,7 @@ import {
 import type { ServiceSpec } from "../../model/service.ts";
 import { getStack } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
-import { findProxies, listRoutedPorts } from "../proxies.ts";
+import { findProxies, listRoutedPorts } from "../common/proxies.ts";
 import { findOutdatedNode } from "./tasks.ts";
 
 /** The maximum number of services that one message names. */

@@ -6,7 +6,7 @@ import type { Node } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
-import { getTaskLabels } from "../access/visibility.ts";
+import { getTaskLabels } from "../common/lookup.ts";
 
 /** Returns true if the task has been assigned to a node and has not ended. */
 function isOnNode({ status: { state } }: Task): boolean {

@@ -7,12 +7,12 @@ import type { ServiceSpec } from "../../model/service.ts";
 import type { Placement, TaskSpec } from "../../model/task.ts";
 import { aMount } from "../../model/testing/rows.ts";
 import { updateRow } from "../../store/actions.ts";
+import { progressDeadlineMs } from "../common/limits.ts";
 import { assessService } from "../health/service-health.ts";
 import { placementController } from "../placement/placement.ts";
 import { createClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
 import { testDescription, testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
-import { progressDeadlineMs } from "./limits.ts";
 
 const replicas = (count: number) => ({ kind: "replicated", replicas: count }) as const;
 const placed = (placement: Partial<Placement>): Partial<TaskSpec> => ({

@@ -5,11 +5,11 @@ import type { Node } from "../../model/node.ts";
 import { isBlocked } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
+import { isDirty } from "../common/dirty.ts";
+import type { Slot } from "../common/slots.ts";
 import { findVolumeNodeId } from "../volumes/lookup.ts";
 import { dataLocation } from "./data-location.ts";
-import { isDirty } from "./dirty.ts";
 import { homeNodeId } from "./homes.ts";
-import type { Slot } from "./slots.ts";
 import { fitsOn, isEligible } from "./start-first.ts";
 
 export interface BlockedSlots {

@@ -8,9 +8,9 @@ import type { Task } from "../../model/task.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
+import { progressDeadlineMs } from "../common/limits.ts";
+import { isInFuture, isLive, type Slot } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
-import { progressDeadlineMs } from "./limits.ts";
-import { isInFuture, isLive, type Slot } from "./slots.ts";
 
 /** How often the tasks of a check job are examined. */
 const checkPollMs = 500;

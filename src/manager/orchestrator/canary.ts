@@ -14,14 +14,14 @@ import {
 import type { Task } from "../../model/task.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
+import { isSameTaskSpec } from "../common/dirty.ts";
+import { setDesiredState } from "../common/rows.ts";
+import { isInFuture, type Slot } from "../common/slots.ts";
 import { withCurrentFileNames } from "../file-names.ts";
 import { decideHold, enterPhase } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
-import { isSameTaskSpec } from "./dirty.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
-import { setDesiredState } from "./rows.ts";
 import { freeSlotNumbers } from "./scale.ts";
-import { isInFuture, type Slot } from "./slots.ts";
 import { stepSuspended } from "./suspension.ts";
 import { replaceSlotTasks, rollbackBlocker, updateInProgress } from "./update.ts";
 

@@ -4,7 +4,7 @@ import type { Random } from "../../lib/random.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
-import type { DecisionBuilder } from "./rows.ts";
+import type { DecisionBuilder } from "../common/rows.ts";
 
 /** The input and output of reconciling one service. */
 export interface ReconcileContext {

@@ -8,9 +8,9 @@ import type { DataLocation, Task } from "../../model/task.ts";
 import { localVolumes } from "../../model/task-volumes.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { rememberedSlotsMax } from "../common/limits.ts";
+import type { Slot } from "../common/slots.ts";
 import { unmanagedVolumes } from "../volumes/lookup.ts";
-import { rememberedSlotsMax } from "./limits.ts";
-import type { Slot } from "./slots.ts";
 
 /**
  * Returns the location of the data for the slot's next task, or null if the slot has no local data

@@ -3,16 +3,16 @@
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { checkRow } from "../../store/actions.ts";
-import { type Controller, inSteps, noChange } from "../controller.ts";
-import { meetsConstraints } from "./constraints.ts";
+import { meetsConstraints } from "../common/constraints.ts";
+import { type Controller, inSteps, noChange } from "../common/controller.ts";
+import { isDirty } from "../common/dirty.ts";
+import { createsPerDecisionMax } from "../common/limits.ts";
+import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
+import { type Slot, serviceSlots } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
-import { isDirty } from "./dirty.ts";
-import { createsPerDecisionMax } from "./limits.ts";
 import { stepSlots } from "./replicated.ts";
 import { createSuccessor, isFinished } from "./restart.ts";
-import { DecisionBuilder, setDesiredState } from "./rows.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
-import { type Slot, serviceSlots } from "./slots.ts";
 import { stopOrSuspend } from "./suspension.ts";
 
 /** The controller's keys are service IDs. */

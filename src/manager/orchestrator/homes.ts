@@ -6,7 +6,7 @@ import { isSticky } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import type { Slot } from "./slots.ts";
+import type { Slot } from "../common/slots.ts";
 
 /**
  * Returns the node that the slot's next task must run on, or null if any node will do. Removing the

@@ -3,9 +3,9 @@ import { after, type InstantMs } from "../../lib/clock.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Service } from "../../model/service.ts";
 import { updateRow } from "../../store/actions.ts";
-import { type Controller, type Decision, noChange } from "../controller.ts";
+import { type Controller, type Decision, noChange } from "../common/controller.ts";
+import { scheduleCheckMs } from "../common/limits.ts";
 import { runEndedAt } from "./jobs.ts";
-import { scheduleCheckMs } from "./limits.ts";
 
 /** The controller's keys are service IDs. It only marks the run, and the job's controller stops it. */
 export const jobTimeoutController: Controller = {

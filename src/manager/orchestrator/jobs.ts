@@ -11,16 +11,16 @@ import { slotKey, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
-import { type Controller, inSteps, noChange } from "../controller.ts";
+import { type Controller, inSteps, noChange } from "../common/controller.ts";
+import { createsPerDecisionMax } from "../common/limits.ts";
+import { DecisionBuilder, setDesiredState } from "../common/rows.ts";
+import { groupBySlot, hasStopped, isLive, type Slot, stopDeadline } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
 import { saveDataLocations } from "./data-location.ts";
 import { isEligibleForGlobalTask, vacateNode } from "./global.ts";
-import { createsPerDecisionMax } from "./limits.ts";
 import { createSuccessor, endedAt, isFinished, stepSlot } from "./restart.ts";
-import { DecisionBuilder, setDesiredState } from "./rows.ts";
 import { freeSlotNumbers } from "./scale.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
-import { groupBySlot, hasStopped, isLive, type Slot, stopDeadline } from "./slots.ts";
 import { stepSuspended } from "./suspension.ts";
 
 /** The controller's keys are service IDs. */

@@ -9,12 +9,12 @@ import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { Action, Change, View } from "../../store/types.ts";
-import { type Controller, type Decision, noChange } from "../controller.ts";
-import { hasLease } from "./exclusive.ts";
-import { defaultTaskHistoryLimit } from "./limits.ts";
+import { type Controller, type Decision, noChange } from "../common/controller.ts";
+import { hasLease } from "../common/exclusive.ts";
+import { defaultTaskHistoryLimit } from "../common/limits.ts";
+import { setDesiredState } from "../common/rows.ts";
+import { buildSlot, isLive, type Slot } from "../common/slots.ts";
 import { countsAsAttempt } from "./restart.ts";
-import { setDesiredState } from "./rows.ts";
-import { buildSlot, isLive, type Slot } from "./slots.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
 
 /** The controller's keys are slots, in the form `serviceId/slotKey`. */

@@ -12,13 +12,19 @@ import { isTerminal } from "../../model/task-state.ts";
 import { failureWindowMs, isFailure } from "../../scheduler/node-view.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
+import { dependencyWaitReason } from "../common/dependencies.ts";
+import { pastFailuresMax } from "../common/limits.ts";
+import { createTask, type NewTask, setDesiredState } from "../common/rows.ts";
+import {
+  hasStopped,
+  nodeLossReason,
+  type Slot,
+  startTime,
+  stoppingTasks,
+} from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
 import { dataLocation } from "./data-location.ts";
-import { dependencyWaitReason } from "./dependencies.ts";
 import { homeNodeId } from "./homes.ts";
-import { pastFailuresMax } from "./limits.ts";
-import { createTask, type NewTask, setDesiredState } from "./rows.ts";
-import { hasStopped, nodeLossReason, type Slot, startTime, stoppingTasks } from "./slots.ts";
 import { isLostToShutdown, isOnDownNode, stopOrSuspend } from "./suspension.ts";
 
 /**

@@ -3,9 +3,9 @@ import { runToCompletion } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
+import { buildSlot, type Slot } from "../common/slots.ts";
 import { testService, testServiceSpec, testTask } from "../testing/rows.ts";
 import { freeSlotNumbers, sortByKeepPriority } from "./scale.ts";
-import { buildSlot, type Slot } from "./slots.ts";
 
 const service: Service = {
   ...testService("web", testServiceSpec()),

@@ -3,7 +3,7 @@
  * manager/orchestrator/replicated/services.go).
  */
 import { mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
-import type { Slot } from "./slots.ts";
+import type { Slot } from "../common/slots.ts";
 
 /**
  * Sorts slots by how much they are worth keeping, so that the last are removed first. Slots are

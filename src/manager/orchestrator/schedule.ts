@@ -3,9 +3,14 @@ import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import { nextDueTime, parseSchedule, type Schedule } from "../../model/schedule.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
-import { type Controller, type Decision, noChange } from "../controller.ts";
+import { type Controller, type Decision, noChange } from "../common/controller.ts";
+import {
+  clockCorrectionMsMin,
+  lateRunMsMax,
+  scheduleAheadMs,
+  scheduleCheckMs,
+} from "../common/limits.ts";
 import { runEndedAt } from "./jobs.ts";
-import { clockCorrectionMsMin, lateRunMsMax, scheduleAheadMs, scheduleCheckMs } from "./limits.ts";
 
 /** The controller's keys are service IDs. */
 export const scheduleController: Controller = {

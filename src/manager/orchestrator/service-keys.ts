@@ -7,10 +7,10 @@ import type { ServiceMode } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
+import { dependentServiceIds } from "../common/dependencies.ts";
+import { isDeepEqual } from "../common/dirty.ts";
+import { nodeLossReason } from "../common/slots.ts";
 import { waitsDiffer } from "../silence-policy.ts";
-import { dependentServiceIds } from "./dependencies.ts";
-import { isDeepEqual } from "./dirty.ts";
-import { nodeLossReason } from "./slots.ts";
 
 /** Yields the IDs of the services in `mode` that `change` may affect. */
 export function* serviceKeysForChange(

@@ -9,13 +9,13 @@ import { findRejectingFilter } from "../../scheduler/filters.ts";
 import { buildNodeView } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
+import { meetsConstraints } from "../common/constraints.ts";
+import { isDirty } from "../common/dirty.ts";
+import { isLive, type Slot } from "../common/slots.ts";
 import { findVolumeNodeId } from "../volumes/lookup.ts";
 import { slotHasOneWriter } from "../volumes/writers.ts";
-import { meetsConstraints } from "./constraints.ts";
 import { dataLocation } from "./data-location.ts";
-import { isDirty } from "./dirty.ts";
 import { homeNodeId } from "./homes.ts";
-import { isLive, type Slot } from "./slots.ts";
 
 /**
  * Returns false if the service's own tasks block the slot's next task on every node, through a

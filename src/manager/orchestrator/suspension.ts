@@ -9,10 +9,10 @@ import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
+import { setDesiredState } from "../common/rows.ts";
+import { byAge, isLive, nodeLossReason, type Slot } from "../common/slots.ts";
 import { isSilent, mayAbandonTasks, nodeGraceMs } from "../silence-policy.ts";
 import type { ReconcileContext } from "./context.ts";
-import { setDesiredState } from "./rows.ts";
-import { byAge, isLive, nodeLossReason, type Slot } from "./slots.ts";
 
 /** Returns true if the task has not ended and its node is down. */
 export function isOnDownNode(task: Task, view: View): boolean {

@@ -21,14 +21,14 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { findMissingRight } from "../access/automatic-rollback.ts";
+import { blockedSlotPollMs, progressDeadlineMs } from "../common/limits.ts";
+import { setDesiredState } from "../common/rows.ts";
+import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
 import { findQuotaExcess } from "../control/quotas.ts";
 import { awaitsVolumeMove } from "../volumes/lookup.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
-import { blockedSlotPollMs, progressDeadlineMs } from "./limits.ts";
 import { createSuccessor, endedAt } from "./restart.ts";
-import { setDesiredState } from "./rows.ts";
-import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "./slots.ts";
 import { canStartFirst } from "./start-first.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
 

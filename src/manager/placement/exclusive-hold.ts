@@ -8,8 +8,8 @@ import { leaseDurationMs } from "../../model/exclusive.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
-import { isExclusiveTask, mayBeRunning } from "../orchestrator/exclusive.ts";
-import { byAge } from "../orchestrator/slots.ts";
+import { isExclusiveTask, mayBeRunning } from "../common/exclusive.ts";
+import { byAge } from "../common/slots.ts";
 
 /** Returns the reason why the task must not be placed yet, or null. */
 export function exclusiveWaitReason(task: Task, view: View): string | null {

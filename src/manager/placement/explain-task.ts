@@ -8,14 +8,14 @@ import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
+import { dependencyWaitReason } from "../common/dependencies.ts";
+import { nodeViewsWithout } from "../common/node-views.ts";
+import { buildSlot } from "../common/slots.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
 import { withCurrentPolicy } from "../network-policy/tasks.ts";
-import { dependencyWaitReason } from "../orchestrator/dependencies.ts";
 import { isFinished } from "../orchestrator/restart.ts";
-import { buildSlot } from "../orchestrator/slots.ts";
-import { taskVolumes } from "../volumes/lookup.ts";
 import { volumeNotice } from "../volumes/status.ts";
 import { sharedWriterNotices } from "../volumes/writer-warnings.ts";
-import { nodeViewsWithout } from "./node-views.ts";
 
 export interface TaskReasons {
   /** The explanation, as one sentence. */

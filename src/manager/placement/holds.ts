@@ -11,7 +11,7 @@ import { firstUnmet } from "../../scheduler/constraint.ts";
 import { occupiesNode } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
-import { isLive } from "../orchestrator/slots.ts";
+import { isLive } from "../common/slots.ts";
 import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
 import { writerWaitReason } from "../volumes/writers.ts";
 import { exclusiveWaitReason } from "./exclusive-hold.ts";

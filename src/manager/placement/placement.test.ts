@@ -10,8 +10,8 @@ import { aNode, aStatus, aTask, aTaskSpec, instant } from "../../model/testing/r
 import { failureWindowMs } from "../../scheduler/node-view.ts";
 import { createStore } from "../../store/store.ts";
 import type { Action, ActionGroup, Committed, Store } from "../../store/types.ts";
+import { nodeViews } from "../common/node-views.ts";
 import { explainTask } from "./explain-task.ts";
-import { nodeViews } from "./node-views.ts";
 import { placementController } from "./placement.ts";
 
 const now = instant(60_000);

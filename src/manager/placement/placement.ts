@@ -17,12 +17,13 @@ import { isActive, occupiesNode } from "../../scheduler/node-view.ts";
 import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
-import { type Controller, inSteps } from "../controller.ts";
+import { type Controller, inSteps } from "../common/controller.ts";
+import { nodeViewsInSteps } from "../common/node-views.ts";
+import { isLive } from "../common/slots.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
 import { withCurrentPolicy } from "../network-policy/tasks.ts";
 import { dataLocation } from "../orchestrator/data-location.ts";
-import { isLive } from "../orchestrator/slots.ts";
 import { waitsDiffer } from "../silence-policy.ts";
-import { taskVolumes } from "../volumes/lookup.ts";
 import {
   bindVolumes,
   planVolumePlacement,
@@ -30,7 +31,6 @@ import {
   withVolumeLocation,
 } from "../volumes/placement.ts";
 import { findHold } from "./holds.ts";
-import { nodeViewsInSteps } from "./node-views.ts";
 import {
   hasPriorities,
   priorityDiffers,

@@ -16,8 +16,8 @@ import {
 } from "../../scheduler/priorities.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import { isLive } from "../orchestrator/slots.ts";
-import { nodeViewsInSteps } from "./node-views.ts";
+import { nodeViewsInSteps } from "../common/node-views.ts";
+import { isLive } from "../common/slots.ts";
 
 /**
  * Returns whether any service has a priority. If none has, no room is reserved and nothing is

@@ -16,8 +16,8 @@ import { slotKey, type Task } from "../../model/task.ts";
 import { getStack } from "../../model/user.ts";
 import { occupiesNode } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
+import { isLive } from "../common/slots.ts";
 import { computeSpecUsage, formatAmount } from "../control/quotas.ts";
-import { isLive } from "../orchestrator/slots.ts";
 
 /** Returns the reason why a pending task must wait, or else counts it as placed and returns null. */
 export type QuotaGate = (task: Task) => string | null;

@@ -14,13 +14,13 @@ import { failureWindowMs } from "../../scheduler/node-view.ts";
 import { type PlannedMove, planMoves } from "../../scheduler/rebalance.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, Change, View } from "../../store/types.ts";
-import { type Controller, inSteps, noChange } from "../controller.ts";
+import { type Controller, inSteps, noChange } from "../common/controller.ts";
+import { isDirty } from "../common/dirty.ts";
+import { nodeViewsInSteps } from "../common/node-views.ts";
+import { createTask } from "../common/rows.ts";
+import { groupBySlot, isLive, type Slot } from "../common/slots.ts";
 import { withCurrentPolicy } from "../network-policy/tasks.ts";
-import { isDirty } from "../orchestrator/dirty.ts";
 import { findMove } from "../orchestrator/move.ts";
-import { createTask } from "../orchestrator/rows.ts";
-import { groupBySlot, isLive, type Slot } from "../orchestrator/slots.ts";
-import { nodeViewsInSteps } from "./node-views.ts";
 
 /**
  * Maximum number of concurrent moves in the cluster. Each service is also limited by its update

@@ -6,8 +6,8 @@ import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, Store } from "../../store/types.ts";
+import { hasLease, markStopped, mayBeRunning } from "../common/exclusive.ts";
 import { expiryWaitMs } from "../dispatcher/leases.ts";
-import { hasLease, markStopped, mayBeRunning } from "../orchestrator/exclusive.ts";
 import type { SimulatedLoop } from "./simulated-loop.ts";
 
 export const defaultStartMs = 1_000;

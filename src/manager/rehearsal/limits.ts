@@ -2,7 +2,7 @@
 import { nsPerMs } from "../../lib/clock.ts";
 import { readCanaryPolicy } from "../../model/canary.ts";
 import type { Service } from "../../model/service.ts";
-import { progressDeadlineMs } from "../orchestrator/limits.ts";
+import { progressDeadlineMs } from "../common/limits.ts";
 
 /** The maximum number of tasks that one rehearsal creates. */
 export const rehearsedTasksMax = 50_000;

@@ -7,7 +7,7 @@ import { after, type Clock, type InstantMs, laterInstant } from "../../lib/clock
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { ActionGroup, GroupResult, Store } from "../../store/types.ts";
-import type { Controller } from "../controller.ts";
+import type { Controller } from "../common/controller.ts";
 import { createControllers } from "../controllers.ts";
 import { enforcerController } from "../orchestrator/enforcer.ts";
 

@@ -24,7 +24,8 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { checkFile, checkNetwork, checkService, prepareServiceSpec } from "../access/check.ts";
 import { isVisible, restrictView } from "../access/visibility.ts";
-import { lookUp } from "../control/lookup.ts";
+import { isDeepEqual } from "../common/dirty.ts";
+import { lookUp } from "../common/lookup.ts";
 import { createNetwork } from "../control/networks.ts";
 import { isOnTrial, isUnaccepted } from "../control/rollback-target.ts";
 import { createFile, updateFile } from "../control/secrets.ts";
@@ -34,7 +35,6 @@ import {
   rollBackService,
   updateService,
 } from "../control/services.ts";
-import { isDeepEqual } from "../orchestrator/dirty.ts";
 import { hideServices, joinGroups } from "./joint-write.ts";
 
 export type DeploymentStep = { readonly name: string } & (

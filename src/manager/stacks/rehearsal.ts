@@ -14,9 +14,9 @@ import { redactText } from "../access/redact.ts";
 import { withAccessRecords } from "../access/service-records.ts";
 import { findBlockingRemovedNetwork } from "../allocator/plan-network.ts";
 import { dynamicPortMin } from "../allocator/published-ports.ts";
+import { isLive } from "../common/slots.ts";
 import { enforceQuotas } from "../control/quotas.ts";
 import { entryBytesMax } from "../limits.ts";
-import { isLive } from "../orchestrator/slots.ts";
 import { type Rehearsal, rehearse, type Write } from "../rehearsal/rehearse.ts";
 import {
   type DeploymentStep,

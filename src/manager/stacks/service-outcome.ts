@@ -6,8 +6,8 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { isFailure } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
+import { isDirty } from "../common/dirty.ts";
 import { hasOutdatedTasks } from "../control/rollback-target.ts";
-import { isDirty } from "../orchestrator/dirty.ts";
 import { endedAt } from "../orchestrator/restart.ts";
 
 /** How long a task must run to outweigh a failure. `stack deploy --wait` waits as long. */

@@ -15,7 +15,7 @@ import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import { getStack } from "../../model/user.ts";
 import { insertRow, removeRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
-import { managersHaveLevel } from "../feature-levels.ts";
+import { managersHaveLevel } from "../common/feature-levels.ts";
 import { withCurrentFileNames } from "../file-names.ts";
 import { judgeCurrentSpec } from "./service-outcome.ts";
 

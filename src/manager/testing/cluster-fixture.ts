@@ -16,7 +16,7 @@ import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts"
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { Action, ActionGroup, Store } from "../../store/types.ts";
-import { type Controller, noChange } from "../controller.ts";
+import { type Controller, noChange } from "../common/controller.ts";
 import { type ControllerLoop, createControllerLoop } from "../controller-loop.ts";
 import { createSilenceController } from "../silence-controller.ts";
 import { createTestClock, type TestClock } from "./clock.ts";

@@ -12,10 +12,11 @@ import type { Task } from "../../model/task.ts";
 import { followsTasks } from "../../model/volume-declarations.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
-import { type Controller, type Decision, inSteps } from "../controller.ts";
-import { meetsConstraints } from "../orchestrator/constraints.ts";
-import { DecisionBuilder } from "../orchestrator/rows.ts";
-import { isInFuture } from "../orchestrator/slots.ts";
+import { meetsConstraints } from "../common/constraints.ts";
+import { type Controller, type Decision, inSteps } from "../common/controller.ts";
+import { DecisionBuilder } from "../common/rows.ts";
+import { isInFuture } from "../common/slots.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
 import { stepActivation } from "./activation.ts";
 import { hasElapsed } from "./deadlines.ts";
 import {
@@ -26,7 +27,6 @@ import {
   retryDelayMsMax,
   targetRecheckMs,
 } from "./limits.ts";
-import { taskVolumes } from "./lookup.ts";
 import { findPause } from "./outcomes.ts";
 import { stepStandby } from "./standby.ts";
 import {

@@ -9,9 +9,10 @@ import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Downtime, ManagedVolume } from "../../model/managed-volume.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
-import { isInFuture } from "../orchestrator/slots.ts";
+import { isInFuture } from "../common/slots.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
 import { earlierReleaseStalledMsMax, stalledMsMax } from "./limits.ts";
-import { nodeName, taskVolumes } from "./lookup.ts";
+import { nodeName } from "./lookup.ts";
 import type { VolumeUsers } from "./targets.ts";
 
 export interface DeadlineContext {

@@ -17,13 +17,13 @@ import {
 import { isRestrictedMount } from "../../model/volume-owner.ts";
 import { checkRow, insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, Change, View } from "../../store/types.ts";
-import { getVolumeStack } from "../access/visibility.ts";
-import { type Controller, noChange } from "../controller.ts";
-import { managersHaveLevel } from "../feature-levels.ts";
-import { isDeepEqual } from "../orchestrator/dirty.ts";
+import { type Controller, noChange } from "../common/controller.ts";
+import { isDeepEqual } from "../common/dirty.ts";
+import { managersHaveLevel } from "../common/feature-levels.ts";
+import { findVolume } from "../common/task-volumes.ts";
 import { createDataNodeLookup, toLocation } from "./existing-data.ts";
 import { managedVolumesMax } from "./limits.ts";
-import { findVolume, servicesUsing, serviceVolumes } from "./lookup.ts";
+import { getVolumeStack, servicesUsing, serviceVolumes } from "./lookup.ts";
 import { findListedCopies } from "./node-lists.ts";
 
 /** The controller's keys are service IDs. */

@@ -6,7 +6,7 @@ import { after, type Clock } from "../../lib/clock.ts";
 import { RetentionTimer } from "../../lib/retention-timer.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { updateRow } from "../../store/actions.ts";
-import { type Controller, noChange } from "../controller.ts";
+import { type Controller, noChange } from "../common/controller.ts";
 import { isDataAvailable } from "./status.ts";
 
 export const fallbackRetentionMs: number = 24 * 3_600_000;

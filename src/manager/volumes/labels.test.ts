@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Labels } from "../../model/stored.ts";
 import { removeRow } from "../../store/actions.ts";
-import { lookUp } from "../control/lookup.ts";
+import { lookUp } from "../common/lookup.ts";
 import { swarmLabelWarnings } from "../label-warnings.ts";
 import { createCluster, follow, spec } from "../testing/volume-cluster.ts";
 import { testVolumeMount } from "../testing/volume-fixture.ts";

@@ -1,31 +1,21 @@
 /** Relates tasks and services to the managed volumes that they mount. */
 import { failure } from "../../lib/errors.ts";
 import type { TemplateTask } from "../../model/expand.ts";
-import {
-  type ActivatingVolume,
-  isClosed,
-  type ManagedVolume,
-  type VolumeBinding,
-} from "../../model/managed-volume.ts";
+import type { ActivatingVolume, ManagedVolume } from "../../model/managed-volume.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import type { Mount, Task } from "../../model/task.ts";
-import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { isTerminal } from "../../model/task-state.ts";
 import { isPerSlot, localVolumes } from "../../model/task-volumes.ts";
+import { getStack } from "../../model/user.ts";
 import {
   followsTasks,
   mountedVolumes,
   type VolumeDeclaration,
 } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
-import { meetsConstraints } from "../orchestrator/constraints.ts";
-
-const noVolumes: readonly ManagedVolume[] = [];
-
-export function findVolume(view: View, name: string): ManagedVolume | undefined {
-  for (const volume of view.table("volumes").by("name", name)) return volume;
-  return undefined;
-}
+import { meetsConstraints } from "../common/constraints.ts";
+import { findVolume, isOnNode, taskVolumes } from "../common/task-volumes.ts";
 
 export function requireVolume(view: View, name: string): ManagedVolume {
   const volume = findVolume(view, name);
@@ -34,47 +24,6 @@ export function requireVolume(view: View, name: string): ManagedVolume {
     "not-found",
     `managed volume ${name} not found: a volume is managed if it has the label shoal.volume`,
   );
-}
-
-/**
- * Returns the managed volumes that a task mounts. A global task mounts one only on the node that
- * has it. On other nodes, the name refers to an ordinary local volume.
- */
-export function taskVolumes(task: Task, view: View): readonly ManagedVolume[] {
-  if (task.spec.container.mounts.length === 0 || view.table("volumes").size === 0) return noVolumes;
-  const names = new Set(mountedVolumes(task.spec.container, task).map(({ name }) => name));
-  return [...names]
-    .flatMap((name) => findVolume(view, name) ?? [])
-    .filter(
-      ({ name, nodeId }) =>
-        task.slot > 0 || nodeId === task.nodeId || task.volumes?.some((use) => use.name === name),
-    );
-}
-
-/**
- * Returns true if an assigned task must stop because one of its volumes is being transferred, or
- * because the task uses a copy that is no longer valid.
- */
-export function mustReleaseVolume(task: Task, view: View): boolean {
-  if (task.spec.container.mounts.length === 0 || !isOnNode(task)) return false;
-  const isStale = ({ name, copyId }: VolumeBinding) => {
-    const volume = findVolume(view, name);
-    // If the row was removed, or created again, a running task still has the same data.
-    const isSameData = (volume?.generation ?? 1) === 1 && task.status.state === "running";
-    return volume?.copyId !== copyId && !isSameData;
-  };
-  if (task.volumes?.some(isStale) === true) return true;
-  return taskVolumes(task, view).some((volume) =>
-    volume.nodeId === task.nodeId
-      ? isClosed(volume)
-      : // A task that started before the volume was managed has no binding.
-        volume.oldCopies.some(({ nodeId }) => nodeId === task.nodeId),
-  );
-}
-
-/** Returns true if the task has to stay on its node, because a managed volume is there. */
-export function isHeldByVolume(task: Task, view: View): boolean {
-  return task.slot > 0 && taskVolumes(task, view).some(({ nodeId }) => nodeId === task.nodeId);
 }
 
 /**
@@ -179,6 +128,10 @@ function liveSlots(service: Service, view: View): readonly number[] {
     .map(({ slot }) => slot);
 }
 
-function isOnNode({ status: { state } }: Task): boolean {
-  return !isBefore(state, "assigned") && !isTerminal(state);
+/** Returns the stack that owns a volume. A row of an earlier release does not record it. */
+export function getVolumeStack(view: View, volume: ManagedVolume): string | undefined {
+  if (volume.stack !== undefined) return volume.stack || undefined;
+  const source = view.table("services").get(volume.labelSource?.serviceId ?? "");
+  const namedStack = /^([^_]+)_/.exec(volume.name)?.[1];
+  return getStack(volume.labels) ?? (source ? getStack(source.spec.labels) : namedStack);
 }

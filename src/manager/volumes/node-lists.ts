@@ -6,9 +6,9 @@ import { type ListedVolume, listedVolumesMax, type VolumeList } from "../../mode
 import { isVolumeName } from "../../model/volume.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import { type Controller, noChange } from "../controller.ts";
-import { managersHaveLevel } from "../feature-levels.ts";
-import { isDeepEqual } from "../orchestrator/dirty.ts";
+import { type Controller, noChange } from "../common/controller.ts";
+import { isDeepEqual } from "../common/dirty.ts";
+import { managersHaveLevel } from "../common/feature-levels.ts";
 
 /** The maximum length of a stack's name in a report. */
 const stackLengthMax = 255;

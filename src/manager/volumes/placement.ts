@@ -1,13 +1,14 @@
 /** Sends each task to the node that has its managed volumes, or explains why it must wait. */
 import { featureLevels } from "../../model/feature-level.ts";
-import type { ManagedVolume, VolumeBinding } from "../../model/managed-volume.ts";
-import type { Task } from "../../model/task.ts";
+import type { ManagedVolume } from "../../model/managed-volume.ts";
+import type { Task, VolumeBinding } from "../../model/task.ts";
 import { hasManagedLabel, mountedVolumes } from "../../model/volume-declarations.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import { managerBelowLevel } from "../feature-levels.ts";
+import { managerBelowLevel } from "../common/feature-levels.ts";
+import { findVolume, taskVolumes } from "../common/task-volumes.ts";
 import { managedVolumesMax } from "./limits.ts";
-import { findVolume, nodeName, taskVolumes } from "./lookup.ts";
+import { nodeName } from "./lookup.ts";
 import { describeActivation, unavailableReason } from "./status.ts";
 
 export type VolumePlacement =

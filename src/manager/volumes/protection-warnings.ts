@@ -7,9 +7,10 @@ import { isManagedLabel, mountedVolumes } from "../../model/volume-declarations.
 import type { View } from "../../store/types.ts";
 import { findSecret } from "../backups/jobs.ts";
 import { describeMissingSecret } from "../backups/status.ts";
-import { isDeepEqual } from "../orchestrator/dirty.ts";
+import { isDeepEqual } from "../common/dirty.ts";
+import { findVolume } from "../common/task-volumes.ts";
 import { findDeclaringServices } from "./declare.ts";
-import { findVolume, serviceVolumes } from "./lookup.ts";
+import { serviceVolumes } from "./lookup.ts";
 
 const protections = [
   [shoalLabels.backup, "is no longer backed up"],

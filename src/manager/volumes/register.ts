@@ -3,17 +3,18 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { featureLevels } from "../../model/feature-level.ts";
-import { type KeptFrom, newManagedVolume } from "../../model/managed-volume.ts";
+import { newManagedVolume } from "../../model/managed-volume.ts";
 import type { Labels } from "../../model/stored.ts";
+import type { KeptFrom } from "../../model/volume.ts";
 import { isVolumeName } from "../../model/volume.ts";
 import { hasManagedLabel, validateManagedVolume } from "../../model/volume-declarations.ts";
 import { insertRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type { UnregisteredVolume } from "../../wire/volumes.ts";
-import { getVolumeStack } from "../access/visibility.ts";
-import { managersHaveLevel } from "../feature-levels.ts";
+import { managersHaveLevel } from "../common/feature-levels.ts";
+import { findVolume } from "../common/task-volumes.ts";
 import { managedVolumesMax } from "./limits.ts";
-import { findVolume, nodeName } from "./lookup.ts";
+import { getVolumeStack, nodeName } from "./lookup.ts";
 import { isStackName } from "./node-lists.ts";
 
 /** The maximum size of the labels of a volume that a node announces, as JSON. */

@@ -6,10 +6,11 @@ import type { Node } from "../../model/node.ts";
 import { isVolumeName } from "../../model/volume.ts";
 import type { View } from "../../store/types.ts";
 import type { VolumeProbe } from "../../wire/volumes.ts";
-import { lookUp } from "../control/lookup.ts";
+import { lookUp } from "../common/lookup.ts";
+import { findVolume } from "../common/task-volumes.ts";
 import { refusal, refuseToDropSpareCopy, requireNoTransfer } from "../control/volumes.ts";
 import { createDataNodeLookup } from "./existing-data.ts";
-import { findVolume, hostnameOf, servicesUsing } from "./lookup.ts";
+import { hostnameOf, servicesUsing } from "./lookup.ts";
 import { findListedCopies } from "./node-lists.ts";
 import { unavailableReason } from "./status.ts";
 

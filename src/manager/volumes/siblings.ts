@@ -2,9 +2,9 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
 import { type DeadlineContext, hasElapsed } from "./deadlines.ts";
 import { siblingStartMsMax } from "./limits.ts";
-import { taskVolumes } from "./lookup.ts";
 
 /** Returns true while another task of the same services is stopped for a transfer or is still starting. */
 export function mustWaitForSiblings(

@@ -5,7 +5,7 @@ import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { ManagedVolume, Standby, VolumeCopy } from "../../model/managed-volume.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
-import { isInFuture } from "../orchestrator/slots.ts";
+import { isInFuture } from "../common/slots.ts";
 import { findStall } from "./deadlines.ts";
 import { standbyRetryMs, standbyRetryMsMax, targetRecheckMs } from "./limits.ts";
 import { nodeName } from "./lookup.ts";

@@ -11,9 +11,10 @@ import { isPerSlot, localVolumes } from "../../model/task-volumes.ts";
 import { explainNodes } from "../../scheduler/explain.ts";
 import { schedule } from "../../scheduler/place.ts";
 import type { View } from "../../store/types.ts";
-import { meetsConstraints } from "../orchestrator/constraints.ts";
-import { nodeViews } from "../placement/node-views.ts";
-import { nodeName, serviceVolumes, taskVolumes } from "./lookup.ts";
+import { meetsConstraints } from "../common/constraints.ts";
+import { nodeViews } from "../common/node-views.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
+import { nodeName, serviceVolumes } from "./lookup.ts";
 
 /** The volumes of one node that tasks link to each other, and those tasks with their current spec. */
 export interface VolumeGroup {

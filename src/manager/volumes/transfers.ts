@@ -12,7 +12,7 @@ import type {
 import type { Task } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
-import { stopGraceMs } from "../orchestrator/slots.ts";
+import { stopGraceMs } from "../common/slots.ts";
 import { beginActivation } from "./activation.ts";
 import {
   type DeadlineContext,

@@ -20,9 +20,10 @@ import {
   writtenMounts,
 } from "../../model/volume-writers.ts";
 import type { View } from "../../store/types.ts";
-import { dependencyWaitReason } from "../orchestrator/dependencies.ts";
-import { isExclusiveTask, mayBeRunning } from "../orchestrator/exclusive.ts";
-import { findVolume, nodeName, templateTask } from "./lookup.ts";
+import { dependencyWaitReason } from "../common/dependencies.ts";
+import { isExclusiveTask, mayBeRunning } from "../common/exclusive.ts";
+import { findVolume } from "../common/task-volumes.ts";
+import { nodeName, templateTask } from "./lookup.ts";
 
 /** A volume that a task writes to. */
 export interface WrittenVolume {

@@ -5,8 +5,8 @@
 
 import { failure } from "../../lib/errors.ts";
 import type { Steps } from "../../lib/steps.ts";
+import { requireCluster } from "../../manager/common/lookup.ts";
 import { otherManagers } from "../../manager/control/one-manager.ts";
-import { requireCluster } from "../../manager/control/swarm.ts";
 import { snapshotInSteps } from "../../store/pinned-reads.ts";
 import { createStore } from "../../store/store.ts";
 import type { Store } from "../../store/types.ts";

@@ -2,11 +2,12 @@
  * Configures the host's firewall and IP forwarding for containers, and repairs them after other
  * programs change them.
  */
-import type { NativeCore } from "../../engine/native-core.ts";
+
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NativeResults } from "../../wire/native.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import type { HostFirewall } from "../node/host-firewall.ts";
 import { ChangeRecord } from "./change-record.ts";
 import { CoalescedJob } from "./coalesced-job.ts";

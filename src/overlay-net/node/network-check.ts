@@ -1,6 +1,7 @@
 /** Tests a node's connectivity to other nodes for `shoal network doctor`. */
-import type { NativeCore } from "../../engine/native-core.ts";
+
 import { Semaphore } from "../../lib/semaphore.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import type { NetworkCheckReply, NetworkCheckRequest, PeerCheck } from "../../wire/session.ts";
 import { sandboxName } from "../plan/plan.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";

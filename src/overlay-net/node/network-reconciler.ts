@@ -3,11 +3,11 @@
  * containers need. Only one pass runs at a time.
  */
 
-import type { NativeCore } from "../../engine/native-core.ts";
 import { after, type Clock, sleep } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NetworkOp } from "../../wire/native.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
 import { diffNetworks, type KernelState, toKernelState } from "../plan/diff.ts";
 import { gatewayNetworkName } from "../plan/gateway-network.ts";

@@ -3,10 +3,10 @@
  * containers.
  */
 import type { ContainerNetworks } from "../../engine/containers/networks.ts";
-import type { NativeCore } from "../../engine/native-core.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
 import type { EngineEvent } from "../../model/event.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import type { NetworkCheckReply, NetworkCheckRequest } from "../../wire/session.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { UserContainerNetworks } from "./container-networks.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { NativeCore } from "../../engine/native-core.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import type { PolicyOp } from "../../wire/native-policy.ts";
 import { localAttachment } from "../plan/local-network.ts";
 import { planNetworks } from "../plan/plan.ts";

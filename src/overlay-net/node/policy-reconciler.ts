@@ -1,5 +1,5 @@
 /** Applies network policy to the kernel. A node that no policy affects sends nothing to the core. */
-import type { NativeCore } from "../../engine/native-core.ts";
+import type { NativeCore } from "../../wire/native-core.ts";
 import type { PolicyOp } from "../../wire/native-policy.ts";
 import type { NetworkState } from "../plan/plan.ts";
 import { type PolicyInput, planPolicy } from "../plan/policy.ts";

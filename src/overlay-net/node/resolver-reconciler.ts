@@ -4,11 +4,11 @@
  */
 
 import { taskContainerId } from "../../engine/containers/task-container-id.ts";
-import type { NativeArguments, NativeCore } from "../../engine/native-core.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
 import type { ResolverClient, ResolverZone } from "../../wire/native.ts";
+import type { NativeArguments, NativeCore } from "../../wire/native-core.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
 import { buildLinkZone, buildLocalZone } from "../plan/names.ts";
 import { egressGateways, findEgress } from "../plan/network-user.ts";

@@ -17,7 +17,7 @@ import { acceptWebSocket } from "../../../io/connections/web-socket.ts";
 import { present } from "../../../lib/assert.ts";
 import { after, type InstantMs } from "../../../lib/clock.ts";
 import { silentLog } from "../../../lib/log.ts";
-import { lookUp } from "../../../manager/control/lookup.ts";
+import { lookUp } from "../../../manager/common/lookup.ts";
 import type { Manager } from "../../../manager/manager.ts";
 import { createTestClock, type TestClock } from "../../../manager/testing/clock.ts";
 import { createTestProposer, type TestProposer } from "../../../manager/testing/proposer.ts";

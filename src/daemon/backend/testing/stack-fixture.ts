@@ -5,7 +5,7 @@ import { readServiceSpec } from "../../../api/convert/service-spec.ts";
 import type { StackDefinition } from "../../../backend/stacks.ts";
 import { readYaml } from "../../../io/files/yaml.ts";
 import { allocatorController } from "../../../manager/allocator/allocator.ts";
-import { lookUp } from "../../../manager/control/lookup.ts";
+import { lookUp } from "../../../manager/common/lookup.ts";
 import { orchestratorControllers } from "../../../manager/orchestrator/controllers.ts";
 import { placementController } from "../../../manager/placement/placement.ts";
 import {

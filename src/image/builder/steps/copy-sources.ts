@@ -5,13 +5,13 @@
 
 import { lstat, mkdir, open, readdir, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
-import type { NativeCore } from "../../../engine/native-core.ts";
-import { isNativeError } from "../../../engine/native-core.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
+import type { NativeCore } from "../../../wire/native-core.ts";
+import { isNativeError } from "../../../wire/native-core.ts";
 import { resolvePath } from "../../dockerfile/configure.ts";
 import { type HeredocText, heredocContent } from "../../dockerfile/heredoc.ts";
 import { isPathPattern, parseNamePattern, pathBudget } from "../../dockerfile/path-match.ts";

@@ -5,13 +5,13 @@
 import { createHash } from "node:crypto";
 import { chmod, chown, lstat, mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import type { NativeCore } from "../../../engine/native-core.ts";
 import { resolveWithin } from "../../../io/files/link-free-path.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
 import { computeArchiveDigest, rewriteArchive } from "../../../io/tar/tar-entries.ts";
 import { failure } from "../../../lib/errors.ts";
 import { sortedInSlices } from "../../../lib/sliced-sort.ts";
 import { TimeSlices } from "../../../lib/time-slices.ts";
+import type { NativeCore } from "../../../wire/native-core.ts";
 import { resolvePath } from "../../dockerfile/configure.ts";
 import type { ModeChange } from "../../dockerfile/file-mode.ts";
 import { createIgnoreMatcher } from "../../dockerfile/ignore.ts";

@@ -5,9 +5,9 @@
 import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
+import { abortable } from "../../../lib/abortable.ts";
 import { errorMessage, failure, type ShoalError } from "../../../lib/errors.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
-import { abortable } from "../../store/content/abortable.ts";
 import type { EndpointTls } from "../endpoints.ts";
 import {
   addressAttemptMs,

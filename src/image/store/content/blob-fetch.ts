@@ -8,13 +8,13 @@ import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listManagedEntries } from "../../../io/files/own-files.ts";
+import { abortable } from "../../../lib/abortable.ts";
 import { after, type Clock, monotonic } from "../../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import { type ContentStore, type Digest, digestHex } from "../../format/content-store.ts";
 import type { BlobSource, Descriptor } from "../../format/registry.ts";
-import { abortable } from "./abortable.ts";
 import { retryTransfer } from "./retry-transfer.ts";
 
 /** The default number of concurrent downloads. */

@@ -2,10 +2,11 @@
  * Retries blob transfers over unreliable connections, with a reported backoff. Attempts that make
  * progress do not count toward the limit.
  */
+
+import { abortable } from "../../../lib/abortable.ts";
 import { type Clock, sleep } from "../../../lib/clock.ts";
 import { ShoalError } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
-import { abortable } from "./abortable.ts";
 
 /** Maximum number of consecutive attempts without progress. */
 const attemptsMax = 5;

@@ -2,7 +2,7 @@
  * A test fixture that runs a node's networking on a fake core, which only records the calls that it
  * receives.
  */
-import { type NativeCore, NativeError } from "../../../engine/native-core.ts";
+
 import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
 import type {
@@ -12,6 +12,7 @@ import type {
   ResolverClient,
   ResolverZone,
 } from "../../../wire/native.ts";
+import { type NativeCore, NativeError } from "../../../wire/native-core.ts";
 import { FakeClock } from "../../../worker/testing/fake-clock.ts";
 import { noManagers } from "../../../worker/testing/fakes.ts";
 import { planHostBridge } from "../../plan/host-bridges.ts";

@@ -18,8 +18,8 @@ import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
-import { isHeldByVolume, mustReleaseVolume } from "../volumes/lookup.ts";
 import { clockSkewMsMax, stopMarginMs } from "./limits.ts";
+import { isHeldByVolume, mustReleaseVolume } from "./task-volumes.ts";
 
 /** All task rows of one slot. */
 export interface Slot {

@@ -1,8 +1,11 @@
 /**
- * Resolves a user's reference to a row by full ID, then by name, then by unique ID prefix (moby
- * daemon/cluster/helpers.go).
+ * Finds rows. `lookUp` resolves a user's reference to a row by full ID, then by name, then by
+ * unique ID prefix (moby daemon/cluster/helpers.go).
  */
 import { failure } from "../../lib/errors.ts";
+import type { Cluster } from "../../model/cluster.ts";
+import type { Labels } from "../../model/stored.ts";
+import type { Task } from "../../model/task.ts";
 import { tableDefinitions } from "../../store/definitions.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
 
@@ -41,4 +44,18 @@ export function lookUp<T extends TableName>(view: View, table: T, reference: str
 /** Returns whether the row is a removed network that is waiting for its last tasks to stop. */
 function isRemoved(row: Tables[TableName]): boolean {
   return "removed" in row && row.removed;
+}
+
+/** Returns the labels of the task's service, which an admin may have moved to another stack. */
+export function getTaskLabels(view: View, task: Task): Labels {
+  return view.table("services").get(task.serviceId)?.spec.labels ?? task.serviceLabels;
+}
+
+/** Returns the cluster row. Throws if this manager has not received it yet. */
+export function requireCluster(view: View): Cluster {
+  for (const cluster of view.table("clusters").all()) return cluster;
+  throw failure(
+    "unavailable",
+    "this manager has not received the cluster's state yet; try again in a moment",
+  );
 }

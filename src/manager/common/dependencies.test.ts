@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import type { ServiceMode, ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
+import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { explainTask } from "../placement/explain-task.ts";
 import {
   type ClusterFixture,
@@ -13,7 +14,6 @@ import {
   healthyPlan,
 } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { orchestratorControllers } from "./controllers.ts";
 
 const second = 1_000;
 const replicated: ServiceMode = { kind: "replicated", replicas: 2 };

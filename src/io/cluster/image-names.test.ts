@@ -1,12 +1,12 @@
 // Verifies that a node can resolve an image name in any session state. Client and server are
 // connected by manually driven channels.
 import { expect, test } from "vitest";
-import { silentLog } from "../../../lib/log.ts";
-import { createTestChannel } from "../../../manager/testing/channel.ts";
-import { testNode } from "../../../manager/testing/rows.ts";
-import type { Node } from "../../../model/node.ts";
-import type { NamedImage, ToAgent, ToManager } from "../../../wire/session.ts";
-import { managersToQuery } from "../../distribution/peers.ts";
+import { managersToQuery } from "../../image/distribution/peers.ts";
+import { silentLog } from "../../lib/log.ts";
+import { createTestChannel } from "../../manager/testing/channel.ts";
+import { testNode } from "../../manager/testing/rows.ts";
+import type { Node } from "../../model/node.ts";
+import type { NamedImage, ToAgent, ToManager } from "../../wire/session.ts";
 import { type FindImage, ImageNameClient, ImageNameServer } from "./image-names.ts";
 
 const platform = "linux/amd64";

@@ -10,7 +10,7 @@ import type {
   NativeFailure,
   NativeRequest,
   NativeResults,
-} from "../wire/native.ts";
+} from "./native.ts";
 
 /** The fields of a call, without its name and request ID. */
 export type NativeArguments<C extends NativeCall> = Omit<

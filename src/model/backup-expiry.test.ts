@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
+import { findExpiredSnapshots } from "./backup-expiry.ts";
 import { type BackupOwner, isRemovableSnapshot } from "./backup-owner.ts";
-import { type BackupRetention, findExpiredSnapshots } from "./backup-retention.ts";
+import type { BackupRetention } from "./backup-retention.ts";
 import { instant } from "./testing/rows.ts";
 import { anOwner, dayMs, type TestBackup, takeSnapshots } from "./testing/snapshots.ts";
 

@@ -1,6 +1,7 @@
 /** The backend's reads and writes of this manager's store. Every change to a row passes through here. */
 import type { OnCommit, RowChange } from "../../backend/access.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { withAccessRecords } from "../../manager/access/service-records.ts";
@@ -132,4 +133,20 @@ function listOwnChanges(group: ActionGroup, { changes }: Committed): readonly Ro
     if (action.kind === "check") return [];
     return byRow.get(`${action.table}/${action.kind === "put" ? action.row.id : action.id}`) ?? [];
   });
+}
+
+/** Read and write access to the manager's store. */
+export interface SwarmAccess {
+  readonly random: Random;
+  readonly clock: Clock;
+  /** Returns a view that includes everything that was committed before the call. */
+  view(): Promise<View>;
+  /**
+   * Computes a change from the current view and commits it. Retries if it conflicts with a
+   * concurrent write.
+   */
+  change<T extends { readonly group: ActionGroup }>(
+    name: string,
+    decide: (view: View) => T,
+  ): Promise<T>;
 }

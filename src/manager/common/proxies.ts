@@ -1,9 +1,9 @@
 /** Recognizes the Traefik services that route requests to a service. */
-import { usesCanaryLabels } from "../model/canary.ts";
-import { labelText, shoalLabels } from "../model/labels.ts";
-import type { ServiceSpec } from "../model/service.ts";
-import { readTaskApiAccess } from "../model/task-api.ts";
-import type { View } from "../store/types.ts";
+import { usesCanaryLabels } from "../../model/canary.ts";
+import { labelText, shoalLabels } from "../../model/labels.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import { readTaskApiAccess } from "../../model/task-api.ts";
+import type { View } from "../../store/types.ts";
 
 const noPoolFlag = "--serversTransport.maxIdleConnsPerHost=-1";
 const portLabel = /^traefik\.(http|tcp)\.services\.[^.]+\.loadbalancer\.server\.port$/i;

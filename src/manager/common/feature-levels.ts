@@ -3,13 +3,13 @@
  * names a table that it does not have, and it ignores labels that it does not know.
  */
 
-import { failure } from "../lib/errors.ts";
-import { type FeatureLevel, featureLevels, isBelowLevel } from "../model/feature-level.ts";
-import { type UsedLabel, usedLabels, usedServiceLabels } from "../model/label-effects.ts";
-import type { Node } from "../model/node.ts";
-import { usesScheduleMacro } from "../model/schedule.ts";
-import { tableDefinitions, tableNames } from "../store/definitions.ts";
-import type { ActionGroup, View } from "../store/types.ts";
+import { failure } from "../../lib/errors.ts";
+import { type FeatureLevel, featureLevels, isBelowLevel } from "../../model/feature-level.ts";
+import { type UsedLabel, usedLabels, usedServiceLabels } from "../../model/label-effects.ts";
+import type { Node } from "../../model/node.ts";
+import { usesScheduleMacro } from "../../model/schedule.ts";
+import { tableDefinitions, tableNames } from "../../store/definitions.ts";
+import type { ActionGroup, View } from "../../store/types.ts";
 
 /** Returns a manager that has reported a level below `level`, if there is one. */
 export function managerBelowLevel(view: View, level: number): Node | undefined {

@@ -4,11 +4,11 @@
  * the task that needs the image.
  */
 
-import { errorMessage } from "../../../lib/errors.ts";
-import type { Log } from "../../../lib/log.ts";
-import type { Channel } from "../../../wire/channel.ts";
-import type { NamedImage, ToAgent, ToManager } from "../../../wire/session.ts";
-import { abortable } from "./abortable.ts";
+import { abortable } from "../../lib/abortable.ts";
+import { errorMessage } from "../../lib/errors.ts";
+import type { Log } from "../../lib/log.ts";
+import type { Channel } from "../../wire/channel.ts";
+import type { NamedImage, ToAgent, ToManager } from "../../wire/session.ts";
 
 /** Looks up an image on the managers by name and platform. Returns null if no manager has it. */
 export type FindImage = (

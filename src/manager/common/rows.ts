@@ -7,7 +7,7 @@ import type { DataLocation, PastFailure, Task, TaskStatus } from "../../model/ta
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup } from "../../store/types.ts";
-import type { Decision } from "../controller.ts";
+import type { Decision } from "./controller.ts";
 
 /** Collects the action groups of one reconciliation and the earliest requeue time. */
 export class DecisionBuilder {

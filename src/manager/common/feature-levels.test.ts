@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
-import { currentLevel, describedLevel, featureLevels } from "../model/feature-level.ts";
-import type { NodeDescription } from "../model/node.ts";
-import { aDescription, aNode, aService, aServiceSpec, instant } from "../model/testing/rows.ts";
-import type { RaftStatus } from "../raft/types.ts";
-import { insertRow } from "../store/actions.ts";
-import { createStore } from "../store/store.ts";
-import type { Action, View } from "../store/types.ts";
-import { updateNode } from "./control/nodes.ts";
+import { currentLevel, describedLevel, featureLevels } from "../../model/feature-level.ts";
+import type { NodeDescription } from "../../model/node.ts";
+import { aDescription, aNode, aService, aServiceSpec, instant } from "../../model/testing/rows.ts";
+import type { RaftStatus } from "../../raft/types.ts";
+import { insertRow } from "../../store/actions.ts";
+import { createStore } from "../../store/store.ts";
+import type { Action, View } from "../../store/types.ts";
+import { updateNode } from "../control/nodes.ts";
+import { serviceLabelWarnings, swarmLabelWarnings } from "../label-warnings.ts";
 import { requireManagerCandidate, requireTables } from "./feature-levels.ts";
-import { serviceLabelWarnings, swarmLabelWarnings } from "./label-warnings.ts";
 
 const certificate = { trustRoot: "a", issuerKey: "b", key: "c" };
 const manager = { raftId: "1", address: "10.0.0.1:2377" };

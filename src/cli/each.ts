@@ -1,8 +1,8 @@
 /** Runs an operation on each argument, reporting failures and continuing with the next argument. */
 
-import { errorMessage } from "../../lib/errors.ts";
-import { type Cli, warn } from "../cli.ts";
-import { errorHint } from "../suggestions.ts";
+import { errorMessage } from "../lib/errors.ts";
+import { type Cli, warn } from "./cli.ts";
+import { errorHint } from "./suggestions.ts";
 
 /** Returns exit code 1 if any operation failed, and 0 otherwise. */
 export async function forEach(

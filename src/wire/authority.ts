@@ -2,9 +2,9 @@
  * The certificate authority interface that managers use. io/cluster/certificates.ts implements it
  * with X.509.
  */
-import type { InstantMs } from "../../lib/clock.ts";
-import type { RootCa } from "../../model/cluster.ts";
-import type { NodeRole } from "../../model/node.ts";
+import type { InstantMs } from "../lib/clock.ts";
+import type { RootCa } from "../model/cluster.ts";
+import type { NodeRole } from "../model/node.ts";
 
 export type { RootCa };
 /** The identity that a certificate states. */
@@ -52,3 +52,9 @@ export interface CertificateAuthority {
     now: InstantMs,
   ): Promise<string>;
 }
+
+/**
+ * Certificates are backdated by this much, so that a joining node whose clock is behind accepts
+ * them.
+ */
+export const backdateMs: number = 3600 * 1000;

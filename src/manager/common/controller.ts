@@ -3,10 +3,10 @@
  * runs on the leader.
  */
 
-import type { InstantMs } from "../lib/clock.ts";
-import type { Random } from "../lib/random.ts";
-import { runToCompletion, type Steps } from "../lib/steps.ts";
-import type { ActionGroup, Change, View } from "../store/types.ts";
+import type { InstantMs } from "../../lib/clock.ts";
+import type { Random } from "../../lib/random.ts";
+import { runToCompletion, type Steps } from "../../lib/steps.ts";
+import type { ActionGroup, Change, View } from "../../store/types.ts";
 
 export interface Controller {
   readonly name: string;

@@ -1,5 +1,5 @@
 /** Flags that are shared by many commands. Their help texts follow the Docker CLI. */
-import type { FlagSpec } from "../flag.ts";
+import type { FlagSpec } from "./flag.ts";
 
 const templateDocsHint =
   "Refer to https://docs.docker.com/go/formatting/ for more information about formatting output with templates";

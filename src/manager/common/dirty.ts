@@ -10,8 +10,8 @@ import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { Mount, Placement, Task, TaskSpec } from "../../model/task.ts";
 import { isManagedLabel } from "../../model/volume-declarations.ts";
 import type { View } from "../../store/types.ts";
-import { ingressNetwork } from "../ingress.ts";
 import { meetsConstraints } from "./constraints.ts";
+import { ingressNetwork } from "./ingress.ts";
 
 /**
  * Returns whether `task` is dirty, which means that it must be replaced to match its service. A

@@ -1,0 +1,58 @@
+/** Finds the managed volumes of a task, and whether they hold it on its node or make it stop. */
+import { isClosed, type ManagedVolume } from "../../model/managed-volume.ts";
+import type { Task, VolumeBinding } from "../../model/task.ts";
+import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { mountedVolumes } from "../../model/volume-declarations.ts";
+import type { View } from "../../store/types.ts";
+
+const noVolumes: readonly ManagedVolume[] = [];
+
+export function findVolume(view: View, name: string): ManagedVolume | undefined {
+  for (const volume of view.table("volumes").by("name", name)) return volume;
+  return undefined;
+}
+
+/**
+ * Returns the managed volumes that a task mounts. A global task mounts one only on the node that
+ * has it. On other nodes, the name refers to an ordinary local volume.
+ */
+export function taskVolumes(task: Task, view: View): readonly ManagedVolume[] {
+  if (task.spec.container.mounts.length === 0 || view.table("volumes").size === 0) return noVolumes;
+  const names = new Set(mountedVolumes(task.spec.container, task).map(({ name }) => name));
+  return [...names]
+    .flatMap((name) => findVolume(view, name) ?? [])
+    .filter(
+      ({ name, nodeId }) =>
+        task.slot > 0 || nodeId === task.nodeId || task.volumes?.some((use) => use.name === name),
+    );
+}
+
+/**
+ * Returns true if an assigned task must stop because one of its volumes is being transferred, or
+ * because the task uses a copy that is no longer valid.
+ */
+export function mustReleaseVolume(task: Task, view: View): boolean {
+  if (task.spec.container.mounts.length === 0 || !isOnNode(task)) return false;
+  const isStale = ({ name, copyId }: VolumeBinding) => {
+    const volume = findVolume(view, name);
+    // If the row was removed, or created again, a running task still has the same data.
+    const isSameData = (volume?.generation ?? 1) === 1 && task.status.state === "running";
+    return volume?.copyId !== copyId && !isSameData;
+  };
+  if (task.volumes?.some(isStale) === true) return true;
+  return taskVolumes(task, view).some((volume) =>
+    volume.nodeId === task.nodeId
+      ? isClosed(volume)
+      : // A task that started before the volume was managed has no binding.
+        volume.oldCopies.some(({ nodeId }) => nodeId === task.nodeId),
+  );
+}
+
+/** Returns true if the task has to stay on its node, because a managed volume is there. */
+export function isHeldByVolume(task: Task, view: View): boolean {
+  return task.slot > 0 && taskVolumes(task, view).some(({ nodeId }) => nodeId === task.nodeId);
+}
+
+export function isOnNode({ status: { state } }: Task): boolean {
+  return !isBefore(state, "assigned") && !isTerminal(state);
+}
