@@ -6,7 +6,10 @@ import { existsSync } from "node:fs";
 import { mkdir, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { createTestRepository, testPassword } from "../src/io/backup/testing/repository.ts";
+import {
+  createTestRepository,
+  testPassword,
+} from "../src/volumes/backup/adapters/testing/repository.ts";
 import { BackupCommands } from "./lib/backup-commands.ts";
 import { isLong, must, programs, run, until } from "./lib/command.ts";
 import { kill, pidsOf } from "./lib/kill.ts";

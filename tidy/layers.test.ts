@@ -23,7 +23,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   "@xterm/xterm": "dashboard",
   bcryptjs: "image",
   commander: "cli",
-  fastify: "api",
+  fastify: "api volumes",
   "find-my-way": "api",
   level: "io",
   msgpackr: "wire",
@@ -95,7 +95,10 @@ test("each package is imported by one directory, and none by pure code", () => {
       .filter((target) => {
         if (isPure(file)) return true;
         const name = /^(@[^/]+\/)?[^/]+/.exec(target)?.[0] ?? "";
-        return !target.startsWith("node:") && packageOwners[name] !== topDirectory(file);
+        return (
+          !target.startsWith("node:") &&
+          !packageOwners[name]?.split(" ").includes(topDirectory(file))
+        );
       })
       .map((target) => `${file} imports ${target}`),
   );

@@ -12,8 +12,8 @@ const handlesUserPaths =
 /** The functions that such files call directly, on Shoal's own files or after `requireResponsive`. */
 const reviewed: Readonly<Record<string, string>> = {
   "image/builder/steps/copy-step.ts": "chmod chown lstat mkdir",
-  "io/backup/capture.ts": "mkdir writeFile",
-  "io/backup/restic.ts": "mkdir",
+  "volumes/backup/adapters/capture.ts": "mkdir writeFile",
+  "volumes/backup/adapters/restic.ts": "mkdir",
   "io/containers/container-root.ts": "mkdir mkdtemp readdir rm symlink",
   "io/containers/files.ts": "stat",
   "io/containers/volume-fill.ts": "mkdir mkdtemp symlink",
@@ -21,8 +21,8 @@ const reviewed: Readonly<Record<string, string>> = {
   "io/files/mount.ts": "readFile realpath",
   "io/host/facts.ts": "existsSync readFileSync readdir readFile",
   "io/plugins/plugin-transport.ts": "readdir readFile stat",
-  "io/volumes/copy-store.ts": "chmod mkdir opendir rename rm stat utimes",
-  "io/volumes/local-volumes.ts": "rename rmdir",
+  "volumes/node/adapters/copy-store.ts": "chmod mkdir opendir rename rm stat utimes",
+  "volumes/node/adapters/local-volumes.ts": "rename rmdir",
 };
 
 const sources = readdirSync("src", { recursive: true, encoding: "utf8" })

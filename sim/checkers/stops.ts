@@ -3,12 +3,12 @@
  * running. If its node was silent for less than the grace period, the original task must be kept.
  */
 import { readLabel, shoalLabels } from "../../src/model/labels.ts";
-import type { ManagedVolume } from "../../src/model/managed-volume.ts";
 import type { Node } from "../../src/model/node.ts";
 import type { Service } from "../../src/model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../src/model/task.ts";
 import { isTerminal } from "../../src/model/task-state.ts";
 import type { Change } from "../../src/store/types.ts";
+import type { ManagedVolume } from "../../src/volumes/model/managed-volume.ts";
 import type { World } from "../world.ts";
 
 const defaultGraceMs = 60_000;

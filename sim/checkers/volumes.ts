@@ -3,10 +3,10 @@
  * has the writes of all earlier tasks. Only a promotion may lose writes.
  */
 import { findVolume } from "../../src/manager/common/task-volumes.ts";
-import { volumeNotice } from "../../src/manager/volumes/status.ts";
-import type { ManagedVolume } from "../../src/model/managed-volume.ts";
 import { mountedVolumes } from "../../src/model/volume-declarations.ts";
 import type { Change } from "../../src/store/types.ts";
+import { volumeNotice } from "../../src/volumes/control/status.ts";
+import type { ManagedVolume } from "../../src/volumes/model/managed-volume.ts";
 import type { Cluster } from "../cluster.ts";
 import type { Machine } from "../machine.ts";
 import type { Process } from "../world.ts";

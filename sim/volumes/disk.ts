@@ -4,8 +4,8 @@
  * rules keep a copy from being taken too early.
  */
 import { failure } from "../../src/lib/errors.ts";
+import type { VolumeHost } from "../../src/volumes/node/volume-host.ts";
 import type { HolderAssignment, TargetAssignment } from "../../src/wire/volumes.ts";
-import type { VolumeHost } from "../../src/worker/volumes/volume-host.ts";
 import type { SimRandom } from "../random.ts";
 import type { Process, World } from "../world.ts";
 

@@ -2,11 +2,11 @@
 import type { InstantMs } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
 import type { Random } from "../../src/lib/random.ts";
-import { findExpiredSnapshots } from "../../src/model/backup-expiry.ts";
-import { isRemovableSnapshot } from "../../src/model/backup-owner.ts";
-import type { BackupSnapshot } from "../../src/model/backup-snapshot.ts";
-import { readSnapshot, writeOriginTags } from "../../src/model/backup-tags.ts";
-import type { BackupRequest } from "../../src/worker/backup/backup-store.ts";
+import type { BackupRequest } from "../../src/volumes/backup/backup-store.ts";
+import { findExpiredSnapshots } from "../../src/volumes/model/backup-expiry.ts";
+import { isRemovableSnapshot } from "../../src/volumes/model/backup-owner.ts";
+import type { BackupSnapshot } from "../../src/volumes/model/backup-snapshot.ts";
+import { readSnapshot, writeOriginTags } from "../../src/volumes/model/backup-tags.ts";
 import type { DataFile } from "../site.ts";
 
 /** The content of a volume, as the lines of its files. */

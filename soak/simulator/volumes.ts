@@ -4,9 +4,9 @@
  */
 import { after, type InstantMs } from "../../src/lib/clock.ts";
 import { failure } from "../../src/lib/errors.ts";
-import { asKeptCopy, keptCopyName } from "../../src/model/kept-copy.ts";
 import type { Volume } from "../../src/model/volume.ts";
-import { findOwnerConflict, getVolumeOwner } from "../../src/model/volume-owner.ts";
+import { asKeptCopy, keptCopyName } from "../../src/volumes/model/kept-copy.ts";
+import { findOwnerConflict, getVolumeOwner } from "../../src/volumes/model/volume-owner.ts";
 import type { HolderAssignment, OldAssignment, VolumeProbe } from "../../src/wire/volumes.ts";
 import { type Files, measureFiles } from "./repository.ts";
 

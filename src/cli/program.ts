@@ -81,7 +81,7 @@ const stackGroup: LazyGroup = {
 const volumeGroup: LazyGroup = {
   name: "volume",
   summary: "Manage the volumes that follow their tasks or are pinned to a node",
-  load: async () => (await import("./commands/volume.ts")).volumeCommands,
+  load: async () => (await import("../volumes/cli/volume.ts")).volumeCommands,
 };
 /** `shoal import docker` shares its first word with the command that imports an image. */
 const importGroup: LazyGroup = {

@@ -1,10 +1,14 @@
 /** The list of controllers. The leader and every rehearsal run it. */
 import type { Clock } from "../lib/clock.ts";
 import type { PeerId } from "../raft/types.ts";
+import { backupController } from "../volumes/control/backups/controller.ts";
+import { volumeController } from "../volumes/control/controller.ts";
+import { volumeDeclarationController } from "../volumes/control/declare.ts";
+import { createFallbackController } from "../volumes/control/fallback.ts";
+import { nodeListController } from "../volumes/control/node-lists.ts";
 import { allocatorController } from "./allocator/allocator.ts";
 import { networkRemovalController } from "./allocator/network-removal.ts";
 import { nodeAddressController } from "./allocator/node-addresses.ts";
-import { backupController } from "./backups/controller.ts";
 import { rootRotationController } from "./ca/root-rotation.ts";
 import type { Controller } from "./common/controller.ts";
 import { networkMtuController } from "./network-mtu.ts";
@@ -14,10 +18,6 @@ import { placementController } from "./placement/placement.ts";
 import { rebalanceController } from "./placement/rebalance.ts";
 import { createRolesController } from "./roles.ts";
 import { createSilenceController } from "./silence-controller.ts";
-import { volumeController } from "./volumes/controller.ts";
-import { volumeDeclarationController } from "./volumes/declare.ts";
-import { createFallbackController } from "./volumes/fallback.ts";
-import { nodeListController } from "./volumes/node-lists.ts";
 
 /** Returns the controllers in the order in which each pass runs them. */
 export function createControllers(

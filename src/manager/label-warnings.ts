@@ -8,9 +8,9 @@ import type { LabelTarget } from "../model/labels.ts";
 import type { ServiceSpec } from "../model/service.ts";
 import type { Labels } from "../model/stored.ts";
 import type { View } from "../store/types.ts";
+import { missingSecretWarnings } from "../volumes/control/protection-warnings.ts";
+import { exclusiveSharingWarnings } from "../volumes/control/writer-warnings.ts";
 import { managerBelowLevel } from "./common/feature-levels.ts";
-import { missingSecretWarnings } from "./volumes/protection-warnings.ts";
-import { exclusiveSharingWarnings } from "./volumes/writer-warnings.ts";
 
 /** The maximum number of label warnings in `docker info`. */
 const infoWarningsMax = 20;

@@ -1,7 +1,7 @@
 /** A manager's metrics for the backups of volumes. */
 import type { InstantMs } from "../lib/clock.ts";
-import { hasFailedCheck, type VolumeBackup } from "../model/volume-backup.ts";
 import type { View } from "../store/types.ts";
+import { hasFailedCheck, type VolumeBackup } from "../volumes/model/volume-backup.ts";
 import { type Family, family, writeLabels } from "./text.ts";
 
 export function backupFamilies(view: View, now: InstantMs): readonly Family[] {

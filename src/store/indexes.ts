@@ -4,7 +4,6 @@ import { parseDependencies } from "../model/depends-on.ts";
 import { needsEndpointAllocation } from "../model/endpoint.ts";
 import { isExclusive, leaseDurationMs } from "../model/exclusive.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
-import { involvedNodeIds, type ManagedVolume } from "../model/managed-volume.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import { rebalanceMode } from "../model/placement-labels.ts";
@@ -16,6 +15,7 @@ import { isBefore, isTerminal } from "../model/task-state.ts";
 import { localVolumes } from "../model/task-volumes.ts";
 import { getStack } from "../model/user.ts";
 import { writtenSources, writtenVolumeNames } from "../model/volume-writers.ts";
+import { involvedNodeIds, type ManagedVolume } from "../volumes/model/managed-volume.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
 export interface IndexDefinition<R> {

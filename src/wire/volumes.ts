@@ -4,11 +4,15 @@
  */
 
 import type { InstantMs } from "../lib/clock.ts";
-import type { ManagedVolumeState, Transfer, TransferProgress } from "../model/managed-volume.ts";
-import type { VolumeList } from "../model/node-volumes.ts";
 import type { Labels } from "../model/stored.ts";
 import type { ContainerSpec } from "../model/task.ts";
 import type { CopyHistory, KeptFrom } from "../model/volume.ts";
+import type {
+  ManagedVolumeState,
+  Transfer,
+  TransferProgress,
+} from "../volumes/model/managed-volume.ts";
+import type { VolumeList } from "../volumes/model/node-volumes.ts";
 import type { AssignedBackup, AssignedRestore, BackupReport } from "./backups.ts";
 
 interface NamedVolume {

@@ -15,6 +15,8 @@ import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import type { HeldAttachment, Networks } from "../overlay-net/node/networks.ts";
 import { markSuspects } from "../overlay-net/plan/backends.ts";
+import { VolumeReconciler } from "../volumes/node/reconciler.ts";
+import type { VolumeHost } from "../volumes/node/volume-host.ts";
 import {
   type AssignedTask,
   sessionVersion,
@@ -40,8 +42,6 @@ import { StatusReports } from "./status-reports.ts";
 import { resolveTaskContent } from "./task-content.ts";
 import { TaskRunner } from "./task-runner.ts";
 import { findHandoverReason } from "./volume-handover.ts";
-import { VolumeReconciler } from "./volumes/reconciler.ts";
-import type { VolumeHost } from "./volumes/volume-host.ts";
 import type { WorkerDb } from "./worker-db.ts";
 
 /**

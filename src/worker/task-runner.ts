@@ -16,6 +16,7 @@ import { readReadinessProbe } from "../model/probes.ts";
 import { notReadyPrefix, type TaskStatus, taskName } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
+import type { VolumeReconciler } from "../volumes/node/reconciler.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor, TaskExit } from "./executor.ts";
 import type { TaskLeases } from "./leases.ts";
@@ -24,7 +25,6 @@ import { nextStep, type Step } from "./next-step.ts";
 import { describeOomKill } from "./out-of-memory.ts";
 import { waitWithReadiness } from "./readiness.ts";
 import type { TaskContent } from "./task-content.ts";
-import type { VolumeReconciler } from "./volumes/reconciler.ts";
 
 export interface RunnerOptions {
   readonly executor: Executor;

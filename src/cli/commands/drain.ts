@@ -2,7 +2,7 @@
 
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, TaskJson } from "../../specs/engine-types.ts";
-import type { ManagedVolumeJson } from "../../specs/volume-types.ts";
+import type { ManagedVolumeJson } from "../../volumes/model/volume-types.ts";
 import { type Cli, printLine } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";

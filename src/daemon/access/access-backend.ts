@@ -11,7 +11,6 @@ import { restrictView } from "../../manager/access/visibility.ts";
 import { getTaskLabels, lookUp } from "../../manager/common/lookup.ts";
 import { findVolume } from "../../manager/common/task-volumes.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
-import { getVolumeStack } from "../../manager/volumes/lookup.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
 import {
@@ -23,6 +22,7 @@ import {
 } from "../../model/user.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
+import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import type { RequestHooks } from "../common/store-access.ts";
 import { createNodeDiscovery, createSwarmDiscovery } from "./discovery-backend.ts";
 import { PrincipalWatcher } from "./principal-watcher.ts";

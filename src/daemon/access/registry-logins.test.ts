@@ -2,10 +2,10 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { selectLoginsForNode } from "../../manager/control/registry-logins.ts";
-import type { Transfer } from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
 import { aStatus } from "../../model/testing/rows.ts";
 import { updateRow } from "../../store/actions.ts";
+import type { Transfer } from "../../volumes/model/managed-volume.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";
 import { type AccessFixture, marker, openAccessFixture } from "./testing/access-fixture.ts";
 

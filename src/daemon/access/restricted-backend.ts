@@ -31,7 +31,6 @@ import { findSharedClient, isVisible, restrictView } from "../../manager/access/
 import { lookUp } from "../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../manager/common/task-volumes.ts";
 import { explainReach } from "../../manager/network-policy/reach.ts";
-import { findListedCopies } from "../../manager/volumes/node-lists.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import {
   hasNodeError,
@@ -52,6 +51,7 @@ import {
   type UserSpec,
 } from "../../model/user.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
+import { findListedCopies } from "../../volumes/control/node-lists.ts";
 import { reserveForAdmins } from "./admin-only.ts";
 import { restrictVolumeBackups } from "./restricted-backups.ts";
 import { hideCauses, restrictNodeObjects } from "./restricted-node.ts";

@@ -2,19 +2,19 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { failure } from "../../lib/errors.ts";
 import { checkActions } from "../../manager/access/check.ts";
-import { getBackupOwner } from "../../manager/backups/owner.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { findVolume } from "../../manager/common/task-volumes.ts";
-import { adoptKeptCopy } from "../../manager/control/volumes.ts";
-import { requireVolume } from "../../manager/volumes/lookup.ts";
-import { newTransfer } from "../../manager/volumes/transfers.ts";
-import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
 import { currentLevel } from "../../model/feature-level.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { aDescription, aNode, instant } from "../../model/testing/rows.ts";
-import { takeSnapshots } from "../../model/testing/snapshots.ts";
 import { stackLabel, type UserSpec } from "../../model/user.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
+import { getBackupOwner } from "../../volumes/control/backups/owner.ts";
+import { requireVolume } from "../../volumes/control/lookup.ts";
+import { newTransfer } from "../../volumes/control/transfers.ts";
+import { adoptKeptCopy } from "../../volumes/control/volumes.ts";
+import type { BackupSnapshot } from "../../volumes/model/backup-snapshot.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { takeSnapshots } from "../../volumes/model/testing/snapshots.ts";
 import { type AccessFixture, marker, openAccessFixture } from "./testing/access-fixture.ts";
 
 let fixture: AccessFixture;

@@ -19,11 +19,11 @@ import {
   requireOwnVolumeName,
   requireRestoreNode,
 } from "../../manager/access/volume-backups.ts";
-import { findSecretProblem } from "../../manager/backups/status.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { findVolume } from "../../manager/common/task-volumes.ts";
 import { AccessDenied, deny, notFoundError, type UserSpec } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
+import { findSecretProblem } from "../../volumes/control/backups/status.ts";
 
 export function restrictVolumeBackups(
   backups: VolumeBackupBackend,

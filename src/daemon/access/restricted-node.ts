@@ -22,8 +22,8 @@ import {
   type UserSpec,
 } from "../../model/user.ts";
 import type { Volume } from "../../model/volume.ts";
-import { getVolumeOwner } from "../../model/volume-owner.ts";
 import type { View } from "../../store/types.ts";
+import { getVolumeOwner } from "../../volumes/model/volume-owner.ts";
 
 export function restrictNodeObjects(
   { containers, volumes, system }: Backend,

@@ -1,12 +1,12 @@
 /** Checks that canaries, managed volumes and task sockets respect a user's rights and quota. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { lookUp } from "../../manager/common/lookup.ts";
-import { failTransfer, newTransfer } from "../../manager/volumes/transfers.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { aMount } from "../../model/testing/rows.ts";
 import { stackLabel } from "../../model/user.ts";
 import { updateRow } from "../../store/actions.ts";
+import { failTransfer, newTransfer } from "../../volumes/control/transfers.ts";
 import {
   type AccessFixture,
   aServiceBody,

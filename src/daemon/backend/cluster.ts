@@ -17,6 +17,15 @@ import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
+import { createManagedVolumeBackend } from "../../volumes/backend/managed-volumes.ts";
+import {
+  createVolumeBackupBackend,
+  type SnapshotLister,
+} from "../../volumes/backend/volume-backups.ts";
+import {
+  createVolumeDataBackend,
+  type VolumeRequester,
+} from "../../volumes/backend/volume-data.ts";
 import { createRegistryLoginBackend } from "../access/registry-logins.ts";
 import type { UserListener } from "../access/user-listener.ts";
 import { createQuotaBackend, createUserBackend } from "../access/users.ts";
@@ -25,7 +34,6 @@ import { createStoreAccess, type RequestHooks } from "../common/store-access.ts"
 import { simulateLoss } from "./forecast.ts";
 import { createJoinTokenBackend } from "./join-tokens.ts";
 import type { SwarmLogs } from "./logs.ts";
-import { createManagedVolumeBackend } from "./managed-volumes.ts";
 import { createNetworkBackend } from "./networks.ts";
 import { nodeLoads } from "./node-loads.ts";
 import { createPlacementBackend } from "./placement.ts";
@@ -33,8 +41,6 @@ import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
 import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
 import { createStackBackend } from "./stacks.ts";
-import { createVolumeBackupBackend, type SnapshotLister } from "./volume-backups.ts";
-import { createVolumeDataBackend, type VolumeRequester } from "./volume-data.ts";
 
 /**
  * How long `node rm` waits for a demotion in progress before it reports that the node is still a

@@ -22,11 +22,6 @@ import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { policyWarnings } from "../../manager/network-policy/refused-clients.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import { restrictionText } from "../../manager/raft-disk/messages.ts";
-import {
-  labelChangeWarnings,
-  missingSecretWarnings,
-} from "../../manager/volumes/protection-warnings.ts";
-import { writerWarnings } from "../../manager/volumes/writer-warnings.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import type { ServiceSpec } from "../../model/service.ts";
@@ -34,6 +29,11 @@ import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import {
+  labelChangeWarnings,
+  missingSecretWarnings,
+} from "../../volumes/control/protection-warnings.ts";
+import { writerWarnings } from "../../volumes/control/writer-warnings.ts";
 import { type LocalNetworks, refuseLocalNetworks } from "../common/local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
 

@@ -4,11 +4,11 @@ import type { Random } from "../../lib/random.ts";
 import { createTestRandom } from "../../manager/testing/random.ts";
 import { testDescription } from "../../manager/testing/rows.ts";
 import { featureLevels } from "../../model/feature-level.ts";
-import { newManagedVolume } from "../../model/managed-volume.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { PlanJson } from "../../model/stack-plan.ts";
 import { formatSlot, type Task } from "../../model/task.ts";
 import { insertRow } from "../../store/actions.ts";
+import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { defineStack, noOptions, planOptions, StackFixture } from "./testing/stack-fixture.ts";
 
 const web = (keys = "", rest = "") => `services:\n  web: {image: a, ${keys}}\n${rest}`;

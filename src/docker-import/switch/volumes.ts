@@ -1,6 +1,6 @@
 /** Makes Docker's volumes available to Shoal without moving them, and protects them from pruning. */
 import { errorMessage, failure } from "../../lib/errors.ts";
-import type { ManagedVolumeJson } from "../../specs/volume-types.ts";
+import type { ManagedVolumeJson } from "../../volumes/model/volume-types.ts";
 import type { VolumePaths } from "../node/volume-files.ts";
 import type { GroupPlan, VolumePlan } from "../plan/types.ts";
 import { ensureHelperImage } from "../prepare/secret-reader.ts";

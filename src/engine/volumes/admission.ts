@@ -3,8 +3,8 @@ import { failure } from "../../lib/errors.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import type { Volume } from "../../model/volume.ts";
 import { declaredWriters } from "../../model/volume-declarations.ts";
-import { findOwnerConflict } from "../../model/volume-owner.ts";
 import { hasOneWriter, readOnlyAdvice } from "../../model/volume-writers.ts";
+import { findOwnerConflict } from "../../volumes/model/volume-owner.ts";
 
 export type StartingContainer = Pick<Container, "id" | "host" | "mounts" | "volumeUse">;
 

@@ -15,7 +15,7 @@ import {
 } from "node:tls";
 import { WebSocket } from "ws";
 import { type ErrorCode, errorMessage, failure, ShoalError } from "../../lib/errors.ts";
-import type { BackupSnapshot } from "../../model/backup-snapshot.ts";
+import type { BackupSnapshot } from "../../volumes/model/backup-snapshot.ts";
 import type { Identity } from "../../wire/authority.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
 import type { Channel } from "../../wire/channel.ts";

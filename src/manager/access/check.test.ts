@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { allLabels } from "../../model/labels.ts";
-import { newManagedVolume } from "../../model/managed-volume.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { aMount, aNetwork, aService, aTask, instant } from "../../model/testing/rows.ts";
 import { stackLabel, type UserSpec } from "../../model/user.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
+import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { lookUp } from "../common/lookup.ts";
 import {
   checkActions,

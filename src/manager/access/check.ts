@@ -24,9 +24,9 @@ import {
 } from "../../model/user.ts";
 import type { VolumeSpec } from "../../model/volume.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
+import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { isDeepEqual } from "../common/dirty.ts";
 import { getTaskLabels, lookUp } from "../common/lookup.ts";
-import { getVolumeStack } from "../volumes/lookup.ts";
 import {
   checkPlacement,
   checkTaskNode,

@@ -14,11 +14,11 @@ import {
   stackLabel,
   type UserSpec,
 } from "../../model/user.ts";
-import { withAllowedStacks } from "../../model/volume-owner.ts";
 import type { View } from "../../store/types.ts";
+import { getVolumeStack } from "../../volumes/control/lookup.ts";
+import { findListedCopies } from "../../volumes/control/node-lists.ts";
+import { withAllowedStacks } from "../../volumes/model/volume-owner.ts";
 import { managersHaveLevel } from "../common/feature-levels.ts";
-import { getVolumeStack } from "../volumes/lookup.ts";
-import { findListedCopies } from "../volumes/node-lists.ts";
 import type { RuleContext } from "./rule.ts";
 import { ownsLabels } from "./visibility.ts";
 

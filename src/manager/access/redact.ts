@@ -1,12 +1,12 @@
 /** Removes the names of other stacks' objects from the messages that a user receives. */
 import { readBackupPolicy } from "../../model/backup-policy.ts";
 import type { EngineEvent } from "../../model/event.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Task } from "../../model/task.ts";
 import type { UserSpec } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
-import { findSecretProblem } from "../backups/status.ts";
-import { volumeNotice } from "../volumes/status.ts";
+import { findSecretProblem } from "../../volumes/control/backups/status.ts";
+import { volumeNotice } from "../../volumes/control/status.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { isVisible } from "./visibility.ts";
 
 const hiddenName = "(another stack's)";

@@ -5,8 +5,8 @@ import type { Labels } from "../../model/stored.ts";
 import { readTaskApiAccess } from "../../model/task-api.ts";
 import { getStack, isShared, ownsStack, type UserSpec } from "../../model/user.ts";
 import type { TableName, Tables, TableView, View } from "../../store/types.ts";
+import { getVolumeStack } from "../../volumes/control/lookup.ts";
 import { getTaskLabels } from "../common/lookup.ts";
-import { getVolumeStack } from "../volumes/lookup.ts";
 
 type VisibilityRule<T extends TableName> = (user: UserSpec, row: Tables[T], view: View) => boolean;
 

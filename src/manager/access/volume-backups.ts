@@ -1,9 +1,7 @@
 /** Decides what a deployer may do with the backups that an admin has set up for the user's stacks. */
-import type { RelatedSnapshot } from "../../model/backup-history.ts";
+
 import { readBackupPolicy } from "../../model/backup-policy.ts";
-import { namesBackupRepository } from "../../model/backup-repository.ts";
 import { findChangedPaths } from "../../model/changed-paths.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Secret } from "../../model/secret.ts";
 import {
   deny,
@@ -14,8 +12,11 @@ import {
   type UserSpec,
 } from "../../model/user.ts";
 import type { Action, View } from "../../store/types.ts";
-import { findSecret } from "../backups/jobs.ts";
-import { getVolumeStack } from "../volumes/lookup.ts";
+import { findSecret } from "../../volumes/control/backups/jobs.ts";
+import { getVolumeStack } from "../../volumes/control/lookup.ts";
+import type { RelatedSnapshot } from "../../volumes/model/backup-history.ts";
+import { namesBackupRepository } from "../../volumes/model/backup-repository.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { mayUseNode } from "./managers.ts";
 import { isOwnVolumeName } from "./names.ts";
 import { requireGrant } from "./rule.ts";

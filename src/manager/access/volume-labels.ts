@@ -1,9 +1,9 @@
 /** Checks the labels that a user gives a volume. They replace the labels of a managed volume. */
 import { findLabel, labelText, shoalLabels } from "../../model/labels.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
 import type { Labels } from "../../model/stored.ts";
 import { deny, describeSharing, isShared } from "../../model/user.ts";
 import { setsVolumeLabels } from "../../model/volume-declarations.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { checkLabels } from "./label-rules.ts";
 import { isOwnVolumeName, parseVolumeName } from "./names.ts";
 import { type RuleContext, requireAdmin } from "./rule.ts";
@@ -81,7 +81,9 @@ export function checkBackupSecret(context: RuleContext): void {
   }
 }
 
-/** Returns the managed volumes whose labels this mount would replace (manager/volumes/declare.ts). */
+/**
+ * Returns the managed volumes whose labels this mount would replace (volumes/control/declare.ts).
+ */
 function findRelabeledVolumes(
   source: string,
   labels: Labels,

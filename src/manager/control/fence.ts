@@ -4,9 +4,9 @@ import { failure } from "../../lib/errors.ts";
 import type { Task } from "../../model/task.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import { needsFencing } from "../../volumes/control/writers.ts";
 import { markStopped, mayBeRunning } from "../common/exclusive.ts";
 import { lookUp } from "../common/lookup.ts";
-import { needsFencing } from "../volumes/writers.ts";
 
 /**
  * Returns the node's exclusive tasks and the actions that mark them as stopped. Throws if the node

@@ -21,6 +21,7 @@ import type { NetworkAttachmentSpec } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import { checkVolumeDeclarations } from "../../volumes/control/volumes.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { lookUp } from "../common/lookup.ts";
 import { checkServicePolicy } from "../network-policy/checks.ts";
@@ -32,7 +33,6 @@ import { checkCanarySupport } from "./rollouts.ts";
 import { checkFiles } from "./secrets.ts";
 import { checkServiceLabels } from "./service-labels.ts";
 import { planEndpoint } from "./service-ports.ts";
-import { checkVolumeDeclarations } from "./volumes.ts";
 
 /**
  * A service update within this time after a secret or config renewal counts as part of the same

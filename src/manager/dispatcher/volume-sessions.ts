@@ -2,18 +2,18 @@
 import type { Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { featureLevels } from "../../model/feature-level.ts";
-import { involvedNodeIds, isInDoubt } from "../../model/managed-volume.ts";
-import type { VolumeList } from "../../model/node-volumes.ts";
 import type { Service } from "../../model/service.ts";
 import { isVolumeName } from "../../model/volume.ts";
 import type { Action, Change, Store, View } from "../../store/types.ts";
+import { volumeAssignments } from "../../volumes/control/assignments.ts";
+import { storeLocation } from "../../volumes/control/locate.ts";
+import { storeVolumeList } from "../../volumes/control/node-lists.ts";
+import { registerVolume } from "../../volumes/control/register.ts";
+import { storeReport } from "../../volumes/control/reports.ts";
+import { involvedNodeIds, isInDoubt } from "../../volumes/model/managed-volume.ts";
+import type { VolumeList } from "../../volumes/model/node-volumes.ts";
 import type { VolumeProbe, VolumeReport } from "../../wire/volumes.ts";
 import { managersHaveLevel } from "../common/feature-levels.ts";
-import { volumeAssignments } from "../volumes/assignments.ts";
-import { storeLocation } from "../volumes/locate.ts";
-import { storeVolumeList } from "../volumes/node-lists.ts";
-import { registerVolume } from "../volumes/register.ts";
-import { storeReport } from "../volumes/reports.ts";
 import type { RowWriter } from "./row-writer.ts";
 import type { Session } from "./session.ts";
 

@@ -10,13 +10,13 @@ import type { ServiceHealth } from "../../model/service-health.ts";
 import type { Task } from "../../model/task.ts";
 import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
 import type { View } from "../../store/types.ts";
+import { unavailableReason } from "../../volumes/control/status.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
 import {
   findRefusedProxy,
   formatNames,
   surveyOwnStack,
 } from "../network-policy/refused-clients.ts";
-import { unavailableReason } from "../volumes/status.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 

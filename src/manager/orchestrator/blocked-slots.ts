@@ -5,10 +5,10 @@ import type { Node } from "../../model/node.ts";
 import { isBlocked } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
+import { dataLocation } from "../../volumes/control/data-location.ts";
+import { findVolumeNodeId } from "../../volumes/control/lookup.ts";
 import { isDirty } from "../common/dirty.ts";
 import type { Slot } from "../common/slots.ts";
-import { findVolumeNodeId } from "../volumes/lookup.ts";
-import { dataLocation } from "./data-location.ts";
 import { homeNodeId } from "./homes.ts";
 import { fitsOn, isEligible } from "./start-first.ts";
 

@@ -7,11 +7,11 @@ import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
+import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import { controlRollout } from "../control/rollouts.ts";
 import { rollBackService, updateService } from "../control/services.ts";
 import { createClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
-import { testVolumeMount } from "../testing/volume-fixture.ts";
 import { orchestratorControllers } from "./controllers.ts";
 
 const one = { "shoal.canary": "1", "shoal.canary.traffic": "5%" };

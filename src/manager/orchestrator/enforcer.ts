@@ -11,12 +11,12 @@ import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
+import { awaitsVolumeMove } from "../../volumes/control/lookup.ts";
+import { needsFencing } from "../../volumes/control/writers.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { type Controller, type Decision, noChange } from "../common/controller.ts";
 import { byAge, isLive } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
-import { awaitsVolumeMove } from "../volumes/lookup.ts";
-import { needsFencing } from "../volumes/writers.ts";
 import { affectsEligibility } from "./service-keys.ts";
 
 /** The controller's keys are node IDs. */

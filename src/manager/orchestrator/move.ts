@@ -9,11 +9,11 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
+import { slotHasOneWriter } from "../../volumes/control/writers.ts";
 import { progressDeadlineMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { nodeLossReason, type Slot } from "../common/slots.ts";
 import { isHeldByVolume } from "../common/task-volumes.ts";
-import { slotHasOneWriter } from "../volumes/writers.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, restartTime, startWaitingTasks } from "./restart.ts";
 

@@ -7,10 +7,10 @@ import type { Node } from "../../model/node.ts";
 import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
+import { needsFencing } from "../../volumes/control/writers.ts";
 import { type Controller, type Decision, noChange } from "../common/controller.ts";
 import { hasLease } from "../common/exclusive.ts";
 import { mayAbandonTasks, orphanAfterMs } from "../silence-policy.ts";
-import { needsFencing } from "../volumes/writers.ts";
 import { isOnNode } from "./enforcer.ts";
 
 /** The controller's keys are node IDs, including those of removed nodes. */

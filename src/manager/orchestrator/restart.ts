@@ -12,6 +12,7 @@ import { isTerminal } from "../../model/task-state.ts";
 import { failureWindowMs, isFailure } from "../../scheduler/node-view.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
+import { dataLocation } from "../../volumes/control/data-location.ts";
 import { dependencyWaitReason } from "../common/dependencies.ts";
 import { pastFailuresMax } from "../common/limits.ts";
 import { createTask, type NewTask, setDesiredState } from "../common/rows.ts";
@@ -23,7 +24,6 @@ import {
   stoppingTasks,
 } from "../common/slots.ts";
 import type { ReconcileContext } from "./context.ts";
-import { dataLocation } from "./data-location.ts";
 import { homeNodeId } from "./homes.ts";
 import { isLostToShutdown, isOnDownNode, stopOrSuspend } from "./suspension.ts";
 

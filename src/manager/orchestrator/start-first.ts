@@ -9,12 +9,12 @@ import { findRejectingFilter } from "../../scheduler/filters.ts";
 import { buildNodeView } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
+import { dataLocation } from "../../volumes/control/data-location.ts";
+import { findVolumeNodeId } from "../../volumes/control/lookup.ts";
+import { slotHasOneWriter } from "../../volumes/control/writers.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { isDirty } from "../common/dirty.ts";
 import { isLive, type Slot } from "../common/slots.ts";
-import { findVolumeNodeId } from "../volumes/lookup.ts";
-import { slotHasOneWriter } from "../volumes/writers.ts";
-import { dataLocation } from "./data-location.ts";
 import { homeNodeId } from "./homes.ts";
 
 /**

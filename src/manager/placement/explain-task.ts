@@ -1,21 +1,21 @@
 /** Explains where a task is running or what it is waiting for, for `shoal service explain`. */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { isJob } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
+import { volumeNotice } from "../../volumes/control/status.ts";
+import { sharedWriterNotices } from "../../volumes/control/writer-warnings.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { dependencyWaitReason } from "../common/dependencies.ts";
 import { nodeViewsWithout } from "../common/node-views.ts";
 import { buildSlot } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
 import { withCurrentPolicy } from "../network-policy/tasks.ts";
 import { isFinished } from "../orchestrator/restart.ts";
-import { volumeNotice } from "../volumes/status.ts";
-import { sharedWriterNotices } from "../volumes/writer-warnings.ts";
 
 export interface TaskReasons {
   /** The explanation, as one sentence. */

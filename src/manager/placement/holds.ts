@@ -11,9 +11,9 @@ import { firstUnmet } from "../../scheduler/constraint.ts";
 import { occupiesNode } from "../../scheduler/node-view.ts";
 import { taskRequirements } from "../../scheduler/task-requirements.ts";
 import type { View } from "../../store/types.ts";
+import { writerWaitReason } from "../../volumes/control/writers.ts";
 import { isLive } from "../common/slots.ts";
 import { dataWaitMs, dockerFailoverMs, isDownFor, singleWriterMount } from "../silence-policy.ts";
-import { writerWaitReason } from "../volumes/writers.ts";
 import { exclusiveWaitReason } from "./exclusive-hold.ts";
 
 export type Hold =

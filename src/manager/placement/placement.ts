@@ -5,7 +5,6 @@
 
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
-import type { ManagedVolume } from "../../model/managed-volume.ts";
 import { hasAllowFrom } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
@@ -17,19 +16,20 @@ import { isActive, occupiesNode } from "../../scheduler/node-view.ts";
 import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
-import { type Controller, inSteps } from "../common/controller.ts";
-import { nodeViewsInSteps } from "../common/node-views.ts";
-import { isLive } from "../common/slots.ts";
-import { taskVolumes } from "../common/task-volumes.ts";
-import { withCurrentPolicy } from "../network-policy/tasks.ts";
-import { dataLocation } from "../orchestrator/data-location.ts";
-import { waitsDiffer } from "../silence-policy.ts";
+import { dataLocation } from "../../volumes/control/data-location.ts";
 import {
   bindVolumes,
   planVolumePlacement,
   toBindings,
   withVolumeLocation,
-} from "../volumes/placement.ts";
+} from "../../volumes/control/placement.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { type Controller, inSteps } from "../common/controller.ts";
+import { nodeViewsInSteps } from "../common/node-views.ts";
+import { isLive } from "../common/slots.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
+import { withCurrentPolicy } from "../network-policy/tasks.ts";
+import { waitsDiffer } from "../silence-policy.ts";
 import { findHold } from "./holds.ts";
 import {
   hasPriorities,
@@ -83,7 +83,7 @@ function awaitsPlacement(task: Task): boolean {
 /** Returns whether a task was already pending, and at most its reason has changed. */
 function onlyReasonChanged(before: Task | null, after: Task): boolean {
   if (before === null || !awaitsPlacement(before) || before.nodeId !== after.nodeId) return false;
-  // A task with volumes may have been waiting for its dependencies (volumes/writers.ts).
+  // A task with volumes may have waited for its dependencies (volumes/control/writers.ts).
   return before.desired === after.desired || after.spec.container.mounts.length === 0;
 }
 

@@ -4,10 +4,10 @@ import { formatSlot, slotKey, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
 import type { UserSpec } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
+import { nodeName } from "../../volumes/control/lookup.ts";
 import { ownsLabels } from "../access/visibility.ts";
 import { getTaskLabels } from "../common/lookup.ts";
 import { isLive } from "../common/slots.ts";
-import { nodeName } from "../volumes/lookup.ts";
 import type { Rehearsal } from "./rehearse.ts";
 
 /** The maximum number of evictions that the warnings name. */

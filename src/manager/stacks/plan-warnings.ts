@@ -9,11 +9,11 @@ import { getStack } from "../../model/user.ts";
 import { mountedVolumes } from "../../model/volume-declarations.ts";
 import { writtenMounts } from "../../model/volume-writers.ts";
 import type { View } from "../../store/types.ts";
+import { nodeName } from "../../volumes/control/lookup.ts";
+import { findListedCopies } from "../../volumes/control/node-lists.ts";
 import { connectionPoolWarnings } from "../common/proxies.ts";
 import { findVolume } from "../common/task-volumes.ts";
 import { policyWarnings } from "../network-policy/refused-clients.ts";
-import { nodeName } from "../volumes/lookup.ts";
-import { findListedCopies } from "../volumes/node-lists.ts";
 import { listServiceRevisions } from "./service-revisions.ts";
 import { listStackRevisions } from "./stack-revisions.ts";
 

@@ -14,11 +14,11 @@ import type {
 import type { UserSpec } from "../../model/user.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { View } from "../../store/types.ts";
+import { labelChangeWarnings } from "../../volumes/control/protection-warnings.ts";
+import { writerWarnings } from "../../volumes/control/writer-warnings.ts";
 import { redactText } from "../access/redact.ts";
 import { serviceLabelWarnings } from "../label-warnings.ts";
 import { describeEvictions } from "../rehearsal/outcomes.ts";
-import { labelChangeWarnings } from "../volumes/protection-warnings.ts";
-import { writerWarnings } from "../volumes/writer-warnings.ts";
 import {
   type DeploymentStep,
   listFileChanges,

@@ -4,14 +4,14 @@ import { isJob, type Service } from "../../model/service.ts";
 import type { PlannedTaskJson, ServicePlanJson } from "../../model/stack-plan.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
+import { nodeName } from "../../volumes/control/lookup.ts";
+import { planVolumePlacement } from "../../volumes/control/placement.ts";
 import { groupBySlot, isLive, type Slot } from "../common/slots.ts";
 import { isFinished } from "../orchestrator/restart.ts";
 import { findHold } from "../placement/holds.ts";
 import { assignedNodeId, findSuccessors, slotId, slotName } from "../rehearsal/outcomes.ts";
 import type { Rehearsal } from "../rehearsal/rehearse.ts";
 import { describeShortening } from "../rehearsal/shorten.ts";
-import { nodeName } from "../volumes/lookup.ts";
-import { planVolumePlacement } from "../volumes/placement.ts";
 import { findAbandonedData } from "./plan-warnings.ts";
 
 /** A warning names at most this many nodes. */

@@ -24,15 +24,15 @@ import { createTestProposer, type TestProposer } from "../../../manager/testing/
 import { createTestRandom } from "../../../manager/testing/random.ts";
 import type { SwarmNode } from "../../../membership/swarm-node.ts";
 import type { AuditEntry } from "../../../model/audit.ts";
-import { newManagedVolume } from "../../../model/managed-volume.ts";
 import { aCluster, aNetwork, aNode, aStatus, aTask } from "../../../model/testing/rows.ts";
 import { roles, stackLabel } from "../../../model/user.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { createStore } from "../../../store/store.ts";
 import type { Store } from "../../../store/types.ts";
+import { createVolumeEvents } from "../../../volumes/backend/volume-events.ts";
+import { newManagedVolume } from "../../../volumes/model/managed-volume.ts";
 import { type ClusterBackendOptions, createClusterBackend } from "../../backend/cluster.ts";
 import { createSwarmEvents } from "../../backend/swarm-events.ts";
-import { createVolumeEvents } from "../../backend/volume-events.ts";
 import { AccessControl } from "../access-backend.ts";
 
 /** The text in every value that a viewer must not read, and that the audit log must not contain. */
