@@ -2,6 +2,8 @@
  * A simulated swarm without faults, which is used through the daemon's backend. It runs the real
  * managers, with Raft, the controller loop and the dispatcher, and the real agents.
  */
+
+import type { UserSpec } from "../../src/access/model/user.ts";
 import {
   type ClusterBackendOptions,
   createClusterBackend,
@@ -11,7 +13,6 @@ import type { SwarmNode } from "../../src/membership/swarm-node.ts";
 import type { Service } from "../../src/model/service.ts";
 import type { Task } from "../../src/model/task.ts";
 import { isTerminal } from "../../src/model/task-state.ts";
-import type { UserSpec } from "../../src/model/user.ts";
 import type { Change, View } from "../../src/store/types.ts";
 import { Cluster } from "../cluster.ts";
 import { generateMix } from "../fault-mix.ts";

@@ -3,13 +3,14 @@ import { Agent, type ClientRequest, createServer, type Server } from "node:http"
 import type { Socket } from "node:net";
 import { Duplex, PassThrough } from "node:stream";
 import type { Cluster } from "../../sim/cluster.ts";
+import { AccessControl } from "../../src/access/backend/access-backend.ts";
+import { createUser } from "../../src/access/control/users.ts";
 import { createApiServer } from "../../src/api/server.ts";
 import { fakeBackend } from "../../src/api/testing/fake-backend.ts";
 import { aFakeState } from "../../src/api/testing/fake-state.ts";
 import type { Backend, ServerBackend } from "../../src/backend/backend.ts";
 import type { Caller } from "../../src/backend/requests.ts";
 import type { LocalSwarm } from "../../src/backend/system.ts";
-import { AccessControl } from "../../src/daemon/access/access-backend.ts";
 import {
   type ClusterBackendOptions,
   createClusterBackend,
@@ -18,7 +19,6 @@ import { createStoreAccess, type RequestHooks } from "../../src/daemon/common/st
 import { acceptWebSocket } from "../../src/io/connections/web-socket.ts";
 import { failure } from "../../src/lib/errors.ts";
 import { silentLog } from "../../src/lib/log.ts";
-import { createUser } from "../../src/manager/control/users.ts";
 import type { SwarmNode } from "../../src/membership/swarm-node.ts";
 import type { SimNode } from "./node.ts";
 import type { SimRepository } from "./repository.ts";

@@ -8,10 +8,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Cluster } from "../../sim/cluster.ts";
 import { drainMicrotasks } from "../../sim/world.ts";
+import { addCertificate, findUser } from "../../src/access/control/users.ts";
 import type { Caller } from "../../src/backend/requests.ts";
 import { createStoreAccess } from "../../src/daemon/common/store-access.ts";
 import { present } from "../../src/lib/assert.ts";
-import { addCertificate, findUser } from "../../src/manager/control/users.ts";
 import {
   decideAccess,
   hasStackPolicy,

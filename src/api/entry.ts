@@ -7,6 +7,8 @@
 import { type IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import { authorize } from "../access/api/access.ts";
+import { UserContainers } from "../access/api/user-containers.ts";
 import type { OnCommit } from "../backend/access.ts";
 import type { Backend, ServerBackend } from "../backend/backend.ts";
 import type { ExecRequest } from "../backend/containers.ts";
@@ -15,7 +17,6 @@ import type { Clock } from "../lib/clock.ts";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
-import { authorize } from "./access.ts";
 import { setTakeovers } from "./api-request.ts";
 import { type AuditedRequest, AuditRecord } from "./audit-record.ts";
 import { hasFormBody, moveFormToQuery } from "./form-body.ts";
@@ -23,7 +24,6 @@ import { setScope } from "./request-scope.ts";
 import { getReference, getTakeover, type RouteTable } from "./route-table.ts";
 import { TaskContainerProxy } from "./task-container-proxy.ts";
 import { returnBodyToSocket } from "./upgrade-body.ts";
-import { UserContainers } from "./user-containers.ts";
 import { withoutVersion } from "./version.ts";
 
 export interface EntryOptions {

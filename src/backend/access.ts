@@ -1,11 +1,11 @@
 /** The backend contracts for users, quotas, the audit log and the access check. */
 
+import type { AuditEntry, AuditPage, AuditQuery } from "../access/model/audit.ts";
+import type { Quota, QuotaLimits, QuotaUsage } from "../access/model/quota.ts";
+import type { Role, User, UserSpec } from "../access/model/user.ts";
 import type { InstantMs } from "../lib/clock.ts";
-import type { AuditEntry, AuditPage, AuditQuery } from "../model/audit.ts";
-import type { Quota, QuotaLimits, QuotaUsage } from "../model/quota.ts";
 import type { RegistryLogin, RegistryLoginSpec } from "../model/registry-login.ts";
 import type { Stored } from "../model/stored.ts";
-import type { Role, User, UserSpec } from "../model/user.ts";
 import type { Principal, UserCredential } from "./requests.ts";
 
 export interface CertificateRequest {

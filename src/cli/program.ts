@@ -2,6 +2,9 @@
 
 import { existsSync } from "node:fs";
 import { Command, CommanderError } from "commander";
+import { audit } from "../access/cli/audit.ts";
+import { quotaCommands } from "../access/cli/quota.ts";
+import { userCommands, whoami } from "../access/cli/user.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { type Cli, createOutputs, type Terminal } from "./cli.ts";
 import { EngineClient } from "./client.ts";
@@ -14,7 +17,6 @@ import {
   quietCommand,
   toCommandError,
 } from "./command.ts";
-import { audit } from "./commands/audit.ts";
 import { completionCommand } from "./commands/completion.ts";
 import { containerCommands } from "./commands/container.ts";
 import { dashboard } from "./commands/dashboard.ts";
@@ -23,13 +25,11 @@ import { doctor } from "./commands/doctor.ts";
 import { imageCommands, imageGroup } from "./commands/image.ts";
 import { networkGroup } from "./commands/network.ts";
 import { nodeGroup } from "./commands/node.ts";
-import { quotaCommands } from "./commands/quota.ts";
 import { registryCommands } from "./commands/registry.ts";
 import { serviceGroup } from "./commands/service.ts";
 import { simulate } from "./commands/simulate.ts";
 import { swarmGroup } from "./commands/swarm.ts";
 import { systemCommands } from "./commands/system.ts";
-import { userCommands, whoami } from "./commands/user.ts";
 import { type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
 import { type HostOptions, hasHostFlag, resolveEndpoint, selectedContext } from "./host.ts";

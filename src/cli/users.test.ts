@@ -6,8 +6,8 @@ import {
   type AccessFixture,
   aServiceBody,
   openAccessFixture,
-} from "../daemon/access/testing/access-fixture.ts";
-import { stackLabel } from "../model/user.ts";
+} from "../access/backend/testing/access-fixture.ts";
+import { stackLabel } from "../access/model/user.ts";
 import { dockerMajorVersion } from "./testing/docker-command.ts";
 import { runCli } from "./testing/fixture-engine.ts";
 

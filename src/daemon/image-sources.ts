@@ -14,8 +14,8 @@ import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
 import type { AgentOptions } from "../membership/agent-contract.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
-import { fetchRegistryLogins } from "./access/registry-logins.ts";
 import { createRegistryBackend } from "./backend/registry.ts";
+import { fetchRegistryLogins } from "./backend/registry-logins.ts";
 import { listRetainedImages } from "./retained-images.ts";
 
 export interface ImageSources {

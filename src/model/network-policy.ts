@@ -2,10 +2,11 @@
  * Decides which services may connect to a service. The nodes' packet filters and
  * `shoal network reach` are both derived from `decideAccess`.
  */
+
+import { getStack } from "../access/model/user.ts";
 import { type AllowRule, allowFromRules, type PolicyPort } from "./allow-from.ts";
 import { labelText, readLabel, shoalLabels } from "./labels.ts";
 import type { Labels } from "./stored.ts";
-import { getStack } from "./user.ts";
 
 /** The labels of a service that network policy depends on. */
 export interface PolicyLabels {

@@ -1,4 +1,6 @@
 /** The indexes of each table, and which of them are unique. */
+
+import { getStack } from "../access/model/user.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { parseDependencies } from "../model/depends-on.ts";
 import { needsEndpointAllocation } from "../model/endpoint.ts";
@@ -13,7 +15,6 @@ import type { Service } from "../model/service.ts";
 import { slotKey, type Task } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
 import { localVolumes } from "../model/task-volumes.ts";
-import { getStack } from "../model/user.ts";
 import { writtenSources, writtenVolumeNames } from "../model/volume-writers.ts";
 import { involvedNodeIds, type ManagedVolume } from "../volumes/model/managed-volume.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";

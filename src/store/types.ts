@@ -1,18 +1,18 @@
 /** The public types of the replicated store: rows, actions, changes and views. */
 
+import type { Quota } from "../access/model/quota.ts";
+import type { User } from "../access/model/user.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Steps } from "../lib/steps.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
-import type { Quota } from "../model/quota.ts";
 import type { RegistryLogin } from "../model/registry-login.ts";
 import type { ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
-import type { User } from "../model/user.ts";
 import type { ManagedVolume } from "../volumes/model/managed-volume.ts";
 import type { NodeVolumes } from "../volumes/model/node-volumes.ts";
 

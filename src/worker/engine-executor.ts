@@ -1,5 +1,6 @@
 /** Runs tasks as containers of this node's engine. */
 
+import { getStack } from "../access/model/user.ts";
 import type { ContainerFile } from "../engine/containers/records.ts";
 import type { ContainerRequest } from "../engine/containers/request.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
@@ -12,7 +13,6 @@ import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/pro
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
 import { parseTaskDevices } from "../model/task-devices.ts";
-import { getStack } from "../model/user.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";

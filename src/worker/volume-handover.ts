@@ -1,7 +1,8 @@
 /** Prevents a task from starting on a volume that a stopping task is still using. */
+
+import { getStack } from "../access/model/user.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
-import { getStack } from "../model/user.ts";
 import { writtenVolumeNames } from "../model/volume-writers.ts";
 import type { AssignedTask } from "../wire/session.ts";
 

@@ -1,8 +1,9 @@
 /** Routes for the registry logins that the swarm stores. No response contains a password. */
+
+import { stackLabel } from "../../access/model/user.ts";
 import type { RegistryBackend } from "../../backend/registry.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { RegistryLoginSpec } from "../../model/registry-login.ts";
-import { stackLabel } from "../../model/user.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { formatTime } from "../convert/time.ts";
 import { sendJsonList } from "../json-list.ts";

@@ -1,12 +1,12 @@
 /** Routes for the plans, deployments and revisions of stacks and services. */
 import type { FastifyReply, FastifyRequest } from "fastify";
+import { stackLabel } from "../../access/model/user.ts";
 import type { DeploymentOptions, PlanOptions, StackDefinition } from "../../backend/stacks.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import { revisionMessageLengthMax } from "../../model/revision.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import { stackLabel } from "../../model/user.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { ApiContext } from "../context.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";

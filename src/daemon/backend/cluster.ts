@@ -1,5 +1,7 @@
 /** The swarm section of the backend. Reads use this manager's store, and writes go through Raft. */
 
+import { createQuotaBackend, createUserBackend } from "../../access/backend/users.ts";
+import type { UserListener } from "../../access/node/user-listener.ts";
 import type { Backend } from "../../backend/backend.ts";
 import type { ManagerStatus, NodeBackend } from "../../backend/nodes.ts";
 import type { TaskBackend } from "../../backend/services.ts";
@@ -26,9 +28,6 @@ import {
   createVolumeDataBackend,
   type VolumeRequester,
 } from "../../volumes/backend/volume-data.ts";
-import { createRegistryLoginBackend } from "../access/registry-logins.ts";
-import type { UserListener } from "../access/user-listener.ts";
-import { createQuotaBackend, createUserBackend } from "../access/users.ts";
 import type { LocalNetworks } from "../common/local-networks.ts";
 import { createStoreAccess, type RequestHooks } from "../common/store-access.ts";
 import { simulateLoss } from "./forecast.ts";
@@ -38,6 +37,7 @@ import { createNetworkBackend } from "./networks.ts";
 import { nodeLoads } from "./node-loads.ts";
 import { createPlacementBackend } from "./placement.ts";
 import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
+import { createRegistryLoginBackend } from "./registry-logins.ts";
 import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
 import { createStackBackend } from "./stacks.ts";

@@ -1,5 +1,6 @@
 /** Plans and executes the steps of a deployment. It writes nothing until all steps have been rehearsed. */
 import { createHmac } from "node:crypto";
+import { AccessDenied } from "../../access/model/user.ts";
 import { listSpecChanges } from "../../api/convert/spec-changes.ts";
 import type { NetworkBackend } from "../../backend/networks.ts";
 import type { DeploymentOptions, PlanOptions } from "../../backend/stacks.ts";
@@ -33,7 +34,6 @@ import {
 import { featureLevels } from "../../model/feature-level.ts";
 import { stackFileBytesMax } from "../../model/revision.ts";
 import type { DeploymentJson, PlanJson } from "../../model/stack-plan.ts";
-import { AccessDenied } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
 import { type LocalNetworks, refuseLocalNetworks } from "../common/local-networks.ts";
 import { predict } from "../common/predictions.ts";

@@ -1,9 +1,11 @@
 /** The backend operations for plans, deployments and revisions, based on this manager's store. */
+
+import { restrictView } from "../../access/control/visibility.ts";
+import { notFoundError, ownsStack } from "../../access/model/user.ts";
 import { formatTime } from "../../api/convert/time.ts";
 import type { StackBackend } from "../../backend/stacks.ts";
 import { present } from "../../lib/assert.ts";
 import { failure } from "../../lib/errors.ts";
-import { restrictView } from "../../manager/access/visibility.ts";
 import { requireLevel } from "../../manager/common/feature-levels.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { decideStep, listSteps, visibleRows } from "../../manager/stacks/deployment-steps.ts";
@@ -26,7 +28,6 @@ import { featureLevels } from "../../model/feature-level.ts";
 import type { RevisionOutcome, ServiceRevision, StackRevision } from "../../model/revision.ts";
 import { withScale } from "../../model/spec-comparison.ts";
 import type { RevisionJson } from "../../model/stack-plan.ts";
-import { notFoundError, ownsStack } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
 import { exportStack } from "../stack-export.ts";
 import { StackDeployer, type StackDeployerOptions } from "./stack-deployer.ts";

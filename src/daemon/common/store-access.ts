@@ -1,12 +1,14 @@
 /** The backend's reads and writes of this manager's store. Every change to a row passes through here. */
+
+import { enforceQuotas } from "../../access/control/quotas.ts";
+import { withAccessRecords } from "../../access/control/service-records.ts";
+import type { UserSpec } from "../../access/model/user.ts";
 import type { OnCommit, RowChange } from "../../backend/access.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
-import { withAccessRecords } from "../../manager/access/service-records.ts";
 import { commit } from "../../manager/control/commit.ts";
-import { enforceQuotas } from "../../manager/control/quotas.ts";
 import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../../manager/manager.ts";
 import {
@@ -15,7 +17,6 @@ import {
 } from "../../manager/stacks/service-revisions.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { RevisionSource } from "../../model/revision.ts";
-import type { UserSpec } from "../../model/user.ts";
 import { readPinned } from "../../store/pinned-reads.ts";
 import type { ActionGroup, Committed, View } from "../../store/types.ts";
 

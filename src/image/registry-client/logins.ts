@@ -1,9 +1,10 @@
 /** Tries the available credentials for a repository one after another, until the registry accepts one. */
-import { runCredentialHelper } from "../../io/access/credential-helper.ts";
+
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { readCredentials } from "../../model/registry-auth.ts";
 import { describeLoginScope, type RegistryLoginSpec } from "../../model/registry-login.ts";
+import { runCredentialHelper } from "./credential-helper.ts";
 import { UnknownImage } from "./errors.ts";
 import type { Repository } from "./repository.ts";
 

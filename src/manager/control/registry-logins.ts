@@ -1,4 +1,6 @@
 /** Stores registry logins, and selects the ones that a node may receive. */
+
+import { getStack } from "../../access/model/user.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import {
@@ -9,7 +11,6 @@ import {
 } from "../../model/registry-login.ts";
 import type { Labels } from "../../model/stored.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { getStack } from "../../model/user.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";

@@ -1,5 +1,6 @@
 /** Builds the network peers and service endpoints that are sent to nodes. */
 
+import { getStack } from "../../access/model/user.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
@@ -13,7 +14,6 @@ import type { Service } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
-import { getStack } from "../../model/user.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";

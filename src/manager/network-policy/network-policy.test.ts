@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { stackLabel } from "../../access/model/user.ts";
 import { allowFromRules, parsePolicyPort } from "../../model/allow-from.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Labels } from "../../model/stored.ts";
@@ -12,7 +13,6 @@ import {
   aTask,
   aTaskSpec,
 } from "../../model/testing/rows.ts";
-import { stackLabel } from "../../model/user.ts";
 import { findRequiredFeature } from "../../scheduler/required-feature.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";

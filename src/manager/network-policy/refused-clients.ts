@@ -1,4 +1,6 @@
 /** Finds the clients that a network policy refuses although the service probably needs them. */
+
+import { getStack } from "../../access/model/user.ts";
 import { parsePolicyPort } from "../../model/allow-from.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Network } from "../../model/network.ts";
@@ -11,7 +13,6 @@ import {
   toPolicyTarget,
 } from "../../model/network-policy.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import { getStack } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
 import { findProxies, listRoutedPorts } from "../common/proxies.ts";
 import { findOutdatedNode } from "./tasks.ts";

@@ -3,6 +3,8 @@
  * and the update's next state (swarmkit manager/orchestrator/update).
  */
 
+import { findMissingRight } from "../../access/control/automatic-rollback.ts";
+import { findQuotaExcess } from "../../access/control/quotas.ts";
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { heldMessagePrefix, readCanaryPolicy } from "../../model/canary.ts";
@@ -21,11 +23,9 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { awaitsVolumeMove } from "../../volumes/control/lookup.ts";
-import { findMissingRight } from "../access/automatic-rollback.ts";
 import { blockedSlotPollMs, progressDeadlineMs } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../common/slots.ts";
-import { findQuotaExcess } from "../control/quotas.ts";
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, endedAt } from "./restart.ts";

@@ -3,6 +3,7 @@
  * rows.
  */
 
+import { openQuotaGate } from "../../access/control/quota-gate.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { hasAllowFrom } from "../../model/network-policy.ts";
@@ -38,7 +39,6 @@ import {
   shortTaskName,
   stopVictims,
 } from "./priorities.ts";
-import { openQuotaGate } from "./quota-gate.ts";
 
 /**
  * The controller has a single key, because tasks compete for the same nodes and must be placed

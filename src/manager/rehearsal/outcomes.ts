@@ -1,11 +1,12 @@
 /** Reads what happened to tasks from a rehearsal. */
+
+import { ownsLabels } from "../../access/control/visibility.ts";
+import type { UserSpec } from "../../access/model/user.ts";
 import { eachInSteps, filterInSteps, type Steps } from "../../lib/steps.ts";
 import { formatSlot, slotKey, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
-import type { UserSpec } from "../../model/user.ts";
 import type { View } from "../../store/types.ts";
 import { nodeName } from "../../volumes/control/lookup.ts";
-import { ownsLabels } from "../access/visibility.ts";
 import { getTaskLabels } from "../common/lookup.ts";
 import { isLive } from "../common/slots.ts";
 import type { Rehearsal } from "./rehearse.ts";

@@ -2,6 +2,15 @@
  * Turns a stack into steps, and each step into actions. A plan applies these actions to a copy of
  * the store and a deployment commits them, so both reach the same result.
  */
+
+import {
+  checkFile,
+  checkNetwork,
+  checkService,
+  prepareServiceSpec,
+} from "../../access/control/check.ts";
+import { isVisible, restrictView } from "../../access/control/visibility.ts";
+import { getStack, stackLabel, type UserSpec } from "../../access/model/user.ts";
 import type { StackDefinition } from "../../backend/stacks.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
@@ -19,11 +28,8 @@ import {
 import { isEquivalentSpec, keepEquivalentParts } from "../../model/spec-comparison.ts";
 import type { PlanAction } from "../../model/stack-plan.ts";
 import type { FileReference } from "../../model/task.ts";
-import { getStack, stackLabel, type UserSpec } from "../../model/user.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
-import { checkFile, checkNetwork, checkService, prepareServiceSpec } from "../access/check.ts";
-import { isVisible, restrictView } from "../access/visibility.ts";
 import { isDeepEqual } from "../common/dirty.ts";
 import { lookUp } from "../common/lookup.ts";
 import { createNetwork } from "../control/networks.ts";

@@ -2,9 +2,10 @@
  * Combines the writes of services that are valid only together, such as two that swap their ports
  * or their shares of a quota, into one atomic group.
  */
+
+import { filterTable } from "../../access/control/visibility.ts";
 import { type PublishedPort, portKey } from "../../model/port.ts";
 import type { Action, ActionGroup, TableView, View } from "../../store/types.ts";
-import { filterTable } from "../access/visibility.ts";
 
 /** Returns the view without the named services, whose current specs must not count. */
 export function hideServices(view: View, names: readonly string[]): View {

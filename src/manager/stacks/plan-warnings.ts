@@ -1,11 +1,12 @@
 /** Finds the consequences of a deployment that its changed fields do not make obvious. */
+
+import { getStack } from "../../access/model/user.ts";
 import { findChangedPaths } from "../../model/changed-paths.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { Service } from "../../model/service.ts";
 import type { PlanWarningJson } from "../../model/stack-plan.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
-import { getStack } from "../../model/user.ts";
 import { mountedVolumes } from "../../model/volume-declarations.ts";
 import { writtenMounts } from "../../model/volume-writers.ts";
 import type { View } from "../../store/types.ts";

@@ -1,4 +1,7 @@
 /** Describes what a deployment would change, from a rehearsal on a copy of the store. */
+
+import { redactText } from "../../access/control/redact.ts";
+import type { UserSpec } from "../../access/model/user.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
@@ -11,12 +14,10 @@ import type {
   PlanWarningJson,
   ServicePlanJson,
 } from "../../model/stack-plan.ts";
-import type { UserSpec } from "../../model/user.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { View } from "../../store/types.ts";
 import { labelChangeWarnings } from "../../volumes/control/protection-warnings.ts";
 import { writerWarnings } from "../../volumes/control/writer-warnings.ts";
-import { redactText } from "../access/redact.ts";
 import { serviceLabelWarnings } from "../label-warnings.ts";
 import { describeEvictions } from "../rehearsal/outcomes.ts";
 import {

@@ -1,21 +1,22 @@
 /** Applies the steps of a deployment to a copy of the store. Nothing is written to the cluster. */
+
+import { checkActions } from "../../access/control/check.ts";
+import { enforceQuotas } from "../../access/control/quotas.ts";
+import { redactText } from "../../access/control/redact.ts";
+import { withAccessRecords } from "../../access/control/service-records.ts";
+import { AccessDenied, type UserSpec } from "../../access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { filterInSteps, mapInSteps, type Steps } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
-import { AccessDenied, type UserSpec } from "../../model/user.ts";
 import { removeRow } from "../../store/actions.ts";
 import { tableNames } from "../../store/definitions.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup, Store, StoreSnapshot, TableName, View } from "../../store/types.ts";
 import { encodeBody } from "../../wire/codec.ts";
-import { checkActions } from "../access/check.ts";
-import { redactText } from "../access/redact.ts";
-import { withAccessRecords } from "../access/service-records.ts";
 import { findBlockingRemovedNetwork } from "../allocator/plan-network.ts";
 import { dynamicPortMin } from "../allocator/published-ports.ts";
 import { isLive } from "../common/slots.ts";
-import { enforceQuotas } from "../control/quotas.ts";
 import { entryBytesMax } from "../limits.ts";
 import { type Rehearsal, rehearse, type Write } from "../rehearsal/rehearse.ts";
 import {

@@ -1,4 +1,6 @@
 /** Records a revision for each change of a service's spec, and restores specs from revisions. */
+
+import { getStack } from "../../access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { featureLevels } from "../../model/feature-level.ts";
@@ -12,7 +14,6 @@ import {
 } from "../../model/revision.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
-import { getStack } from "../../model/user.ts";
 import { insertRow, removeRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { managersHaveLevel } from "../common/feature-levels.ts";

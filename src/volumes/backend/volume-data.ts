@@ -1,17 +1,18 @@
 /** The operations on managed volumes that first ask a node what it has. */
+
+import { checkVolumeRemoval } from "../../access/control/check.ts";
+import { ownsStack } from "../../access/model/user.ts";
 import type { ManagedVolumeBackend } from "../../backend/managed-volumes.ts";
 import type { StoreAccess } from "../../daemon/common/store-access.ts";
 import { requestVolume } from "../../io/cluster/client.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { checkVolumeRemoval } from "../../manager/access/check.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { findVolume } from "../../manager/common/task-volumes.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
-import { ownsStack } from "../../model/user.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
 import { getVolumeStack, hostnameOf, nodeName, requireVolume } from "../control/lookup.ts";

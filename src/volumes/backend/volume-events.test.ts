@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { redactVolumeEvent } from "../../manager/access/redact.ts";
+import { redactVolumeEvent } from "../../access/control/redact.ts";
 import { volumeFamilies } from "../../metrics/volumes.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import type { Labels } from "../../model/stored.ts";

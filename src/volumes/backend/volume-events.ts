@@ -1,9 +1,10 @@
 /** Publishes the operations on managed volumes for `docker events`, and writes them to the leader's log. */
+
+import { stackLabel } from "../../access/model/user.ts";
 import type { EventLog } from "../../engine/event-log.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { EngineEvent } from "../../model/event.ts";
-import { stackLabel } from "../../model/user.ts";
 import type { Change, View } from "../../store/types.ts";
 import { getVolumeStack, nodeName } from "../control/lookup.ts";
 import { findOperationChanges } from "../control/operations.ts";

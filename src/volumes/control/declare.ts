@@ -1,4 +1,6 @@
 /** Creates a row for each volume that a service declares with a label, and keeps its labels current. */
+
+import { getStack } from "../../access/model/user.ts";
 import type { Random } from "../../lib/random.ts";
 import { type Controller, noChange } from "../../manager/common/controller.ts";
 import { isDeepEqual } from "../../manager/common/dirty.ts";
@@ -8,7 +10,6 @@ import { featureLevels } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import type { Service } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
-import { getStack } from "../../model/user.ts";
 import {
   declaredWriters,
   declaresVolumes,

@@ -1,4 +1,6 @@
 /** Relates tasks and services to the managed volumes that they mount. */
+
+import { getStack } from "../../access/model/user.ts";
 import { failure } from "../../lib/errors.ts";
 import { meetsConstraints } from "../../manager/common/constraints.ts";
 import { findVolume, isOnNode, taskVolumes } from "../../manager/common/task-volumes.ts";
@@ -8,7 +10,6 @@ import type { Service } from "../../model/service.ts";
 import type { Mount, Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { isPerSlot, localVolumes } from "../../model/task-volumes.ts";
-import { getStack } from "../../model/user.ts";
 import {
   followsTasks,
   mountedVolumes,

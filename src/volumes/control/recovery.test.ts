@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
+import { isOwnVolumeName } from "../../access/control/names.ts";
 import type { InstantMs } from "../../lib/clock.ts";
-import { isOwnVolumeName } from "../../manager/access/names.ts";
 import type { ClusterFixture } from "../../manager/testing/cluster-fixture.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { removeRow } from "../../store/actions.ts";

@@ -1,8 +1,9 @@
 /** Decides which stack owns the data of a volume, and whether a user's mount may use it. */
+
+import { getStack } from "../../access/model/user.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Mount } from "../../model/task.ts";
-import { getStack } from "../../model/user.ts";
 import type { Volume } from "../../model/volume.ts";
 
 const composeProjectLabel = "com.docker.compose.project";

@@ -1,4 +1,6 @@
 /** A simulated swarm of three nodes with the real controllers, to which tests deploy stack files. */
+
+import type { UserSpec } from "../../../access/model/user.ts";
 import { readNetworkSpec } from "../../../api/convert/network.ts";
 import { readFileSpec } from "../../../api/convert/secret.ts";
 import { readServiceSpec } from "../../../api/convert/service-spec.ts";
@@ -22,7 +24,6 @@ import type { DeploymentJson, PlanJson } from "../../../model/stack-plan.ts";
 import type { Task } from "../../../model/task.ts";
 import { isTerminal } from "../../../model/task-state.ts";
 import { aNetwork } from "../../../model/testing/rows.ts";
-import type { UserSpec } from "../../../model/user.ts";
 import { toDesiredStack } from "../../../specs/stack/desired-stack.ts";
 import { createStack } from "../../../specs/stack/stack.ts";
 import { readStack } from "../../../specs/stack/stack-file.ts";

@@ -1,0 +1,128 @@
+/** Classifies the `shoal.` labels for users who are limited to some stacks. */
+import { nearestLabel } from "../../model/label-warnings.ts";
+import { findLabel, shoalLabels } from "../../model/labels.ts";
+import type { Labels } from "../../model/stored.ts";
+import { deny, formatStacks, getStack, ownsStack, stackLabel } from "../model/user.ts";
+import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
+import { ownsLabels } from "./visibility.ts";
+
+/**
+ * One rule for each label. When you add a label, the compiler requires a rule for it. Use `free`
+ * only if no value can reach the node or affect another stack, and `admin` if in doubt.
+ */
+const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
+  affinity: "free",
+  // The label decides only which clients reach the user's own service.
+  allowFrom: "free",
+  antiAffinity: checkAntiAffinity,
+  api: checkTaskApi,
+  // A backup secret names a directory of the node, or a server to which the node connects.
+  backup: "admin",
+  backupCheck: "admin",
+  backupKeep: "admin",
+  backupMode: "admin",
+  backupSchedule: "admin",
+  backupTimeZone: "admin",
+  build: "admin",
+  canary: "free",
+  canaryCheck: (text, context) => requireOwnServices(text, "shoal.canary.check", context),
+  canaryPromote: "free",
+  canaryTraffic: "free",
+  dataWait: "free",
+  dependsOn: "free",
+  devices: (_text, context) => requireGrant(context, "devices", "use the label shoal.devices"),
+  drain: "free",
+  exclusive: "free",
+  // Probes connect only to the task's own loopback interface.
+  health: "free",
+  nodeGrace: "free",
+  placement: "free",
+  policy: "free",
+  priority: (text, context) => {
+    if ((shoalLabels.priority.parser.parse(text) ?? 0) <= 0) return;
+    requireGrant(context, "priority", "set shoal.priority above 0");
+  },
+  publish: "free",
+  ready: "free",
+  readyInterval: "free",
+  rebalance: "free",
+  renew: "free",
+  restartDelayMax: "free",
+  schedule: "free",
+  scheduleMissed: "free",
+  scheduleOverlap: "free",
+  scheduleTimeZone: "free",
+  // The label can name only the secrets of its service, which have their own rule.
+  secretEnv: "free",
+  sticky: "free",
+  timeout: "free",
+  volumeMaxDowntime: "free",
+  volume: "free",
+  // The label only restricts a mount, and the managers replace the value that a user sends.
+  volumeStacks: "free",
+  volumeStandby: "free",
+  volumeWriters: "free",
+};
+
+const rulesByKey: ReadonlyMap<string, Rule<string>> = new Map(
+  Object.entries(shoalLabels).map(([name, { key }]) => [
+    key,
+    labelRules[name as keyof typeof shoalLabels],
+  ]),
+);
+
+/** Throws AccessDenied for the first label that the user may not set. */
+export function checkLabels(labels: Labels, context: RuleContext): void {
+  const stack = getStack(labels);
+  if (stack !== undefined && stack !== context.stack) {
+    throw deny(
+      context.user,
+      "stack",
+      `set the label ${stackLabel} in ${context.name} to a stack other than ${context.stack}`,
+    );
+  }
+  for (const [key, text] of Object.entries(labels)) {
+    if (key.startsWith("com.docker.swarm.")) requireAdmin(context, `set the label ${key}`);
+    if (!key.startsWith("shoal.")) continue;
+    // A later release may give an unknown label a meaning that this user must not have.
+    const rule = rulesByKey.get(findLabel(key)?.key ?? "");
+    if (rule === undefined) {
+      const hint = `the most similar label is ${nearestLabel(key).key}`;
+      requireAdmin(context, `set the unknown label ${key} (${hint})`);
+    }
+    if (rule === "admin") requireAdmin(context, `set the label ${key}`);
+    if (rule !== "free") rule(text, context);
+  }
+}
+
+/** A user may pass only the user's own rights to a task. Discovery shows the services of all stacks. */
+function checkTaskApi(text: string, context: RuleContext): void {
+  if (text === "discover") requireGrant(context, "discover", "use the label shoal.api=discover");
+  else if (text !== `user:${context.user.name}`) {
+    requireAdmin(context, "use the label shoal.api with the rights of another user");
+  }
+}
+
+/** Anti-affinity works in both directions, so it would keep the named service off nodes. */
+function checkAntiAffinity(text: string, context: RuleContext): void {
+  requireOwnServices(text, "shoal.anti-affinity", context);
+}
+
+/** Throws unless every service that a label names belongs to the user's stacks. */
+function requireOwnServices(text: string, key: string, { user, view, name }: RuleContext): void {
+  // The parser converts the names to lower case.
+  const stacks = user.stacks.map((stack) => stack.toLowerCase());
+  for (const other of shoalLabels.antiAffinity.parser.parse(text) ?? []) {
+    const [service] = view.table("services").by("name", other);
+    const isOwn =
+      service === undefined
+        ? other.includes("_") && ownsStack({ stacks }, other.split("_")[0])
+        : ownsLabels(user, service.spec.labels);
+    if (isOwn) continue;
+    throw deny(
+      user,
+      "stack",
+      `name ${other} in the label ${key} of ${name}: it is not a service of the user's stacks (${formatStacks(user)})`,
+    );
+  }
+}
