@@ -12,7 +12,6 @@ import { simulateNodeLoss } from "../src/manager/node-loss-simulation.ts";
 import { predictPlacement } from "../src/manager/placement/trial.ts";
 import { predictMoves } from "../src/manager/rehearsal/rebalance-preview.ts";
 import { rehearse, type Write } from "../src/manager/rehearsal/rehearse.ts";
-import { computePlan } from "../src/manager/stacks/plan.ts";
 import { createTestRandom } from "../src/manager/testing/random.ts";
 import {
   testCluster,
@@ -24,6 +23,7 @@ import {
 import { currentLevel } from "../src/model/feature-level.ts";
 import type { ServiceSpec } from "../src/model/service.ts";
 import { instant } from "../src/model/testing/rows.ts";
+import { computePlan } from "../src/stacks/control/plan.ts";
 import { insertRow } from "../src/store/actions.ts";
 import { createStore } from "../src/store/store.ts";
 import type { View } from "../src/store/types.ts";

@@ -129,7 +129,7 @@ const packages = [
     external: [...Object.keys(seldom), ...unused],
     modules: (id) => id in seldom,
   })),
-  ...(await bundle("src/daemon/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
+  ...(await bundle("src/stacks/backend/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
     external: ["yaml"],
     modules: (id) => id in seldom,
   })),

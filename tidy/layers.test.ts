@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 /** Code that only decides. It uses no Node module, package, clock, randomness or promise. */
 const pure = [
   ..."lib model raft store scheduler doctor specs".split(" ").map((name) => `${name}/`),
-  "deploy/deploy-plan.ts",
+  "stacks/files/deploy/deploy-plan.ts",
   "image/dockerfile/",
   "access/control/",
   "manager/allocator/",
@@ -23,7 +23,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   "@xterm/xterm": "dashboard",
   bcryptjs: "image",
   commander: "cli",
-  fastify: "api volumes access",
+  fastify: "api stacks volumes access",
   "find-my-way": "api",
   level: "io",
   msgpackr: "wire",
@@ -33,7 +33,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   "reflect-metadata": "io access",
   undici: "image",
   ws: "io",
-  yaml: "io",
+  yaml: "io stacks",
 };
 
 const files = readdirSync("src", { recursive: true, encoding: "utf8" }).filter(

@@ -27,7 +27,7 @@ const reviewed: Readonly<Record<string, string>> = {
 
 const sources = readdirSync("src", { recursive: true, encoding: "utf8" })
   .filter((file) => file.endsWith(".ts") && !/\.test\.ts$|\/testing\//.test(file))
-  .filter((file) => !/^(cli|machine|docker-import|io\/user-paths)\//.test(file))
+  .filter((file) => !/^(cli|\w+\/cli|machine|docker-import|io\/user-paths)\//.test(file))
   .map((file) => [file, readFileSync(`src/${file}`, "utf8")] as const);
 
 function directCalls(text: string): readonly string[] {

@@ -5,9 +5,9 @@
 import type { LossForecast } from "../../src/backend/nodes.ts";
 import type { RebalanceView, TrialView } from "../../src/backend/services.ts";
 import type { Service } from "../../src/model/service.ts";
-import type { PlanJson } from "../../src/model/stack-plan.ts";
 import { formatSlot, type Task } from "../../src/model/task.ts";
 import { isBefore, isTerminal } from "../../src/model/task-state.ts";
+import type { PlanJson } from "../../src/stacks/model/stack-plan.ts";
 
 export type Facts = readonly string[];
 

@@ -8,7 +8,7 @@ import type {
   PromotionJson,
   RevisionJson,
   StackFileJson,
-} from "../model/stack-plan.ts";
+} from "../stacks/model/stack-plan.ts";
 
 /** The objects that a stack file defines. Services refer to the others by name. */
 export interface StackDefinition {

@@ -76,7 +76,7 @@ const raftGroup: LazyGroup = {
 const stackGroup: LazyGroup = {
   name: "stack",
   summary: "Manage Swarm stacks",
-  load: async () => (await import("./commands/stack.ts")).stackCommands,
+  load: async () => (await import("../stacks/cli/stack.ts")).stackCommands,
 };
 const volumeGroup: LazyGroup = {
   name: "volume",

@@ -13,13 +13,13 @@ import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { TaskUsageJson } from "../model/task-usage.ts";
+import { StackPlanner } from "../stacks/backend/stack-planner.ts";
 import type { Config } from "./config/config.ts";
 import { createNodeQueries, keepNodesSampling } from "./dashboard/node-queries.ts";
 import { readTaskEvents } from "./dashboard/task-events.ts";
 import { UsageSampler } from "./dashboard/usage-sampler.ts";
 import { findProgramPaths } from "./program-paths.ts";
 import { createSignInStore, signOutAll } from "./sign-in-store.ts";
-import { StackPlanner } from "./stack-planner.ts";
 
 export class NodeDashboard implements DashboardBackend {
   readonly #swarm: SwarmNode;

@@ -8,13 +8,13 @@ import {
   type ComposeFileSystem,
   readProject,
   usesComposeFeatures,
-} from "../specs/stack/compose-project.ts";
-import { type DesiredStack, toDesiredStack } from "../specs/stack/desired-stack.ts";
-import { locateError } from "../specs/stack/error-location.ts";
-import { bodyLabelWarnings } from "../specs/stack/label-warnings.ts";
-import { createStack } from "../specs/stack/stack.ts";
-import { readStack } from "../specs/stack/stack-file.ts";
-import { isDict, type YamlNode } from "../specs/stack/yaml-node.ts";
+} from "../stacks/files/compose-project.ts";
+import { type DesiredStack, toDesiredStack } from "../stacks/files/desired-stack.ts";
+import { locateError } from "../stacks/files/error-location.ts";
+import { bodyLabelWarnings } from "../stacks/files/label-warnings.ts";
+import { createStack } from "../stacks/files/stack.ts";
+import { readStack } from "../stacks/files/stack-file.ts";
+import { isDict, type YamlNode } from "../stacks/files/yaml-node.ts";
 import { stackPlanLengthMax, stackTextLengthMax } from "./limits.ts";
 
 export interface StackSource {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { readLocatedYaml } from "../io/files/located-yaml.ts";
+import { readLocatedYaml } from "../stacks/files/adapters/located-yaml.ts";
 import { readClusterPlan, toClusterRequest } from "./cluster-file.ts";
 import { type MemberView, nextToUpgrade } from "./cluster-upgrade.ts";
 

@@ -9,10 +9,10 @@ import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import type { RegistryLogin } from "../model/registry-login.ts";
-import type { ServiceRevision, StackRevision } from "../model/revision.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import type { Task } from "../model/task.ts";
+import type { ServiceRevision, StackRevision } from "../stacks/model/revision.ts";
 import type { ManagedVolume } from "../volumes/model/managed-volume.ts";
 import type { NodeVolumes } from "../volumes/model/node-volumes.ts";
 

@@ -1,12 +1,12 @@
 /** Runs the real controllers, and checks that no sequence of updates takes a deployer beyond its rights. */
 import { describe, expect, test } from "vitest";
+import { healthyPlan } from "../../manager/testing/cluster-fixture.ts";
+import type { ServiceSpec } from "../../model/service.ts";
 import {
   defineStack,
   noOptions,
   StackFixture,
-} from "../../daemon/backend/testing/stack-fixture.ts";
-import { healthyPlan } from "../../manager/testing/cluster-fixture.ts";
-import type { ServiceSpec } from "../../model/service.ts";
+} from "../../stacks/backend/testing/stack-fixture.ts";
 import type { UserSpec } from "../model/user.ts";
 
 const ana: UserSpec = {

@@ -109,7 +109,7 @@ async function requestFromFile(
     );
   }
   const text = decodeYaml(readUserFile(file), file);
-  const { readLocatedYaml } = await import("../../daemon/yaml.ts");
+  const { readLocatedYaml } = await import("../../stacks/files/adapters/located-yaml.ts");
   return toClusterRequest(
     readClusterPlan(readLocatedYaml(text, file), file),
     dirname(resolve(file)),

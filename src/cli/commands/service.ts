@@ -13,6 +13,11 @@ import type {
   TaskJson,
 } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
+import {
+  parseRevisionFlag,
+  restoreServiceRevision,
+  serviceHistory,
+} from "../../stacks/cli/revisions.ts";
 import { type Cli, printLine, printLines, terminalWidth, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { CommandError, type CommandSpec, type GroupSpec } from "../command.ts";
@@ -46,7 +51,6 @@ import { lookUpIds, pinImage } from "../service-lookup.ts";
 import { createSpec } from "../service-spec.ts";
 import { updateSpec } from "../service-update.ts";
 import { rebalance } from "./rebalance.ts";
-import { parseRevisionFlag, restoreServiceRevision, serviceHistory } from "./revisions.ts";
 import { rolloutCommands } from "./rollout.ts";
 import { dryRunFlag, showDryRun, showUpdatePlan, updateDryRunFlag } from "./trial.ts";
 

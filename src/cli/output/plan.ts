@@ -4,7 +4,7 @@ import type {
   PlanJson,
   PlannedTaskJson,
   ServicePlanJson,
-} from "../../model/stack-plan.ts";
+} from "../../stacks/model/stack-plan.ts";
 import { escapeLine } from "./escape.ts";
 
 /** The maximum number of tasks that are listed for one service. JSON output has all of them. */

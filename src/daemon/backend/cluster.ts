@@ -18,6 +18,7 @@ import { updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
+import { createStackBackend } from "../../stacks/backend/stacks.ts";
 import type { View } from "../../store/types.ts";
 import { createManagedVolumeBackend } from "../../volumes/backend/managed-volumes.ts";
 import {
@@ -40,7 +41,6 @@ import { readBackup, recoveryPreview, takeBackup } from "./recovery.ts";
 import { createRegistryLoginBackend } from "./registry-logins.ts";
 import { createSecretAndConfigBackends } from "./secrets.ts";
 import { createServiceBackend } from "./services.ts";
-import { createStackBackend } from "./stacks.ts";
 
 /**
  * How long `node rm` waits for a demotion in progress before it reports that the node is still a

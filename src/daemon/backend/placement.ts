@@ -12,10 +12,10 @@ import { countMoves, planRebalance, requestRebalance } from "../../manager/place
 import { predictPlacement } from "../../manager/placement/trial.ts";
 import { slotName } from "../../manager/rehearsal/outcomes.ts";
 import { predictMoves } from "../../manager/rehearsal/rebalance-preview.ts";
-import { checkWrite } from "../../manager/stacks/rehearsal.ts";
 import { isExclusive } from "../../model/exclusive.ts";
 import type { Service } from "../../model/service.ts";
 import type { PlannedMove } from "../../scheduler/rebalance.ts";
+import { checkWrite } from "../../stacks/control/rehearsal.ts";
 import type { View } from "../../store/types.ts";
 import type { LocalNetworks } from "../common/local-networks.ts";
 import { predict } from "../common/predictions.ts";

@@ -11,12 +11,12 @@ import { runInSlices } from "../../lib/time-slices.ts";
 import { commit } from "../../manager/control/commit.ts";
 import { retryOnConflict } from "../../manager/control/retry-on-conflict.ts";
 import type { Manager } from "../../manager/manager.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
 import {
   recordRevisions,
   removeEmptyStackHistory,
-} from "../../manager/stacks/service-revisions.ts";
-import type { SwarmNode } from "../../membership/swarm-node.ts";
-import type { RevisionSource } from "../../model/revision.ts";
+} from "../../stacks/control/service-revisions.ts";
+import type { RevisionSource } from "../../stacks/model/revision.ts";
 import { readPinned } from "../../store/pinned-reads.ts";
 import type { ActionGroup, Committed, View } from "../../store/types.ts";
 

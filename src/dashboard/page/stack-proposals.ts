@@ -1,8 +1,8 @@
 /** Deploys and rolls back stacks. The manager plans each change, and applies it only if the plan is still current. */
 import { h } from "preact";
-import { toStackRequest } from "../../deploy/deploy-plan.ts";
-import { type DeployClient, Deployment } from "../../deploy/deployment.ts";
-import type { DeploymentJson, PlanJson } from "../../model/stack-plan.ts";
+import { toStackRequest } from "../../stacks/files/deploy/deploy-plan.ts";
+import { type DeployClient, Deployment } from "../../stacks/files/deploy/deployment.ts";
+import type { DeploymentJson, PlanJson } from "../../stacks/model/stack-plan.ts";
 import type { ParsedStack, StackSource } from "../stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
 import { ApiError, apiRequest, jsonRequest } from "./engine.ts";

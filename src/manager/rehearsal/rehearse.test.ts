@@ -1,8 +1,8 @@
 // Checks the limits of a rehearsal and its assumptions. sim/predictions compares it with real managers.
 import { expect, test } from "vitest";
-import { StackFixture } from "../../daemon/backend/testing/stack-fixture.ts";
 import { runToCompletion } from "../../lib/steps.ts";
-import type { PlanJson } from "../../model/stack-plan.ts";
+import { StackFixture } from "../../stacks/backend/testing/stack-fixture.ts";
+import type { PlanJson } from "../../stacks/model/stack-plan.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testDescription, testService, testServiceSpec } from "../testing/rows.ts";
