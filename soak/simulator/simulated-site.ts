@@ -12,13 +12,13 @@ import { addCertificate, findUser } from "../../src/access/control/users.ts";
 import type { Caller } from "../../src/backend/requests.ts";
 import { createStoreAccess } from "../../src/daemon/common/store-access.ts";
 import { present } from "../../src/lib/assert.ts";
+import { backendsByService, orderBackends } from "../../src/overlay-net/plan/backends.ts";
 import {
   decideAccess,
   hasStackPolicy,
   listAllowedPorts,
   toPolicyTarget,
-} from "../../src/model/network-policy.ts";
-import { backendsByService, orderBackends } from "../../src/overlay-net/plan/backends.ts";
+} from "../../src/policy/model/network-policy.ts";
 import { tableNames } from "../../src/store/definitions.ts";
 import type { View } from "../../src/store/types.ts";
 import type { Call, DataFile, Fault, Outcome, PlacedTask, Site } from "../site.ts";

@@ -2,12 +2,12 @@
 
 import type { NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
-import type { PolicyLabels } from "../model/network-policy.ts";
 import type { NodeDescription, NodeLoad, NodeRole } from "../model/node.ts";
 import type { PublishedPort } from "../model/port.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { AttachedContainer, Attachment, Task, TaskStatus } from "../model/task.ts";
+import type { PolicyLabels } from "../policy/model/network-policy.ts";
 import type { RightsSummary } from "./node-rights.ts";
 import type { VolumeAssignment, VolumeReport } from "./volumes.ts";
 

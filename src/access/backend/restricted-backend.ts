@@ -15,10 +15,10 @@ import { mapInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../manager/common/task-volumes.ts";
-import { explainReach } from "../../manager/network-policy/reach.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { Task } from "../../model/task.ts";
+import { explainReach } from "../../policy/control/reach.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
 import { findListedCopies } from "../../volumes/control/node-lists.ts";
 import {

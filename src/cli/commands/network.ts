@@ -1,6 +1,7 @@
 /** The `shoal network` commands: create, doctor, ls, inspect, reach and rm. */
 
 import { failure } from "../../lib/errors.ts";
+import { reach } from "../../policy/cli/network-reach.ts";
 import type { NetworkCheckJson, NetworkJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { printLine } from "../cli.ts";
@@ -20,7 +21,6 @@ import { type ListLayout, renderList } from "../output/list.ts";
 import { goTime } from "../output/node-pretty.ts";
 import { goJson } from "../output/template.ts";
 import { naturalOrder, shortId } from "../output/units.ts";
-import { reach } from "./network-reach.ts";
 
 const create: CommandSpec = {
   name: "create",

@@ -19,7 +19,6 @@ import {
 import { countTasksInSteps } from "../../manager/control/task-counts.ts";
 import { assessServices } from "../../manager/health/service-health.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
-import { policyWarnings } from "../../manager/network-policy/refused-clients.ts";
 import { explainTask } from "../../manager/placement/explain-task.ts";
 import { restrictionText } from "../../manager/raft-disk/messages.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -27,6 +26,7 @@ import { parseConstraints } from "../../model/constraint.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { policyWarnings } from "../../policy/control/refused-clients.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import {

@@ -14,6 +14,7 @@ import {
 } from "../../model/overlay-mtu.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { validateNetworkSpec } from "../../model/validate.ts";
+import { checkNetworkPolicy } from "../../policy/control/checks.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { isAttached } from "../allocator/network-removal.ts";
@@ -21,7 +22,6 @@ import { planNetwork } from "../allocator/plan-network.ts";
 import { managerBelowLevel } from "../common/feature-levels.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { lookUp } from "../common/lookup.ts";
-import { checkNetworkPolicy } from "../network-policy/checks.ts";
 import { rpcError } from "./commit.ts";
 
 const predefinedNames = new Set(["bridge", "host", "none"]);

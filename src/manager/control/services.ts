@@ -19,12 +19,12 @@ import {
 } from "../../model/service.ts";
 import type { NetworkAttachmentSpec } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
+import { checkServicePolicy } from "../../policy/control/checks.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { checkVolumeDeclarations } from "../../volumes/control/volumes.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { lookUp } from "../common/lookup.ts";
-import { checkServicePolicy } from "../network-policy/checks.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
 import { rpcError } from "./commit.ts";
 import { checkJobLabels } from "./job-labels.ts";

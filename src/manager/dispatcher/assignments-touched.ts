@@ -3,11 +3,11 @@
  */
 import { canaryShare } from "../../model/canary.ts";
 import type { Network } from "../../model/network.ts";
-import { readPolicyLabels } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { readPolicyLabels } from "../../policy/model/network-policy.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { isJsonEqual, isSameNetwork, type StaleParts } from "./assignments.ts";

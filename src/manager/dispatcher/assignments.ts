@@ -1,9 +1,9 @@
 /** Computes a node's assignments, and the diff from what was last sent to it. */
 
 import type { Network } from "../../model/network.ts";
-import { readPolicyLabels } from "../../model/network-policy.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { readPolicyLabels } from "../../policy/model/network-policy.ts";
 import type { View } from "../../store/types.ts";
 import type {
   AssignedTask,

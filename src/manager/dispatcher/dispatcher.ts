@@ -12,9 +12,9 @@ import type { Cluster } from "../../model/cluster.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { createEnforcingNodeFinder } from "../../policy/control/tasks.ts";
 import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
-import { createEnforcingNodeFinder } from "../network-policy/tasks.ts";
 import { AbsentNodes } from "./absent-nodes.ts";
 import { Arrivals, type Hello } from "./arrivals.ts";
 import {

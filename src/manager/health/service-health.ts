@@ -2,21 +2,21 @@
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { heldMessagePrefix } from "../../model/canary.ts";
-import { hasAllowFrom } from "../../model/network-policy.ts";
 import { describeBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
 import type { Task } from "../../model/task.ts";
 import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
-import type { View } from "../../store/types.ts";
-import { unavailableReason } from "../../volumes/control/status.ts";
-import { taskVolumes } from "../common/task-volumes.ts";
 import {
   findRefusedProxy,
   formatNames,
   surveyOwnStack,
-} from "../network-policy/refused-clients.ts";
+} from "../../policy/control/refused-clients.ts";
+import { hasAllowFrom } from "../../policy/model/network-policy.ts";
+import type { View } from "../../store/types.ts";
+import { unavailableReason } from "../../volumes/control/status.ts";
+import { taskVolumes } from "../common/task-volumes.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 

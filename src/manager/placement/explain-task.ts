@@ -5,6 +5,7 @@ import { isJob } from "../../model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { taskNotice } from "../../model/task-notice.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { withCurrentPolicy } from "../../policy/control/tasks.ts";
 import { explainNodes, type NodeVerdict } from "../../scheduler/explain.ts";
 import type { View } from "../../store/types.ts";
 import { volumeNotice } from "../../volumes/control/status.ts";
@@ -14,7 +15,6 @@ import { dependencyWaitReason } from "../common/dependencies.ts";
 import { nodeViewsWithout } from "../common/node-views.ts";
 import { buildSlot } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
-import { withCurrentPolicy } from "../network-policy/tasks.ts";
 import { isFinished } from "../orchestrator/restart.ts";
 
 export interface TaskReasons {

@@ -6,13 +6,14 @@
 import { openQuotaGate } from "../../access/control/quota-gate.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
-import { hasAllowFrom } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
+import { withCurrentPolicy } from "../../policy/control/tasks.ts";
+import { hasAllowFrom } from "../../policy/model/network-policy.ts";
 import { isActive, occupiesNode } from "../../scheduler/node-view.ts";
 import { type Placement, scheduleInSteps } from "../../scheduler/place.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -29,7 +30,6 @@ import { type Controller, inSteps } from "../common/controller.ts";
 import { nodeViewsInSteps } from "../common/node-views.ts";
 import { isLive } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
-import { withCurrentPolicy } from "../network-policy/tasks.ts";
 import { waitsDiffer } from "../silence-policy.ts";
 import { findHold } from "./holds.ts";
 import {

@@ -10,6 +10,7 @@ import { isExclusive } from "../../model/exclusive.ts";
 import { isSticky, parseAffinityRules, rebalanceMode } from "../../model/placement-labels.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
+import { withCurrentPolicy } from "../../policy/control/tasks.ts";
 import { failureWindowMs } from "../../scheduler/node-view.ts";
 import { type PlannedMove, planMoves } from "../../scheduler/rebalance.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
@@ -19,7 +20,6 @@ import { isDirty } from "../common/dirty.ts";
 import { nodeViewsInSteps } from "../common/node-views.ts";
 import { createTask } from "../common/rows.ts";
 import { groupBySlot, isLive, type Slot } from "../common/slots.ts";
-import { withCurrentPolicy } from "../network-policy/tasks.ts";
 import { findMove } from "../orchestrator/move.ts";
 
 /**

@@ -6,6 +6,7 @@
 import { after, type Clock, sleep } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { PolicyReconciler } from "../../policy/node/policy-reconciler.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
@@ -31,7 +32,6 @@ import {
 } from "./network-failures.ts";
 import type { NetworkUsers } from "./network-users.ts";
 import type { NetworkAssignment } from "./networks.ts";
-import { PolicyReconciler } from "./policy-reconciler.ts";
 import { ResolverReconciler } from "./resolver-reconciler.ts";
 
 export interface NetworkReconcilerOptions {

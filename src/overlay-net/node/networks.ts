@@ -7,8 +7,8 @@ import type { Container } from "../../model/container.ts";
 import type { NetworkSecrets } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
+import type { PolicyTask } from "../../policy/node/policy.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import type { PolicyTask } from "../plan/policy.ts";
 
 export interface NetworkAssignment {
   readonly revision: number;

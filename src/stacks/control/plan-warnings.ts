@@ -3,7 +3,6 @@
 import { getStack } from "../../access/model/user.ts";
 import { connectionPoolWarnings } from "../../manager/common/proxies.ts";
 import { findVolume } from "../../manager/common/task-volumes.ts";
-import { policyWarnings } from "../../manager/network-policy/refused-clients.ts";
 import { findChangedPaths } from "../../model/changed-paths.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { Service } from "../../model/service.ts";
@@ -11,6 +10,7 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { mountedVolumes } from "../../model/volume-declarations.ts";
 import { writtenMounts } from "../../model/volume-writers.ts";
+import { policyWarnings } from "../../policy/control/refused-clients.ts";
 import type { View } from "../../store/types.ts";
 import { nodeName } from "../../volumes/control/lookup.ts";
 import { findListedCopies } from "../../volumes/control/node-lists.ts";

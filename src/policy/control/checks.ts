@@ -1,12 +1,12 @@
 /** Refuses a network policy that would not be enforced. */
 import { failure } from "../../lib/errors.ts";
+import { requireLabelSupport } from "../../manager/common/feature-levels.ts";
 import { usedLabels } from "../../model/label-effects.ts";
 import { shoalLabels, validateLabelValues } from "../../model/labels.ts";
 import type { NetworkSpec } from "../../model/network.ts";
-import { hasAllowFrom, hasStackPolicy } from "../../model/network-policy.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
-import { requireLabelSupport } from "../common/feature-levels.ts";
+import { hasAllowFrom, hasStackPolicy } from "../model/network-policy.ts";
 import { findOutdatedNode } from "./tasks.ts";
 
 /** Checks the spec that a service is about to get. `current` is null for a new service. */

@@ -2,6 +2,8 @@
 import type { Reachability } from "../../backend/networks.ts";
 import { formatPolicyPort, type PolicyPort } from "../../model/allow-from.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
+import type { Service } from "../../model/service.ts";
+import type { View } from "../../store/types.ts";
 import {
   type Access,
   decideAccess,
@@ -9,9 +11,7 @@ import {
   isRestricted,
   readPolicyLabels,
   toPolicyTarget,
-} from "../../model/network-policy.ts";
-import type { Service } from "../../model/service.ts";
-import type { View } from "../../store/types.ts";
+} from "../model/network-policy.ts";
 import { findOutdatedNode } from "./tasks.ts";
 
 export interface ReachQuery {

@@ -1,12 +1,13 @@
 /** Finds the network policy of tasks. It follows the labels that their service has now. */
+
+import { getTaskLabels } from "../../manager/common/lookup.ts";
 import { isBelowLevel } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
-import { hasAllowFrom, hasStackPolicy } from "../../model/network-policy.ts";
 import type { Node } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
-import { getTaskLabels } from "../common/lookup.ts";
+import { hasAllowFrom, hasStackPolicy } from "../model/network-policy.ts";
 
 /** Returns true if the task has been assigned to a node and has not ended. */
 function isOnNode({ status: { state } }: Task): boolean {

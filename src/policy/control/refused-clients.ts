@@ -1,9 +1,12 @@
 /** Finds the clients that a network policy refuses although the service probably needs them. */
 
 import { getStack } from "../../access/model/user.ts";
+import { findProxies, listRoutedPorts } from "../../manager/common/proxies.ts";
 import { parsePolicyPort } from "../../model/allow-from.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Network } from "../../model/network.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import type { View } from "../../store/types.ts";
 import {
   decideAccess,
   hasAllowFrom,
@@ -11,10 +14,7 @@ import {
   listAllowedPorts,
   readPolicyLabels,
   toPolicyTarget,
-} from "../../model/network-policy.ts";
-import type { ServiceSpec } from "../../model/service.ts";
-import type { View } from "../../store/types.ts";
-import { findProxies, listRoutedPorts } from "../common/proxies.ts";
+} from "../model/network-policy.ts";
 import { findOutdatedNode } from "./tasks.ts";
 
 /** The maximum number of services that one message names. */

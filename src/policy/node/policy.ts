@@ -1,6 +1,13 @@
 /** Computes the packet filters that enforce network policy on one node. */
 import type { PolicyPort } from "../../model/allow-from.ts";
 import type { Network } from "../../model/network.ts";
+import type { PublishedPort } from "../../model/port.ts";
+import type { DesiredPort } from "../../overlay-net/plan/desired-port.ts";
+import { groupBy } from "../../overlay-net/plan/group-by.ts";
+import { deriveIpv6Address } from "../../overlay-net/plan/ipv6.ts";
+import type { NetworkState, PlanInput } from "../../overlay-net/plan/plan.ts";
+import type { AllowedClients, PolicyOp, ProtectedInterface } from "../../wire/native-policy.ts";
+import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";
 import {
   decideAccess,
   hasStackPolicy,
@@ -8,14 +15,7 @@ import {
   listAllowedPorts,
   type PolicyTarget,
   toPolicyTarget,
-} from "../../model/network-policy.ts";
-import type { PublishedPort } from "../../model/port.ts";
-import type { AllowedClients, PolicyOp, ProtectedInterface } from "../../wire/native-policy.ts";
-import type { AssignedTask, NetworkPeer } from "../../wire/session.ts";
-import type { DesiredPort } from "./desired-port.ts";
-import { groupBy } from "./group-by.ts";
-import { deriveIpv6Address } from "./ipv6.ts";
-import type { NetworkState, PlanInput } from "./plan.ts";
+} from "../model/network-policy.ts";
 
 /** The fields of a task that determine its policy. */
 export type PolicyTask = Pick<AssignedTask, "id" | "serviceId" | "serviceName" | "policy">;

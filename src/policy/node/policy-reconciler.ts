@@ -1,8 +1,9 @@
 /** Applies network policy to the kernel. A node that no policy affects sends nothing to the core. */
+
+import type { NetworkState } from "../../overlay-net/plan/plan.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { PolicyOp } from "../../wire/native-policy.ts";
-import type { NetworkState } from "../plan/plan.ts";
-import { type PolicyInput, planPolicy } from "../plan/policy.ts";
+import { type PolicyInput, planPolicy } from "./policy.ts";
 
 /** The key of the tunnel guard. The key of any other filter is its container ID or its sandbox. */
 const tunnelGuardKey = "tunnel guard";

@@ -1,8 +1,9 @@
 /** The `shoal network reach` command. */
+
+import { printLine } from "../../cli/cli.ts";
+import type { CommandSpec } from "../../cli/command.ts";
+import { goJson } from "../../cli/output/template.ts";
 import { failure } from "../../lib/errors.ts";
-import { printLine } from "../cli.ts";
-import type { CommandSpec } from "../command.ts";
-import { goJson } from "../output/template.ts";
 
 interface ReachJson {
   readonly Allowed: boolean;

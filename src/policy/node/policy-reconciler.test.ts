@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
+import { localAttachment } from "../../overlay-net/plan/local-network.ts";
+import { planNetworks } from "../../overlay-net/plan/plan.ts";
+import { aLocalNetwork } from "../../overlay-net/plan/testing/local-networks.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { PolicyOp } from "../../wire/native-policy.ts";
-import { localAttachment } from "../plan/local-network.ts";
-import { planNetworks } from "../plan/plan.ts";
-import { aLocalNetwork } from "../plan/testing/local-networks.ts";
 import { PolicyReconciler } from "./policy-reconciler.ts";
 
 /** Sets up a node with one task on the default bridge. */

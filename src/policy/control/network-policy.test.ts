@@ -1,5 +1,15 @@
 import { describe, expect, test } from "vitest";
 import { stackLabel } from "../../access/model/user.ts";
+import { arrivingMsMax } from "../../manager/dispatcher/limits.ts";
+import { createTestClock } from "../../manager/testing/clock.ts";
+import {
+  type Pair,
+  sendHeartbeats,
+  setUp,
+  status,
+} from "../../manager/testing/dispatcher-fixture.ts";
+import { createTestProposer } from "../../manager/testing/proposer.ts";
+import { testTask } from "../../manager/testing/rows.ts";
 import { allowFromRules, parsePolicyPort } from "../../model/allow-from.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import type { Labels } from "../../model/stored.ts";
@@ -17,11 +27,6 @@ import { findRequiredFeature } from "../../scheduler/required-feature.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup } from "../../store/types.ts";
-import { arrivingMsMax } from "../dispatcher/limits.ts";
-import { createTestClock } from "../testing/clock.ts";
-import { type Pair, sendHeartbeats, setUp, status } from "../testing/dispatcher-fixture.ts";
-import { createTestProposer } from "../testing/proposer.ts";
-import { testTask } from "../testing/rows.ts";
 import { checkNetworkPolicy, checkServicePolicy } from "./checks.ts";
 import { explainReach } from "./reach.ts";
 import { withCurrentPolicy } from "./tasks.ts";
