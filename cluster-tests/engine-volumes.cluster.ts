@@ -18,9 +18,9 @@ import {
 } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { fillVolume } from "../src/engine/adapters/containers/volume-fill.ts";
+import { createVolumeStore } from "../src/engine/adapters/containers/volume-store.ts";
 import { taskContainerId } from "../src/engine/containers/task-container-id.ts";
-import { fillVolume } from "../src/io/containers/volume-fill.ts";
-import { createVolumeStore } from "../src/io/containers/volume-store.ts";
 import type { InstantMs } from "../src/lib/clock.ts";
 import type { Mount, VolumeOptions } from "../src/model/task.ts";
 import { aMount, aTaskSpec } from "../src/model/testing/rows.ts";

@@ -133,7 +133,7 @@ const packages = [
     external: ["yaml"],
     modules: (id) => id in seldom,
   })),
-  ...(await bundle("src/io/disk-usage/disk-usage-thread.ts", join(lib, "disk-usage-thread.cjs"))),
+  ...(await bundle("src/daemon/adapters/disk-usage/disk-usage-thread.ts", join(lib, "disk-usage-thread.cjs"))),
 ];
 for (const [id, file] of Object.entries(seldom)) packages.push(...(await bundle(id, join(lib, file))));
 const page = join(share, "dashboard");

@@ -72,7 +72,7 @@ const constants: Readonly<Record<string, string>> = {
   "Name of a volume": "model/volume.ts#nameLengthMax",
   "Names of volumes that a node reports": "volumes/model/node-volumes.ts#listedVolumesMax",
   "Volume plugins that a node reports": "engine/plugins/limits.ts#reportedDriversMax",
-  "Response of a volume plugin": "io/plugins/plugin-transport.ts#responseBytesMax",
+  "Response of a volume plugin": "engine/adapters/plugins/plugin-transport.ts#responseBytesMax",
   "File systems of mounts that a node accesses at once": "io/user-paths/file-helpers.ts#helpersMax",
   "Configuration of a plugin": "model/plugin-config.ts#pluginConfigBytesMax",
   "Tag, labels and variables on a log line":

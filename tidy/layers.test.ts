@@ -1,63 +1,101 @@
 /** Checks the imports of all source files against the table of directories in ARCHITECTURE.md. */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
-/** Code that only decides. It uses no Node module, package, clock, randomness or promise. */
+const features = ["volumes", "access", "stacks", "policy"];
+
+/**
+ * Code that only decides, apart from its adapters. It uses no Node module, package, clock,
+ * randomness or promise.
+ */
 const pure = [
-  ..."lib model raft store scheduler doctor specs".split(" ").map((name) => `${name}/`),
-  "stacks/files/deploy/deploy-plan.ts",
-  "image/dockerfile/",
-  "access/control/",
-  "manager/allocator/",
-  "manager/common/",
-  "manager/dispatcher/assignments",
-  "manager/orchestrator/",
-  "manager/placement/",
-  "overlay-net/plan/",
+  ..."lib model raft store scheduler doctor specs */model */control stacks/files".split(" "),
+  "image/dockerfile",
+  "manager/allocator",
+  "manager/common",
+  "manager/dispatcher/assignments.ts",
+  "manager/dispatcher/assignments-peers.ts",
+  "manager/dispatcher/assignments-touched.ts",
+  "manager/orchestrator",
+  "manager/placement",
+  "overlay-net/plan",
+  "policy/node/policy.ts",
 ];
-/** The only directory that may import each package. */
+/** The files in those directories that wait for requests. */
+const impure = ["stacks/files/deploy/deployment.ts"];
+/** The only directories that may import each package. */
 const packageOwners: Readonly<Record<string, string>> = {
-  "@peculiar/x509": "io access",
+  "@peculiar/x509": "io access/node/adapters",
   "@xterm/addon-fit": "dashboard",
   "@xterm/xterm": "dashboard",
   bcryptjs: "image",
   commander: "cli",
-  fastify: "api stacks volumes access",
+  fastify: "api */api",
   "find-my-way": "api",
-  level: "io",
+  level: "worker/adapters",
   msgpackr: "wire",
   pino: "io",
   preact: "dashboard",
   re2js: "patterns",
-  "reflect-metadata": "io access",
+  "reflect-metadata": "io access/node/adapters",
   undici: "image",
   ws: "io",
-  yaml: "io stacks",
+  yaml: "engine/adapters stacks/files/adapters",
 };
+
+interface Row {
+  readonly paths: readonly string[];
+  readonly allowed: readonly string[];
+}
 
 const files = readdirSync("src", { recursive: true, encoding: "utf8" }).filter(
   (file) => file.endsWith(".ts") && !/\.(test|bench)\.ts$|\/testing\//.test(file),
 );
 const read = (file: string) => readFileSync(join("src", file), "utf8");
 const topDirectory = (file: string) => file.split("/")[0] ?? "";
-const isPure = (file: string) => pure.some((prefix) => file.startsWith(prefix));
-const layers = readLayers();
+const isAdapter = (file: string) => file.includes("/adapters/");
+const isPure = (file: string) =>
+  pure.some((path) => isIn(file, path)) && !isAdapter(file) && !impure.includes(file);
+const rows = readRows();
 const imports = new Map(files.map((file) => [file, readImports(file)]));
 
-/** Returns the directories that each directory may import. */
-function readLayers(): ReadonlyMap<string, readonly string[]> {
-  const rows = [...readFileSync("ARCHITECTURE.md", "utf8").matchAll(/^\| `(\S+)` \|.*\|(.*)\|$/gm)];
-  const all = rows.map(([, name = ""]) => name);
-  return new Map(
-    rows.map(([, name = "", cell = ""]) => {
-      const listed = [...cell.matchAll(/`(\S+)`/g)].map(([, directory = ""]) => directory);
-      const allowed = cell.includes("all but")
-        ? all.filter((other) => !listed.includes(other))
-        : listed;
-      return [name, name === "lib" ? [name] : [name, "lib", "model", ...allowed]];
-    }),
-  );
+/** `path` names a file or a directory, in which `*` stands for a feature. */
+function isIn(file: string, path: string): boolean {
+  const top = topDirectory(file);
+  const prefix = features.includes(top) ? path.replace("*", top) : path;
+  return file === prefix || file.startsWith(`${prefix}/`);
+}
+
+function readRows(): readonly Row[] {
+  const listPaths = (cell: string) => [...cell.matchAll(/`(\S+)`/g)].map(([, path = ""]) => path);
+  const lines = readFileSync("ARCHITECTURE.md", "utf8").matchAll(/^\| (`.*`) \|.*\|(.*)\|$/gm);
+  const above: string[] = [];
+  return [...lines].map(([, names = "", cell = ""]) => {
+    const paths = listPaths(names);
+    const implied = above.filter(
+      (path) => cell.includes("the rows above") || ["lib", "model", "*/model"].includes(path),
+    );
+    above.push(...paths);
+    return { paths, allowed: [...paths, ...implied, ...listPaths(cell)] };
+  });
+}
+
+/** Returns the most specific row of a file, and its unit: the row, or one feature's share of it. */
+function locate(file: string): { row: Row; unit: string } | undefined {
+  const [match] = rows
+    .flatMap((row) => row.paths.filter((path) => isIn(file, path)).map((path) => ({ row, path })))
+    .toSorted((a, b) => b.path.length - a.path.length);
+  if (match === undefined) return undefined;
+  const { row, path } = match;
+  const top = topDirectory(file);
+  return { row, unit: features.includes(top) ? path.replace("*", top) : row.paths.join(", ") };
+}
+
+function mayImport(file: string, target: string): boolean {
+  const allowed = [...(locate(file)?.row.allowed ?? []), ...(isAdapter(file) ? ["io"] : [])];
+  if (isAdapter(target) && !allowed.includes("io")) return false;
+  return allowed.some((path) => isIn(target, path));
 }
 
 /** Returns the static, type-only and dynamic imports of a file. Local paths are relative to src. */
@@ -72,33 +110,54 @@ function readImports(file: string): { local: string[]; packages: string[] } {
   };
 }
 
-test("the table lists exactly the directories that exist", () => {
-  expect([...layers.keys()].sort()).toEqual([...new Set(files.map(topDirectory))].sort());
-  expect([...layers.values()].flat().filter((path) => !existsSync(join("src", path)))).toEqual([]);
-  expect(pure.filter((prefix) => !files.some((file) => file.startsWith(prefix)))).toEqual([]);
+function findCycles(graph: ReadonlyMap<string, Iterable<string>>): readonly string[] {
+  const cycles: string[] = [];
+  const finished = new Set<string>();
+  const visit = (name: string, path: readonly string[]): void => {
+    if (finished.has(name)) return;
+    if (path.includes(name)) {
+      cycles.push([...path.slice(path.indexOf(name)), name].join(" -> "));
+      return;
+    }
+    for (const target of graph.get(name) ?? []) visit(target, [...path, name]);
+    finished.add(name);
+  };
+  for (const name of graph.keys()) visit(name, []);
+  return cycles;
+}
+
+/** Returns the other groups that the files of each group import. */
+function groupImports(groupOf: (file: string) => string): ReadonlyMap<string, ReadonlySet<string>> {
+  const graph = new Map<string, Set<string>>();
+  for (const [file, { local }] of imports) {
+    const group = groupOf(file);
+    const targets = local.map(groupOf).filter((target) => target !== group);
+    graph.set(group, new Set([...(graph.get(group) ?? []), ...targets]));
+  }
+  return graph;
+}
+
+test("every file has a row, and every listed path has files", () => {
+  expect(files.filter((file) => locate(file) === undefined)).toEqual([]);
+  const listed = new Set([...rows.flatMap(({ allowed }) => allowed), ...pure, ...impure]);
+  expect([...listed].filter((path) => !files.some((file) => isIn(file, path)))).toEqual([]);
 });
 
 test("each directory imports only what its row allows", () => {
   const violations = [...imports].flatMap(([file, { local }]) =>
-    local
-      .filter(
-        (target) => !layers.get(topDirectory(file))?.some((path) => target.startsWith(`${path}/`)),
-      )
-      .map((target) => `${file} imports ${target}`),
+    local.filter((target) => !mayImport(file, target)).map((target) => `${file} imports ${target}`),
   );
   expect(violations).toEqual([]);
 });
 
-test("each package is imported by one directory, and none by pure code", () => {
+test("each package is imported only by its owners, and none by pure code", () => {
   const violations = [...imports].flatMap(([file, { packages }]) =>
     packages
       .filter((target) => {
         if (isPure(file)) return true;
         const name = /^(@[^/]+\/)?[^/]+/.exec(target)?.[0] ?? "";
-        return (
-          !target.startsWith("node:") &&
-          !packageOwners[name]?.split(" ").includes(topDirectory(file))
-        );
+        const owners = packageOwners[name]?.split(" ") ?? [];
+        return !target.startsWith("node:") && !owners.some((owner) => isIn(file, owner));
       })
       .map((target) => `${file} imports ${target}`),
   );
@@ -106,19 +165,31 @@ test("each package is imported by one directory, and none by pure code", () => {
 });
 
 test("no files import each other in a cycle, not even for types", () => {
-  const cycles: string[] = [];
-  const finished = new Set<string>();
-  const visit = (file: string, path: readonly string[]): void => {
-    if (finished.has(file)) return;
-    if (path.includes(file)) {
-      cycles.push([...path.slice(path.indexOf(file)), file].join(" -> "));
-      return;
+  expect(findCycles(groupImports((file) => file))).toEqual([]);
+});
+
+test("no rows of the table import each other in a cycle, not even for types", () => {
+  const graph = groupImports((file) => locate(file)?.unit ?? file);
+  expect(graph.get("manager")).toContain("volumes/control");
+  expect(findCycles(graph)).toEqual([]);
+});
+
+test("each directory of io is used by several directories", () => {
+  const graph = groupImports((file) =>
+    isIn(file, "io") ? file.split("/", 2).join("/") : topDirectory(file),
+  );
+  const listUsers = (adapter: string): ReadonlySet<string> => {
+    const reached = new Set([adapter]);
+    for (const name of reached) {
+      if (!isIn(name, "io")) continue;
+      for (const [user, targets] of graph) if (targets.has(name)) reached.add(user);
     }
-    for (const target of imports.get(file)?.local ?? []) visit(target, [...path, file]);
-    finished.add(file);
+    return new Set([...reached].filter((name) => !isIn(name, "io")));
   };
-  for (const file of files) visit(file, []);
-  expect(cycles).toEqual([]);
+  // Only membership opens the Raft log, but it stores the rows of every feature.
+  const adapters = [...graph.keys()].filter((name) => isIn(name, "io") && name !== "io/raft-log");
+  expect(adapters).toContain("io/files");
+  expect(adapters.filter((adapter) => listUsers(adapter).size < 2)).toEqual([]);
 });
 
 test("pure code uses no clock, randomness or promise", () => {

@@ -14,13 +14,13 @@ const reviewed: Readonly<Record<string, string>> = {
   "image/builder/steps/copy-step.ts": "chmod chown lstat mkdir",
   "volumes/backup/adapters/capture.ts": "mkdir writeFile",
   "volumes/backup/adapters/restic.ts": "mkdir",
-  "io/containers/container-root.ts": "mkdir mkdtemp readdir rm symlink",
-  "io/containers/files.ts": "stat",
-  "io/containers/volume-fill.ts": "mkdir mkdtemp symlink",
-  "io/containers/volume-store.ts": "chmod lstat mkdir rename rm stat",
+  "engine/adapters/containers/container-root.ts": "mkdir mkdtemp readdir rm symlink",
+  "engine/adapters/containers/files.ts": "stat",
+  "engine/adapters/containers/volume-fill.ts": "mkdir mkdtemp symlink",
+  "engine/adapters/containers/volume-store.ts": "chmod lstat mkdir rename rm stat",
   "io/files/mount.ts": "readFile realpath",
-  "io/host/facts.ts": "existsSync readFileSync readdir readFile",
-  "io/plugins/plugin-transport.ts": "readdir readFile stat",
+  "engine/adapters/host/facts.ts": "existsSync readFileSync readdir readFile",
+  "engine/adapters/plugins/plugin-transport.ts": "readdir readFile stat",
   "volumes/node/adapters/copy-store.ts": "chmod mkdir opendir rename rm stat utimes",
   "volumes/node/adapters/local-volumes.ts": "rename rmdir",
 };
@@ -52,7 +52,9 @@ test("the files that handle users' paths make only reviewed calls to node:fs", (
 
 test("the engine and the worker reach the file system only through adapters", () => {
   const direct = sources.filter(
-    ([file, text]) => /^(engine|worker)\//.test(file) && directCalls(text).length > 0,
+    ([file, text]) =>
+      /^(engine|worker|volumes\/node|volumes\/backup)\/(?!adapters\/)/.test(file) &&
+      directCalls(text).length > 0,
   );
   expect(direct.map(([file]) => file)).toEqual([]);
 });

@@ -3,24 +3,24 @@
  * that it would start with.
  */
 import { join, resolve } from "node:path";
-import { awaitsImport } from "../doctor/docker-swarm.ts";
-import type { HostFacts, Settings } from "../doctor/types.ts";
-import { readChecked } from "../io/files/checked-json.ts";
-import { readFirewall } from "../io/host-inspection/firewall.ts";
-import { readNetwork } from "../io/host-inspection/network.ts";
+import { readFirewall } from "../doctor/adapters/firewall.ts";
+import { readNetwork } from "../doctor/adapters/network.ts";
 import {
   type Daemon,
   findDaemon,
   isDockerInSwarm,
   readSockets,
-} from "../io/host-inspection/processes.ts";
+} from "../doctor/adapters/processes.ts";
 import {
   readCgroups,
   readClock,
   readKernel,
   readPrograms,
   readStorage,
-} from "../io/host-inspection/system.ts";
+} from "../doctor/adapters/system.ts";
+import { awaitsImport } from "../doctor/docker-swarm.ts";
+import type { HostFacts, Settings } from "../doctor/types.ts";
+import { readChecked } from "../io/files/checked-json.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { SwarmState } from "../membership/swarm-state.ts";
 import {

@@ -6,7 +6,6 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { readChecked, writeCheckedUnsynced } from "../io/files/checked-json.ts";
 import { systemClock } from "../io/host/system-clock.ts";
-import { requestShutdown } from "../io/init-system/shutdown-socket.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
 import { spawnCore } from "../io/native/core-supervisor.ts";
 import { monotonic } from "../lib/clock.ts";
@@ -16,6 +15,7 @@ import type { Container } from "../model/container.ts";
 import type { NativeContainer } from "../wire/native.ts";
 import { isNativeError } from "../wire/native-core.ts";
 import { pollUntil } from "../worker/poll.ts";
+import { requestShutdown } from "./adapters/init-system/shutdown-socket.ts";
 import type { Config } from "./config/config.ts";
 import { shutdownGraceMs } from "./host-shutdown.ts";
 

@@ -1,9 +1,9 @@
 /** The daemon's entry point. It parses arguments, handles signals and sets the exit code. */
 import { containFault } from "../io/faults/fault-scope.ts";
 import { createLog } from "../io/host/pino-log.ts";
-import { takeReadyNotifier } from "../io/init-system/systemd-notify.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
 import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
+import { takeReadyNotifier } from "./adapters/init-system/systemd-notify.ts";
 import { hostShutdownConfig, parseConfig, usage, version } from "./config/config.ts";
 import { startDaemon } from "./daemon.ts";
 import { shutDownHost } from "./host-shutdown-command.ts";

@@ -1,4 +1,8 @@
 /** Assembles the volume plugins of a node, and runs their periodic checks. */
+
+import { createPluginStore } from "../engine/adapters/plugins/plugin-store.ts";
+import { createPluginTransport } from "../engine/adapters/plugins/plugin-transport.ts";
+import { createPluginVolumeStore } from "../engine/adapters/plugins/plugin-volume-store.ts";
 import type { Engine } from "../engine/engine.ts";
 import { pluginCheckMs } from "../engine/plugins/limits.ts";
 import { ManagedPlugins, type ManagedPluginsOptions } from "../engine/plugins/managed-plugins.ts";
@@ -6,9 +10,6 @@ import { MountWatch } from "../engine/plugins/mount-watch.ts";
 import type { PluginStore, PluginVolumeStore } from "../engine/plugins/plugin-host.ts";
 import { VolumeDrivers } from "../engine/plugins/volume-drivers.ts";
 import { waitAtMost } from "../engine/plugins/wait-at-most.ts";
-import { createPluginStore } from "../io/plugins/plugin-store.ts";
-import { createPluginTransport } from "../io/plugins/plugin-transport.ts";
-import { createPluginVolumeStore } from "../io/plugins/plugin-volume-store.ts";
 import { after } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";

@@ -1,6 +1,6 @@
 /**
  * The interface of the worker's database, which lets tasks keep running when no manager is
- * reachable. The LevelDB implementation is in io/worker-db/worker-db.ts.
+ * reachable. The LevelDB implementation is in worker/adapters/worker-db.ts.
  */
 import type { Network } from "../model/network.ts";
 import type { TaskStatus } from "../model/task.ts";

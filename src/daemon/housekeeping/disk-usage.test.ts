@@ -2,7 +2,6 @@ import { link, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { walkDirectory } from "../../io/disk-usage/walk.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import {
@@ -10,6 +9,7 @@ import {
   describeLargestUse,
   formatDiskSize,
 } from "../../model/disk-usage.ts";
+import { walkDirectory } from "../adapters/disk-usage/walk.ts";
 import { createDiskMeter } from "./disk-usage.ts";
 import { createLargestDiskUse } from "./largest-disk-use.ts";
 

@@ -1,7 +1,6 @@
 /** Finds out what uses the disk that holds the data root. */
 import { basename } from "node:path";
-import { copiesDirectoryName } from "../../io/containers/volume-store.ts";
-import { measurePaths, readDiskSpace } from "../../io/disk-usage/measure.ts";
+import { copiesDirectoryName } from "../../engine/adapters/containers/volume-store.ts";
 import { listDirectory } from "../../io/files/own-files.ts";
 import type { Container } from "../../model/container.ts";
 import {
@@ -12,6 +11,7 @@ import {
   type NamedDiskUse,
 } from "../../model/disk-usage.ts";
 import type { Volume } from "../../model/volume.ts";
+import { measurePaths, readDiskSpace } from "../adapters/disk-usage/measure.ts";
 
 const measurementMsMax = 10_000;
 /** The number of logs, of writable layers and of volumes that are reported by name. */

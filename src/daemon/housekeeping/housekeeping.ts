@@ -2,7 +2,6 @@
 import { join } from "node:path";
 import { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
 import type { TaskImages } from "../../image/format/task-images.ts";
-import { readScarcerSpace } from "../../io/disk-usage/measure.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -11,6 +10,7 @@ import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";
 import type { GarbageReport } from "../../model/garbage.ts";
 import type { DiskRequest } from "../../wire/disk.ts";
+import { readScarcerSpace } from "../adapters/disk-usage/measure.ts";
 import type { Config } from "../config/config.ts";
 import type { NodeEngine } from "../open-engine.ts";
 import { askForNeeds } from "./ask-for-needs.ts";

@@ -1,10 +1,10 @@
 /** Finds large writable layers of finished tasks. Their containers stay, with exit codes and logs. */
 import { join } from "node:path";
-import { measurePaths } from "../../io/disk-usage/measure.ts";
 import { listDirectory } from "../../io/files/own-files.ts";
 import { removeTree } from "../../io/files/remove-tree.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
+import { measurePaths } from "../adapters/disk-usage/measure.ts";
 import type { GarbageSource } from "./garbage-source.ts";
 import { isTask } from "./log-garbage.ts";
 

@@ -2,8 +2,8 @@
 
 import { readlink, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { keepEndOfLog, listLogFiles } from "../../engine/adapters/containers/logs/log-files.ts";
 import { taskContainerId } from "../../engine/containers/task-container-id.ts";
-import { keepEndOfLog, listLogFiles } from "../../io/containers/logs/log-files.ts";
 import type { Container } from "../../model/container.ts";
 import type { GarbageSource } from "./garbage-source.ts";
 

@@ -1,6 +1,6 @@
 /**
- * The interface through which the engine reads container logs. io/containers/logs/json-file-log.ts
- * implements it for Docker's json-file format.
+ * The interface through which the engine reads container logs.
+ * engine/adapters/containers/logs/json-file-log.ts implements it for Docker's json-file format.
  */
 
 export interface ContainerLogLine {

@@ -1,6 +1,6 @@
 /**
  * The interfaces for the engine's container records, which are separate from the core's state, and
- * for information about the host. Both are implemented in io/.
+ * for information about the host. Both are implemented in engine/adapters.
  */
 import type { CgroupSupport } from "../../model/cgroup-support.ts";
 import type { Container } from "../../model/container.ts";

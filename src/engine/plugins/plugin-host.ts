@@ -1,4 +1,7 @@
-/** The interfaces through which the engine reaches plugins and their files. io/plugins implements them. */
+/**
+ * The interfaces through which the engine reaches plugins and their files. engine/adapters/plugins
+ * implements them.
+ */
 import type { Plugin, PluginContent } from "../../model/plugin.ts";
 import type { Volume } from "../../model/volume.ts";
 import type { PopulateRequest } from "../volumes/volume-store.ts";

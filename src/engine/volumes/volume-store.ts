@@ -1,6 +1,6 @@
 /**
- * The interface through which the engine stores volumes on disk. io/containers/volume-store.ts
- * implements it.
+ * The interface through which the engine stores volumes on disk.
+ * engine/adapters/containers/volume-store.ts implements it.
  */
 import type { Volume } from "../../model/volume.ts";
 

@@ -4,7 +4,6 @@ import { lstat, readdir, readlink } from "node:fs/promises";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import type { BuildFile, BuiltImage } from "../../backend/builds.ts";
-import { mountLayers } from "../../io/files/layered-root.ts";
 import { packArchive } from "../../io/native/archives.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { StageState } from "../dockerfile/stage-state.ts";
@@ -16,6 +15,7 @@ import {
   withDefaultTag,
 } from "../format/reference.ts";
 import { computeDigest } from "../store/content/content-store.ts";
+import { mountLayers } from "./layered-root.ts";
 
 export function createBuiltImage(
   { file, parentId }: StageState,

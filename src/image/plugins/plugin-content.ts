@@ -2,9 +2,9 @@
 import { createReadStream } from "node:fs";
 import { lstat, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { layerDirectory } from "../../engine/adapters/plugins/plugin-store.ts";
 import { removeTree } from "../../io/files/remove-tree.ts";
 import { packArchive, unpackStream } from "../../io/native/archives.ts";
-import { layerDirectory } from "../../io/plugins/plugin-store.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";

@@ -1,6 +1,6 @@
 /** Reads and enables IP forwarding in the daemon's network namespace. */
 import { readdir, readFile, writeFile } from "node:fs/promises";
-import { readText } from "../../io/host-inspection/read.ts";
+import { readText } from "../../io/host/read.ts";
 
 export type Family = "IPv4" | "IPv6";
 

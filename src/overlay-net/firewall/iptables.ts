@@ -3,7 +3,7 @@
  * family.
  */
 
-import { readText } from "../../io/host-inspection/read.ts";
+import { readText } from "../../io/host/read.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NativeResults } from "../../wire/native.ts";

@@ -5,7 +5,7 @@
 import { forwardingProblems, forwardsUnrelatedTraffic } from "../../doctor/forwarding.ts";
 import { type NftListing, parseIptables, parseNft } from "../../doctor/parse-rules.ts";
 import type { Ruleset } from "../../doctor/ruleset.ts";
-import { readTable } from "../../io/host-inspection/read.ts";
+import { readTable } from "../../io/host/read.ts";
 import type { NativeResults } from "../../wire/native.ts";
 import type { Family } from "./forwarding.ts";
 import type { IptablesResult } from "./iptables.ts";

@@ -2,7 +2,7 @@
 
 import { chmod, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { mountTargets } from "../../../io/containers/files.ts";
+import { mountTargets } from "../../../engine/adapters/containers/files.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
 import { commandLine } from "../../dockerfile/configure.ts";
 import { expandWord } from "../../dockerfile/expand.ts";

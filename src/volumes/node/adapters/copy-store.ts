@@ -5,7 +5,7 @@
  */
 import { chmod, opendir, rename, rm, stat, utimes } from "node:fs/promises";
 import { join } from "node:path";
-import { copiesDirectoryName, sealName } from "../../../io/containers/volume-store.ts";
+import { copiesDirectoryName, sealName } from "../../../engine/adapters/containers/volume-store.ts";
 import { setMarker, syncDirectory } from "../../../io/files/atomic-files.ts";
 import { readChecked, writeChecked } from "../../../io/files/checked-json.ts";
 import { makeDirectories } from "../../../io/files/make-directories.ts";

@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { createVolumeStore } from "../../../io/containers/volume-store.ts";
+import { createVolumeStore } from "../../../engine/adapters/containers/volume-store.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { describeVolumes } from "./inventory.ts";
 

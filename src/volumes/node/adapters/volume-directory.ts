@@ -1,6 +1,6 @@
 /** Examines and seals the directory of a local volume. */
 import { dirname, join } from "node:path";
-import { sealName } from "../../../io/containers/volume-store.ts";
+import { sealName } from "../../../engine/adapters/containers/volume-store.ts";
 import { setMarker } from "../../../io/files/atomic-files.ts";
 import { mountsBelow } from "../../../io/files/mount.ts";
 import { pathExists } from "../../../io/files/own-files.ts";
