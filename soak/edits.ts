@@ -73,7 +73,10 @@ function drawDatabase({ random, themes, release }: EditContext): Database {
     "shoal.backup.schedule": random.pick(["off", "0 0 29 2 *"]),
     "shoal.backup.mode": random.pick(["pause", "stop"]),
     ...(random.chance(700) && { "shoal.backup.keep": random.pick(["7d,4w", "2"]) }),
-    ...drawSome(random, [{ "shoal.backup.check": "100%" }]),
+    ...drawSome(random, [
+      { "shoal.backup.check": "100%" },
+      { "shoal.backup.schedule.timezone": "Asia/Tokyo" },
+    ]),
   };
   const exclusive = random.pick([null, "wait", "wait", "1m"]);
   return {

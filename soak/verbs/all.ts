@@ -3,10 +3,15 @@ import { backupVerbs } from "./backups.ts";
 import { choreVerbs } from "./chores.ts";
 import { deploymentVerbs } from "./deployments.ts";
 import { faultVerbs } from "./faults.ts";
+import { imageVerbs } from "./images.ts";
 import { nodeVerbs } from "./nodes.ts";
 import { rolloutVerbs } from "./rollouts.ts";
+import { scratchVolumeVerbs } from "./scratch-volumes.ts";
 import { serviceVerbs } from "./services.ts";
+import { swarmVerbs } from "./swarm.ts";
 import { teamVerbs } from "./teams.ts";
+import { updatePlanVerbs } from "./update-plans.ts";
+import { userVerbs } from "./users.ts";
 import type { Verb } from "./verb.ts";
 import { volumeVerbs } from "./volumes.ts";
 
@@ -19,5 +24,10 @@ export const verbs: readonly Verb[] = [
   ...nodeVerbs,
   ...teamVerbs,
   ...choreVerbs,
+  ...updatePlanVerbs,
+  ...scratchVolumeVerbs,
+  ...userVerbs,
+  ...imageVerbs,
+  ...swarmVerbs,
   ...faultVerbs,
 ];

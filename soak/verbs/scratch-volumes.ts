@@ -1,0 +1,133 @@
+/** The verbs that work on a short-lived managed volume beside the data of a stack. */
+import { confirm, outputOf } from "../judges/commands.ts";
+import { BrokenPromise } from "../promises.ts";
+import { backupSecret, images, memoryLimitBytes } from "../stack-file.ts";
+import { hasEnded, type SwarmState } from "../state.ts";
+import { atRest, settled, type Turn, type Verb, when } from "./verb.ts";
+
+const waitMsMax = 30_000;
+
+/** A service of the stack that writes to a volume of the same name. */
+class Scratch {
+  readonly name: string;
+  readonly createLine: string;
+  readonly #turn: Turn;
+
+  constructor(turn: Turn, volumeLabels: readonly string[]) {
+    const { operator, stack } = turn;
+    this.#turn = turn;
+    this.name = `${stack}_scratch${operator.nextRelease()}`;
+    const labels = volumeLabels.map((label) => `volume-label=${label}`);
+    const flags = [
+      `--detach --no-resolve-image --name ${this.name} --label com.docker.stack.namespace=${stack}`,
+      `--limit-memory ${memoryLimitBytes} --label shoal.ready=tcp://:80 --label shoal.ready.interval=300ms`,
+      `--mount source=${this.name},target=/data,${labels.join()}`,
+    ];
+    this.createLine = `shoal service create ${flags.join(" ")} ${images.server} /server database`;
+  }
+
+  /** Creates the service, and returns the node of the volume when its task runs. */
+  async start(user: string): Promise<string> {
+    const { operator } = this.#turn;
+    await outputOf(operator, user, this.createLine);
+    const findProblem = (state: SwarmState) => {
+      const service = state.service(this.name);
+      if (service === undefined) return "the service does not exist";
+      const isReady = state.volume(this.name)?.State === "ready";
+      return isReady && state.findDeviation(service) === null ? null : state.describe(service);
+    };
+    const summary = "a service with a new volume does not start";
+    const state = await operator.expect("recovery", summary, findProblem, waitMsMax);
+    return state.volume(this.name)?.Node ?? "";
+  }
+
+  /** Removes the service if it exists, and waits for its task to end. */
+  async stop(): Promise<void> {
+    const { operator } = this.#turn;
+    const id = (await operator.look()).service(this.name)?.ID;
+    if (id === undefined) return;
+    await operator.must("root", `shoal service rm ${this.name}`);
+    await operator.waitFor(
+      ({ tasks }) => tasks.every((task) => task.ServiceID !== id || hasEnded(task)),
+      waitMsMax,
+    );
+  }
+
+  /** Removes the service and the volume. The end of the episode removes a volume that is still busy. */
+  async remove(): Promise<void> {
+    await this.stop();
+    await this.#turn.operator.run("root", `shoal volume rm --force ${this.name}`);
+  }
+}
+
+const forget: Verb = {
+  name: "forget-volume",
+  theme: "volumes",
+  weight: (situation) => atRest(situation, 0.7),
+  async run(first) {
+    const turn = await settled(first);
+    const { operator, user } = turn;
+    const scratch = new Scratch(turn, ["shoal.volume=follow"]);
+    const { name } = scratch;
+    try {
+      const node = await scratch.start(user);
+      const shown = await outputOf(
+        operator,
+        user,
+        `shoal volume inspect --format {{.Node}} ${name}`,
+      );
+      confirm(shown === node, "volume inspect names another node than the list", shown);
+      const early = await operator.run("root", `shoal volume forget ${name}`);
+      confirm(early.code !== 0, "a volume was forgotten while a service declared it");
+      await scratch.stop();
+      await outputOf(operator, "root", `shoal volume forget ${name}`);
+      // The node's next report must not bring the row back.
+      await operator.site.sleep(2_000);
+      const findRow = (state: SwarmState) => state.volume(name)?.State ?? null;
+      await operator.expect("exit-code", "a forgotten volume is still managed", findRow);
+      const { code, out, err } = await operator.site.readVolume(node, name, "writers");
+      confirm(code === 0 && out !== "", "the data of a forgotten volume cannot be read", err);
+    } finally {
+      await scratch.remove();
+    }
+  },
+};
+
+const shareBackup: Verb = {
+  name: "share-backup",
+  theme: "backups",
+  weight: (situation) => when(situation.book.team.user !== "root", atRest(situation, 0.7)),
+  async run(first) {
+    const turn = await settled(first);
+    const { operator, book } = turn;
+    const { user } = book.team;
+    const scratch = new Scratch(turn, [
+      "shoal.volume=pinned",
+      `shoal.backup=${backupSecret}`,
+      "shoal.backup.schedule=off",
+    ]);
+    const share = `backup:${backupSecret} ${user}`;
+    // An earlier build refuses this kind of share.
+    const unless = operator.site.isEarlierBuild ? /share/ : undefined;
+    await outputOf(operator, "root", `shoal user update --share-add ${share}`, { unless });
+    try {
+      await scratch.start(user);
+      const created = await outputOf(operator, user, `shoal volume backup ${scratch.name}`);
+      const id = /created snapshot (\w{8})/.exec(created)?.[1] ?? "no snapshot";
+      const listed = await outputOf(
+        operator,
+        user,
+        `shoal volume snapshots --quiet ${scratch.name}`,
+      );
+      confirm(listed.includes(id), "a deployer's backup is not listed", `${created}\n${listed}`);
+    } finally {
+      await scratch.remove();
+      await operator.must("root", `shoal user update --share-rm ${share}`);
+    }
+    if ((await operator.run(user, scratch.createLine)).code !== 0) return;
+    await scratch.remove();
+    throw new BrokenPromise("isolation", "a deployer uses a backup destination without its share");
+  },
+};
+
+export const scratchVolumeVerbs: readonly Verb[] = [forget, shareBackup];
