@@ -23,7 +23,7 @@ export default defineConfig({
         extends: true,
         test: {
           name: "unit",
-          include: ["{src,tidy,conformance,bench}/**/*.test.ts"],
+          include: ["{src,tidy,conformance,bench,soak}/**/*.test.ts"],
           testTimeout: 60_000,
         },
       },

@@ -244,6 +244,11 @@ function withHelpFlag(args: readonly string[]): readonly string[] {
   return args[index] === "help" ? [...args.toSpliced(index, 1), "--help"] : args;
 }
 
+/** Loads all commands, including the groups that are loaded on demand. */
+export function loadCommandTree(): Promise<readonly (GroupSpec | CommandSpec)[]> {
+  return Promise.all([...groups, ...commands, importGroup].map(loadSpec));
+}
+
 async function loadSpec(
   spec: GroupSpec | LazyGroup | CommandSpec,
 ): Promise<GroupSpec | CommandSpec> {
