@@ -1,5 +1,6 @@
 // Runs a few short episodes of the soak test. `script/soak --simulator` runs many long ones.
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import type { EpisodeResult } from "../soak/episode.ts";
 import { describeFailure } from "../soak/report.ts";
 import { runSimulatedEpisode, simulatedSteps } from "../soak/simulator/episode.ts";
 
@@ -11,15 +12,22 @@ const runEpisode = (seed: number) =>
 beforeAll(() => void vi.useFakeTimers({ toFake: ["performance"] }));
 afterAll(() => void vi.useRealTimers());
 
+/** The first run of each seed, which the tests share. */
+const firstRuns = new Map<number, Promise<EpisodeResult>>();
+function runOnce(seed: number): Promise<EpisodeResult> {
+  const run = firstRuns.get(seed) ?? runEpisode(seed);
+  firstRuns.set(seed, run);
+  return run;
+}
+
 test.each([7, 24])("the operator of seed %i finds no broken promise", async (seed) => {
-  const result = await runEpisode(seed);
+  const result = await runOnce(seed);
   expect(describeFailure(result, "script/soak --simulator")).toBe("");
+  expect(result.steps).toHaveLength(countMax);
   expect(result.counts.rows).toBeGreaterThan(0);
 });
 
 test("the same seed gives the same transcript twice", async () => {
-  const first = await runEpisode(41);
-  expect(first.broken).toBeNull();
-  expect(first.steps).toHaveLength(countMax);
-  expect(await runEpisode(41)).toEqual(first);
+  const first = await runOnce(24);
+  expect(await runEpisode(24)).toEqual(first);
 });

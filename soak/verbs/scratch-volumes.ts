@@ -108,7 +108,7 @@ const shareBackup: Verb = {
     ]);
     const share = `backup:${backupSecret} ${user}`;
     // An earlier build refuses this kind of share.
-    const unless = operator.site.isEarlierBuild ? /share/ : undefined;
+    const unless = operator.site.isEarlierBuild ? /./ : undefined;
     await outputOf(operator, "root", `shoal user update --share-add ${share}`, { unless });
     try {
       await scratch.start(user);

@@ -79,6 +79,12 @@ const rejoin: Verb = {
       turn,
       operator.site.workers.filter((name) => state.volumes.every(({ Node }) => Node !== name)),
     );
+    // The end of a rotation of the root certificate would revoke the token.
+    const swarm = await operator.site.get<{ RootRotationInProgress: boolean }>(
+      operator.manager(),
+      "/swarm",
+    );
+    if (swarm.RootRotationInProgress) return;
     const create =
       "shoal swarm join-token create --expires 10m --uses 1 --availability pause worker";
     const [, token, address] =
