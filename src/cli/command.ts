@@ -321,3 +321,8 @@ function commandLines(commands: readonly (CommandSpec | GroupSpec)[]): string {
     .map((command) => `  ${command.name.padEnd(width)} ${command.summary}`)
     .join("\n");
 }
+
+/** The shells for which the CLI generates completion scripts. */
+export const shells = ["bash", "zsh", "fish"] as const;
+
+export type Shell = (typeof shells)[number];

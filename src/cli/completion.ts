@@ -1,5 +1,5 @@
 /** Generates shell completion scripts from the command specs. */
-import type { CommandSpec, GroupSpec } from "./command.ts";
+import type { CommandSpec, GroupSpec, Shell } from "./command.ts";
 import type { FlagSpec } from "./flag.ts";
 
 /** A command, with the subcommands and flags that can follow it. */
@@ -142,7 +142,3 @@ end
 ${lines.join("\n")}
 `;
 }
-
-export const shells = ["bash", "zsh", "fish"] as const;
-
-export type Shell = (typeof shells)[number];

@@ -1,7 +1,7 @@
 /** `shoal completion` prints a shell completion script for commands and flags. */
 import { failure } from "../../lib/errors.ts";
 import type { CommandSpec } from "../command.ts";
-import { type Shell, shells } from "../completion.ts";
+import { type Shell, shells } from "../command.ts";
 
 /**
  * Creates the command. The caller supplies `generateScript`, because only the caller has the full
