@@ -322,6 +322,30 @@ describe("the abort of a deployment", () => {
     expect(await history()).toEqual(["rolled back", "deployed"]);
   });
 
+  test.for([canary, blueGreen])("needs no revision that succeeded: %s", async (labels) => {
+    const { deploy, abort, running, swarm, webTaskIds, history } = start();
+    await deploy("v1", labels, "v1", "  x: {image: bad}\n  old: {image: a}");
+    const stable = webTaskIds();
+    for (const version of ["v2", "v3"])
+      await deploy(version, labels, "v2", "  x: {image: bad}\n  new: {image: a}");
+    expect((await history())[0]).toMatch(/^failed/);
+    expect(await abort()).toMatchObject({ RollbackTo: null });
+    expect([running(), webTaskIds()]).toEqual(["v1 v1 | v1", stable]);
+    const first = file("v1", labels, "v1", "  x: {image: bad}\n  old: {image: a}");
+    expect(await swarm.plan(first, true)).toMatchObject({ HasChanges: false });
+  });
+
+  test("ends the canaries of a single service's update if the only revision has failed", async () => {
+    const { deploy, abort, running, swarm, webTaskIds, history } = start();
+    await deploy("v1", canary, "v1", "  x: {image: bad}");
+    const stable = webTaskIds();
+    await swarm.update("st_db", withImage("fix"));
+    await swarm.update("st_web", withImage("v2"));
+    await abort();
+    expect([running(), webTaskIds()]).toEqual(["v1 v1 | fix", stable]);
+    expect((await history())[0]).toMatch(/^failed/);
+  });
+
   test("is refused with a command that works", async () => {
     const { deploy, abort, abortWeb, rollBack, running, swarm, stacks } = start();
     await expect(abort()).rejects.toThrow("nothing found in stack");

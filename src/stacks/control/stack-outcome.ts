@@ -31,7 +31,8 @@ export function listStackOutcomes(
   return revisions.map((revision, index) => {
     const next = revisions[index + 1];
     if (next === undefined) return judgeLatestRevision(view, revision, revisions[index - 1], now);
-    const isLeft = next.isAbort === true || ![null, revision.number].includes(next.rollbackTo);
+    const isLeft =
+      next.rollbackTo === null ? next.isAbort === true : next.rollbackTo !== revision.number;
     if (isLeft && next.state === "written" && revision.state === "written") {
       return { outcome: "rolled back", services: [] };
     }

@@ -6,6 +6,7 @@ import type { Service } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import type { View } from "../../store/types.ts";
 import type { ArchivedSpec, ServiceRevision, StackRevision } from "../model/revision.ts";
+import { isOnTrial } from "../../manager/control/rollback-target.ts";
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
 import {
   archiveSpec,
@@ -85,9 +86,34 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
     throw refuse(`revision ${latest.number} is itself a rollback, and is ${getOutcome(latest)}`);
   }
   const target = succeeded[0] ?? null;
-  const undone = revisions.filter(({ number }) => number > (target?.number ?? 0));
+  const steps = undoRevisions(view, stack, revisions, target, now);
+  if (steps !== null) return { target, steps, warnings: [] };
+  // No revision has succeeded, and the first one created the stack. Parts of it may still run.
+  const earlier = revisions.slice(0, -1);
+  const ended = earlier.findLast((revision) => getOutcome(revision) !== "superseded") ?? earlier[0];
+  const partialSteps = ended && undoRevisions(view, stack, revisions, ended, now);
+  if (partialSteps) return { target: null, steps: partialSteps, warnings: [] };
+  const canarySteps = [...view.table("services").by("stack", stack)].flatMap((service) => {
+    const stable = findStableSpec(view, service);
+    return stable === null ? [] : toRestoration(view, withScale(stable, service.spec), null);
+  });
+  if (canarySteps.length > 0) return { target: latest, steps: canarySteps, warnings: [] };
+  throw refuse(
+    `the stack did not run before it; deploy a corrected file, or run "shoal stack rm ${stack}"`,
+  );
+}
+
+/** Returns the steps that undo the revisions after `kept`, or null if no service would remain. */
+function undoRevisions(
+  view: View,
+  stack: string,
+  revisions: readonly StackRevision[],
+  kept: StackRevision | null,
+  now: InstantMs,
+): readonly DeploymentStep[] | null {
+  const undone = revisions.filter(({ number }) => number > (kept?.number ?? 0));
   const since = undone[0]?.meta.createdVersion ?? undone[0]?.meta.version ?? 0;
-  const specs = new Map((target?.services ?? []).map((spec) => [spec.name, spec]));
+  const specs = new Map((kept?.services ?? []).map((spec) => [spec.name, spec]));
   const added: Service[] = [];
   for (const service of listDeployedServices(view, stack, undone)) {
     const { name } = service.spec;
@@ -96,6 +122,7 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
     if (earlier !== null) specs.set(name, withScale(earlier, recorded ?? service.spec));
     else if (recorded === undefined && isCreatedAfter(service, since)) added.push(service);
   }
+  if (specs.size === 0) return null;
   // The services that the deployments did not define keep their current settings.
   const defined = new Set(undone.flatMap(({ services }) => services ?? []).map(({ name }) => name));
   const isUndone = ({ name }: ArchivedSpec) =>
@@ -103,17 +130,16 @@ export function planStackAbort(view: View, stack: string, now: InstantMs): Stack
     undone.some(({ services }) => services === null) ||
     findStackService(view, stack, name) === undefined;
   const restored = [...specs.values()].filter(isUndone);
-  if (specs.size === 0) {
-    throw refuse(
-      `the stack did not run before it; deploy a corrected file, or run "shoal stack rm ${stack}"`,
-    );
-  }
-  const number = target?.number ?? null;
-  const steps = [
+  return [
     ...added.map(toRemoval),
-    ...restored.map((one) => toRestoration(view, one, number)),
+    ...restored.map((one) => toRestoration(view, one, kept?.number ?? null)),
   ];
-  return { target, steps, warnings: [] };
+}
+
+/** Returns the spec of the tasks that run beside a service's canaries, or null if it has no canaries. */
+function findStableSpec(view: View, service: Service): ArchivedSpec | null {
+  const { canary } = service;
+  return canary && isOnTrial(service) ? archiveSpec(view, canary.stableSpec) : null;
 }
 
 function readHistory(view: View, stack: string, now: InstantMs): History {
@@ -203,7 +229,7 @@ function findSpecBefore(
       history[index + 1]?.previousOutcome ?? computeOutcome(view, service, revision.spec, now);
     return isEarlier(revision) && (outcome === "deployed" || outcome === "failed");
   });
-  return found?.spec ?? null;
+  return found?.spec ?? findStableSpec(view, service);
 }
 
 function describeNoDeployment(
