@@ -1,4 +1,5 @@
 /** Canaries are additional tasks with a new spec, which an update starts before it replaces any task. */
+import { listCandidateNames } from "./depends-on.ts";
 import { isExclusive } from "./exclusive.ts";
 import { invalidLabel, labelText, readLabel, shoalLabels } from "./labels.ts";
 import { isSticky } from "./placement-labels.ts";
@@ -14,7 +15,7 @@ export interface CanaryPolicy {
   readonly isBlueGreen: boolean;
   /** The time without a failure after which the canaries are promoted, or null for a manual promotion. */
   readonly promoteAfterMs: number | null;
-  /** The name of the job that must succeed before a promotion, or null. */
+  /** The job that must succeed before a promotion, as the label names it, or null. */
   readonly checkJob: string | null;
 }
 
@@ -35,6 +36,21 @@ export function readCanaryPolicy({ labels, mode }: ServiceSpec): CanaryPolicy | 
     promoteAfterMs: promote === "manual" ? null : promote,
     checkJob,
   };
+}
+
+/**
+ * Returns the check job of a service with these labels. A job of the same stack has priority.
+ * `findJob` receives a name in lower case.
+ */
+export function findCheckJob<T>(
+  labels: Labels,
+  findJob: (name: string) => T | undefined,
+): T | undefined {
+  const name = readLabel(shoalLabels.canaryCheck, labels);
+  if (name === null) return undefined;
+  return listCandidateNames(name, labels)
+    .map(findJob)
+    .find((job) => job !== undefined);
 }
 
 /** Returns the percentage of new connections for the canaries, or null if every task gets an equal share. */

@@ -44,13 +44,18 @@ const conditions: ReadonlyMap<string, Dependency["condition"]> = new Map([
  * earlier releases did not validate the label.
  */
 export function parseDependencies(labels: Labels): readonly Dependency[] {
-  const stack = labels[stackLabel] ?? "";
   return splitEntries(labels).flatMap((entry) => {
     const { name, condition } = parseEntry(entry);
     if (name === "" || condition === undefined) return [];
-    const names = stack === "" ? [name] : [`${stack}_${name}`, name];
-    return [{ name, condition, serviceNames: names.map((candidate) => candidate.toLowerCase()) }];
+    return [{ name, condition, serviceNames: listCandidateNames(name, labels) }];
   });
+}
+
+/** Returns the services that `name` can mean in a label of a service with these labels, in order of priority. */
+export function listCandidateNames(name: string, labels: Labels): readonly string[] {
+  const stack = labels[stackLabel] ?? "";
+  const names = stack === "" ? [name] : [`${stack}_${name}`, name];
+  return names.map((candidate) => candidate.toLowerCase());
 }
 
 /** Throws ShoalError("invalid") if an entry has no service name or has an unknown condition. */

@@ -39,6 +39,7 @@ import { fileRules, networkRules, notShared, serviceRules, volumeRules } from ".
 import { ownsLabels, restrictView } from "./visibility.ts";
 import { checkBackupAction } from "./volume-backups.ts";
 import { checkBackupSecret } from "./volume-labels.ts";
+import { qualifyCheckJob } from "./label-rules.ts";
 
 interface NamedSpec {
   readonly name: string;
@@ -250,8 +251,9 @@ export function prepareServiceSpec(
   const isUnchanged = before !== null && isOperationalChange(before.spec, spec);
   if (isUnchanged || !hasRole(user, "deployer")) return spec;
   const restricted = { ...container, mounts: restrictMounts(container.mounts, context) };
+  const labels = qualifyCheckJob(spec.labels, before?.spec.labels ?? {}, context);
   return withWorkerConstraint(
-    { ...spec, task: { ...spec.task, container: restricted } },
+    { ...spec, labels, task: { ...spec.task, container: restricted } },
     user,
     view,
   );

@@ -1,6 +1,8 @@
 /** Classifies the `shoal.` labels for users who are limited to some stacks. */
+import { findCheckJob } from "../../model/canary.ts";
 import { nearestLabel } from "../../model/label-warnings.ts";
 import { findLabel, shoalLabels } from "../../model/labels.ts";
+import { isJob } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import { deny, formatStacks, getStack, ownsStack, stackLabel } from "../model/user.ts";
 import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
@@ -25,7 +27,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   backupTimeZone: "admin",
   build: "admin",
   canary: "free",
-  canaryCheck: (text, context) => requireOwnServices(text, "shoal.canary.check", context),
+  canaryCheck: checkCanaryJob,
   canaryPromote: "free",
   canaryTraffic: "free",
   dataWait: "free",
@@ -108,17 +110,47 @@ function checkAntiAffinity(text: string, context: RuleContext): void {
   requireOwnServices(text, "shoal.anti-affinity", context);
 }
 
-/** Throws unless every service that a label names belongs to the user's stacks. */
-function requireOwnServices(text: string, key: string, { user, view, name }: RuleContext): void {
-  // The parser converts the names to lower case.
+/** The leader runs the check job, so it must be one of the user's. */
+function checkCanaryJob(text: string, context: RuleContext): void {
+  requireOwnServices(findJobName(text, context) ?? text, shoalLabels.canaryCheck.key, context);
+}
+
+/**
+ * Returns the labels with the full name of the check job. A short name would also match a job outside
+ * the user's stacks, whenever the stack has no such job. `before` has the service's current labels.
+ */
+export function qualifyCheckJob(labels: Labels, before: Labels, context: RuleContext): Labels {
+  const { key } = shoalLabels.canaryCheck;
+  const text = labels[key];
+  if (text === undefined || isOwnService(text.toLowerCase(), context)) return labels;
+  const fullName = `${context.stack}_${text}`;
+  // An admin may have chosen a job outside the stack, which must not be replaced silently.
+  const isForeign = text === before[key] && findJobName(text, context) !== fullName.toLowerCase();
+  return isForeign || text === "" ? labels : { ...labels, [key]: fullName };
+}
+
+/** Returns the name of the job that the label's value means now, in lower case. */
+function findJobName(text: string, { view, stack }: RuleContext): string | undefined {
+  const labels = { [stackLabel]: stack, [shoalLabels.canaryCheck.key]: text };
+  return findCheckJob(labels, (name) => {
+    const [service] = view.table("services").by("name", name);
+    return service !== undefined && isJob(service.spec) ? name : undefined;
+  });
+}
+
+/** `name` is in lower case. A service that does not exist yet is judged by its name. */
+function isOwnService(name: string, { user, view }: RuleContext): boolean {
+  const [service] = view.table("services").by("name", name);
+  if (service !== undefined) return ownsLabels(user, service.spec.labels);
   const stacks = user.stacks.map((stack) => stack.toLowerCase());
+  return name.includes("_") && ownsStack({ stacks }, name.split("_")[0]);
+}
+
+/** Throws unless every service that a label names belongs to the user's stacks. */
+function requireOwnServices(text: string, key: string, context: RuleContext): void {
+  const { user, name } = context;
   for (const other of shoalLabels.antiAffinity.parser.parse(text) ?? []) {
-    const [service] = view.table("services").by("name", other);
-    const isOwn =
-      service === undefined
-        ? other.includes("_") && ownsStack({ stacks }, other.split("_")[0])
-        : ownsLabels(user, service.spec.labels);
-    if (isOwn) continue;
+    if (isOwnService(other, context)) continue;
     throw deny(
       user,
       "stack",

@@ -1,7 +1,7 @@
 /** Decides what happens to canaries that are starting or being held: wait, promote or abort. */
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
-import { type CanaryPolicy, heldMessagePrefix } from "../../model/canary.ts";
+import { type CanaryPolicy, findCheckJob, heldMessagePrefix } from "../../model/canary.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { type CanaryState, isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
@@ -86,14 +86,17 @@ export function decideHold(
 function decideCheck(
   { view, now, builder, service: { spec } }: ReconcileContext,
   state: CanaryState,
-  jobName: string,
+  reference: string,
 ): HoldDecision {
   builder.requeueAt(after(now, checkPollMs));
-  const [service] = view.table("services").by("name", jobName);
-  if (service?.job === undefined || !isJob(service.spec)) {
-    const message = `${heldMessagePrefix}: its check ${jobName} is not a job, or does not exist; ${holdAdvice(spec.name)}`;
+  const service = findCheckJob(spec.labels, (name) =>
+    [...view.table("services").by("name", name)].find((candidate) => isJob(candidate.spec)),
+  );
+  if (service?.job === undefined) {
+    const message = `${heldMessagePrefix}: its check ${reference} is not a job, or does not exist; ${holdAdvice(spec.name)}`;
     return { state: state.check === null ? state : { ...state, check: null }, message };
   }
+  const jobName = service.spec.name;
   const message = `waiting for the check job ${jobName}`;
   // A later run has also started after the canaries, so it can decide instead.
   const { iteration } = service.job;

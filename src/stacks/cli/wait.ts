@@ -6,10 +6,10 @@ import { filterQuery } from "../../cli/client.ts";
 import { escapeLine } from "../../cli/output/escape.ts";
 import { failure } from "../../lib/errors.ts";
 import { heldMessagePrefix } from "../../model/canary.ts";
-import { readLabel, shoalLabels } from "../../model/labels.ts";
+import { findCheckJob } from "../../model/canary.ts";
+import type { DeploymentJson, RevisionJson } from "../model/stack-plan.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import { stackLabel } from "../files/stack.ts";
-import type { DeploymentJson, RevisionJson } from "../model/stack-plan.ts";
 import { stackPath } from "./deploy.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
 
@@ -102,11 +102,18 @@ async function fetchStack(cli: Cli, stack: string) {
 /** Leaves out the services whose state says nothing about the command's success. */
 function selectServices(goal: StackGoal, services: readonly ServiceJson[]): ServiceJson[] {
   // The result of a check job appears in the update that it checks.
+  const jobs = services.filter(({ JobStatus }) => JobStatus !== undefined);
   const checkJobs = services.map(({ Spec }) =>
-    readLabel(shoalLabels.canaryCheck, Spec.Labels ?? {}),
+    findCheckJob(Spec.Labels ?? {}, (name) =>
+      jobs.find((job) => job.Spec.Name?.toLowerCase() === name),
+    ),
   );
-  return services.filter(({ Spec: { Name = "" }, JobStatus }) => {
-    if (JobStatus !== undefined && checkJobs.includes(Name)) return false;
+  return services.filter((service) => {
+    const {
+      Spec: { Name = "" },
+      JobStatus,
+    } = service;
+    if (checkJobs.includes(service)) return false;
     if (goal.kind !== "rollback") return true;
     const step = goal.result.Steps.find((one) => one.Kind === "service" && one.Name === Name);
     return step !== undefined && (JobStatus === undefined || step.Action !== "none");

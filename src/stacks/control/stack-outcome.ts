@@ -1,8 +1,8 @@
 /** Judges the revisions of a stack from the outcomes of their services. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { differsOnlyInScale } from "../../manager/control/rollback-target.ts";
-import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { View } from "../../store/types.ts";
+import { findCheckJob } from "../../model/canary.ts";
 import type {
   ArchivedSpec,
   RevisionOutcome,
@@ -12,6 +12,7 @@ import type {
 } from "../model/revision.ts";
 import { findStackService } from "./deployment-steps.ts";
 import { computeOutcome, listServiceRevisions } from "./service-revisions.ts";
+import { isJob } from "../../model/service.ts";
 
 export interface StackOutcome {
   readonly outcome: RevisionOutcome;
@@ -48,7 +49,10 @@ function judgeLatestRevision(
 ): StackOutcome {
   if (revision.state !== "written") return { outcome: revision.state, services: [] };
   const specs = revision.services ?? [];
-  const checkJobs = new Set(specs.map(({ labels }) => readLabel(shoalLabels.canaryCheck, labels)));
+  const jobs = new Map(specs.filter(isJob).map(({ name }) => [name.toLowerCase(), name]));
+  const checkJobs = new Set(
+    specs.map(({ labels }) => findCheckJob(labels, (name) => jobs.get(name))),
+  );
   const judged = specs.map((archived) => judgeService(view, revision, archived, now));
   // A service that was already failing does not count against a deployment of other services.
   const repeatsFailure =
