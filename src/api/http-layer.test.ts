@@ -65,6 +65,7 @@ test("a route without a stream ignores an offer to upgrade, and reads the body",
 });
 
 test.each([
+  "GET /_ping HTTP/1.0\n\n",
   "GET /v1.50/_ping HTTP/1.0\r\n\n",
   "GET /_ping HTTP/1.1\nHost: x\nConnection: close\n\n",
   "GET http://docker/v1.50/_ping HTTP/1.0\r\n\r\n",

@@ -7,6 +7,7 @@ import { errorMessage, failure } from "../lib/errors.ts";
 import { formatHostPort } from "../lib/ipv6.ts";
 import type { Log } from "../lib/log.ts";
 import { ApiRequest } from "./api-request.ts";
+import { acceptBareLineFeeds } from "./bare-line-feeds.ts";
 import { headerBytesMax, headersTimeoutMs, idleConnectionMs, socketProbeMs } from "./limits.ts";
 
 export interface UnixSocket {
@@ -54,12 +55,6 @@ const options = {
   requestTimeout: 0,
 };
 
-/**
- * Like Go, the daemon's own socket accepts lines that end without a carriage return, as scripts send
- * them with `nc -U`. The listeners on the network and those of tasks keep Node's strict parser.
- */
-const lenientOptions = { ...options, insecureHTTPParser: true };
-
 const mutualTls = {
   requestCert: true,
   rejectUnauthorized: true,
@@ -71,7 +66,7 @@ const mutualTls = {
 
 /**
  * Creates a server, lets `prepare` attach its handlers, and starts listening. Throws
- * ShoalError("unavailable") if the address cannot be bound.
+ * ShoalError("unavailable") if the address cannot be bound. `parser` applies only to Unix sockets.
  */
 export async function openListener(
   endpoint: UnixSocket | TcpSocket | InheritedSocket,
@@ -79,10 +74,14 @@ export async function openListener(
   log: Log,
   parser: "strict" | "lenient" = "strict",
 ): Promise<Server> {
-  const localOptions = parser === "lenient" ? lenientOptions : options;
-  if ("path" in endpoint) return openUnix(endpoint, createServer(localOptions), prepare, log);
+  const createLocalServer = () => {
+    const server = createServer(options);
+    if (parser === "lenient") acceptBareLineFeeds(server);
+    return server;
+  };
+  if ("path" in endpoint) return openUnix(endpoint, createLocalServer(), prepare, log);
   if ("fd" in endpoint) {
-    const server = createServer(localOptions);
+    const server = createLocalServer();
     prepare(server);
     await startListening(server, `socket ${endpoint.fd}`, log, () =>
       server.listen({ fd: endpoint.fd }),
