@@ -19,6 +19,8 @@ export interface StackDefinition {
   readonly services: readonly ServiceSpec[];
   /** Removes the stack's services that the definition does not contain. */
   readonly prune: boolean;
+  /** The names of the services whose label `shoal.depends_on` stands for the key `depends_on` of a file. */
+  readonly servicesWithDependsOn?: readonly string[];
 }
 
 export interface PlanOptions {

@@ -9,6 +9,7 @@ import { ApiError, apiRequest, jsonRequest } from "./engine.ts";
 import { findNewWarnings, planView, warningList } from "./plan-view.ts";
 import { dataRollbackNotice } from "./service-proposals.ts";
 import { releaseEdits } from "./unsaved-edits.ts";
+import { toPlanRequest } from "../../stacks/files/deploy/deploy-plan.ts";
 
 export interface DeploymentInput {
   readonly name: string;
@@ -42,7 +43,11 @@ export function proposeDeployment(input: DeploymentInput): Proposal {
       const client = createClient((warning) => warnings.push(warning));
       const deployment = new Deployment(client, parsed.stack, { prune, resolveImage });
       const body = toStackRequest(parsed.stack, (await deployment.prepare()).steps, prune);
-      const plan = await apiRequest<PlanJson>("POST", `${stackApiPath(name)}/plan?values=1`, body);
+      const plan = await apiRequest<PlanJson>(
+        "POST",
+        `${stackApiPath(name)}/plan?values=1`,
+        toPlanRequest(parsed.stack, body),
+      );
       return {
         preview: [planView(plan), warningList(warnings)],
         action: "Deploy",

@@ -164,6 +164,7 @@ async function readStackRequest(
     configs: await readObjects(fields, "Configs", (item) => readFileSpec(item, "config")),
     services: await readObjects(fields, "Services", (item) => readService(item, credentials)),
     prune: fields.flag("Prune"),
+    servicesWithDependsOn: fields.strings("ServicesWithDependsOn"),
   };
   const options = { ...readDeploymentOptions(fields), file: fields.textOrNull("File") };
   fields.rejectUnknownFields();

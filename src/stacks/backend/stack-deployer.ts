@@ -38,6 +38,7 @@ import {
 } from "../control/stack-revisions.ts";
 import { stackFileBytesMax } from "../model/revision.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
+import type { StackDefinition } from "../../backend/stacks.ts";
 
 const tokenLength = 32;
 /** Each rehearsal holds a copy of the store, so all requests of the daemon share this limit. */
@@ -93,12 +94,14 @@ export class StackDeployer {
     stack: string | null,
     select: (view: View) => readonly DeploymentStep[],
     { showValues, signal }: PlanOptions,
+    definition?: StackDefinition,
   ): Promise<PlanJson> {
     const context = this.createContext(stack);
     function* planSteps(view: View): Steps<PlanJson> {
       const steps = select(view);
       const plan = yield* computePlan(view, steps, {
         ...context,
+        definition,
         listChanges: (before, after) => listSpecChanges(before, after, showValues),
       });
       return { Token: yield* computeToken(view, stack, steps), ...plan };

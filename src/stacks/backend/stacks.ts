@@ -46,7 +46,7 @@ export function createStackBackend(options: StackDeployerOptions): StackBackend 
   return {
     async plan(stack, planOptions) {
       requireOwnStack(stack.name);
-      return await deployer.plan(stack.name, (view) => listSteps(view, stack), planOptions);
+      return await deployer.plan(stack.name, (view) => listSteps(view, stack), planOptions, stack);
     },
     async deploy(stack, { file, ...rest }) {
       requireOwnStack(stack.name);

@@ -8,8 +8,8 @@ import { failure } from "../../lib/errors.ts";
 import { type DeployOptions, getImage, toStackRequest } from "../files/deploy/deploy-plan.ts";
 import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
-import type { DeploymentJson, PlanJson, RevisionJson } from "../model/stack-plan.ts";
-import { findImpliedChanges, withoutChanges } from "./implied-labels.ts";
+import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
+import { toPlanRequest } from "../files/deploy/deploy-plan.ts";
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;
@@ -33,18 +33,18 @@ export async function planStack(
 ): Promise<PlanJson> {
   const { body } = await prepare(cli, stack, options);
   const query = { values: options.showValues ? "1" : null };
-  const plan = await cli
-    .engine()
-    .unversionedJson<PlanJson>("POST", stackPath(stack.name, "plan"), { body, query })
-    .catch((error: unknown) => {
-      throw isUnknownRoute(error) ? unsupportedError("plans") : error;
-    });
-  const implied = findImpliedChanges(plan, stack);
-  if (implied.length === 0) return plan;
-  // If the services are those of the latest revision, it is the file that has gained the key.
-  const path = stackPath(stack.name, "history");
-  const latest = (await cli.engine().unversionedJson<RevisionJson[]>("GET", path)).at(-1);
-  return latest === undefined || latest.Edited ? withoutChanges(plan, implied) : plan;
+  const send = (body: object) =>
+    cli.engine().unversionedJson<PlanJson>("POST", stackPath(stack.name, "plan"), { body, query });
+  try {
+    return await send(toPlanRequest(stack, body));
+  } catch (error) {
+    if (isUnknownRoute(error)) throw unsupportedError("plans");
+    // A manager of an earlier release refuses the field.
+    if (error instanceof DaemonError && error.message.includes("ServicesWithDependsOn")) {
+      return await send(body);
+    }
+    throw error;
+  }
 }
 
 export async function deployStack(

@@ -26,6 +26,7 @@ import {
   type StepContext,
   visibleRows,
 } from "./deployment-steps.ts";
+import { withoutImpliedChange } from "./implied-labels.ts";
 import {
   findIgnoredNetworkChanges,
   findMovedTag,
@@ -41,10 +42,13 @@ import {
 } from "./rehearsal.ts";
 import { archiveSpec } from "./service-revisions.ts";
 import { compareTasks, noTaskChanges, type TaskChanges } from "./task-changes.ts";
+import type { StackDefinition } from "../../backend/stacks.ts";
 
 export interface PlanContext extends StepContext {
   /** Compares two normalized specs. `before` is null for a new service. */
   readonly listChanges: (before: ServiceSpec | null, after: ServiceSpec) => FieldChangeJson[];
+  /** The stack that the steps come from, unless they restore a revision or change one service. */
+  readonly definition?: StackDefinition | undefined;
 }
 
 /** A service that the deployment writes. A side is null if the service does not exist there. */
@@ -81,7 +85,10 @@ export function* computePlan(
   for (const { before, after, name, isAffected } of changes) {
     const tasks = isAffected ? yield* findTaskChanges(name) : noTaskChanges;
     const service = describeService({ before, after, tasks }, { current: view, written }, context);
-    services.push(redactService(service, context.user, outcome.view));
+    const { definition } = context;
+    const shown =
+      definition === undefined ? service : withoutImpliedChange(service, view, definition);
+    services.push(redactService(shown, context.user, outcome.view));
     yield;
   }
   const objects = rehearsed.flatMap((step) => describeObject(view, step));

@@ -121,6 +121,12 @@ export function toStackRequest(
   };
 }
 
+/** Adds what only a plan reads to the result of `toStackRequest`. */
+export function toPlanRequest({ servicesWithDependsOn }: DesiredStack, request: object): object {
+  if (servicesWithDependsOn.length === 0) return request;
+  return { ...request, ServicesWithDependsOn: servicesWithDependsOn };
+}
+
 /** Returns the images whose digests must be looked up before the deployment is planned. */
 export function listImagesToResolve(
   stack: DesiredStack,
