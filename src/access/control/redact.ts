@@ -16,6 +16,7 @@ const singleReference = /\b(by|of) (service|network|task) '?([\w.-]+)'?(?: \(\w+
 /** Matches the lists of services that use a secret or that wait for each other. */
 const serviceList = /(the following services?|wait for each other): ([\w.,> -]+)/g;
 const preemptor = /made room for ([\w-]+)[\w.]*/g;
+const victims = /(?<=evicting )[\w.,\- ]+(?= to make room)/g;
 
 export function redactText(text: string, user: UserSpec, view: View): string {
   const isHidden = (table: "services" | "networks" | "tasks", reference: string): boolean => {
@@ -34,6 +35,11 @@ export function redactText(text: string, user: UserSpec, view: View): string {
       serviceList,
       (_match, start: string, names: string) =>
         `${start}: ${names.replace(/\w[\w.-]*/g, (name) => (isHidden("services", name) ? hiddenName : name))}`,
+    )
+    .replace(victims, (names) =>
+      names.replace(/([\w-]+)[\w.]*/g, (task, service: string) =>
+        isHidden("services", service) ? hiddenName : task,
+      ),
     )
     .replace(preemptor, "made room for another task");
 }
