@@ -8,7 +8,7 @@ import { silentLog } from "../../lib/log.ts";
 /** The routes that must stay reserved for admins, whatever a change to their declaration says. */
 const adminRoutes: readonly RegExp[] = [
   /^\w+ \/(swarm|images|build|plugins)(\/|$)/,
-  /^\w+ \/shoal\/v1\/(swarm|nodes|placement|users|user-ca|backups?)(\/|$)/,
+  /^\w+ \/shoal\/v1\/(swarm|nodes|placement\/rebalance|users|user-ca|backups?)(\/|$)/,
   /^\w+ \/shoal\/v1\/volumes\/:name\/(?!backup|snapshots|restore|verify|cancel|adopt)./,
   /^(POST|DELETE) \/(nodes|shoal\/v1\/quotas)\//,
   /^POST \/(containers|networks|volumes)\/prune$/,

@@ -24,7 +24,7 @@ test("a user's backend does not contain the parts from which another backend cou
   ).toEqual(["access", "taskContainers"]);
 });
 
-test.each(["swarm", "nodeDisks", "placement", "builds", "plugins", "users", "audit"] as const)(
+test.each(["swarm", "nodeDisks", "builds", "plugins", "users", "audit"] as const)(
   "a user's backend refuses every method of %s, whichever route calls it",
   (part) => {
     const methods: (() => unknown)[] = Object.values(backend[part]);
@@ -32,3 +32,11 @@ test.each(["swarm", "nodeDisks", "placement", "builds", "plugins", "users", "aud
     for (const method of methods) expect(method).toThrow("this requires the role admin");
   },
 );
+
+test("a user's backend refuses to rebalance tasks", () => {
+  const { tryService: _allowed, ...others } = backend.placement;
+  expect(Object.keys(others)).toEqual(expect.arrayContaining(["rebalance", "rebalancePlan"]));
+  for (const method of Object.values(others)) {
+    expect(method).toThrow("this requires the role admin");
+  }
+});

@@ -8,7 +8,7 @@ import type { Backend } from "../../backend/backend.ts";
 import type { ManagedVolumeBackend, ManagedVolumeView } from "../../backend/managed-volumes.ts";
 import type { NetworkBackend } from "../../backend/networks.ts";
 import type { SecretBackend } from "../../backend/secrets.ts";
-import type { ServiceBackend, TaskBackend } from "../../backend/services.ts";
+import type { PlacementBackend, ServiceBackend, TaskBackend } from "../../backend/services.ts";
 import type { StackBackend } from "../../backend/stacks.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { mapInSteps } from "../../lib/steps.ts";
@@ -50,6 +50,7 @@ import {
 import { reserveForAdmins } from "./admin-only.ts";
 import { restrictVolumeBackups } from "./restricted-backups.ts";
 import { hideCauses, restrictNodeObjects } from "./restricted-node.ts";
+import type { ServiceSpec } from "../../model/service.ts";
 
 /** A user, and the unfiltered rows that the user's requests are checked against. */
 interface Scope {
@@ -64,7 +65,12 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
   return {
     swarm: reserveForAdmins(user, "the swarm", backend.swarm),
     nodeDisks: reserveForAdmins(user, "the disks of nodes", backend.nodeDisks),
-    placement: reserveForAdmins(user, "the placement of tasks", backend.placement),
+    placement: reserveForAdmins(
+      user,
+      "the placement of tasks",
+      restrictPlacement(backend.placement, scope),
+      ["tryService"],
+    ),
     builds: reserveForAdmins(user, "builds", backend.builds),
     plugins: reserveForAdmins(user, "plugins", backend.plugins),
     users: reserveForAdmins(user, "users", backend.users),
@@ -108,6 +114,29 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
   };
 }
 
+/** Returns the spec to store. Throws AccessDenied unless the user may create the service. */
+function admitNewService({ user, view }: Scope, requested: ServiceSpec): ServiceSpec {
+  const spec = prepareServiceSpec(user, view(), null, requested);
+  checkService(user, view(), null, spec);
+  return spec;
+}
+
+function restrictPlacement(placement: PlacementBackend, scope: Scope): PlacementBackend {
+  const redact = (text: string) => redactText(text, scope.user, scope.view());
+  return {
+    ...placement,
+    async tryService(spec) {
+      const trial = placement.tryService(admitNewService(scope, spec));
+      const { nodes, waiting, warnings } = await redactErrors(scope, trial);
+      return {
+        nodes,
+        waiting: waiting.map(({ tasks, reason }) => ({ tasks, reason: redact(reason) })),
+        warnings: warnings.map(redact),
+      };
+    },
+  };
+}
+
 function restrictServices(services: ServiceBackend, scope: Scope): ServiceBackend {
   const { user, view, isViewer } = scope;
   const find = (reference: string) => findVisible(scope, "services", reference);
@@ -115,11 +144,7 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
     ...services,
     list: async () => (isViewer ? (await services.list()).map(toLimitedService) : services.list()),
     get: async (reference) => (isViewer ? toLimitedService(find(reference)) : find(reference)),
-    async create(requested) {
-      const spec = prepareServiceSpec(user, view(), null, requested);
-      checkService(user, view(), null, spec);
-      return await redactErrors(scope, services.create(spec));
-    },
+    create: async (spec) => redactErrors(scope, services.create(admitNewService(scope, spec))),
     async update(reference, version, requested, options) {
       const before = find(reference);
       const spec = requested && prepareServiceSpec(user, view(), before, requested);

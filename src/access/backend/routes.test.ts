@@ -23,7 +23,7 @@ const backend = fakeBackend(aFakeState());
 const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).routes.list();
 /** The allowed requests of users that are audited although they change no row. */
 const auditedReads = /\/(logs|export)$|^GET .*\/archive$/;
-const unauditedPosts = /\/(wait|resize|plan)$|\/exec\/:id\//;
+const unauditedPosts = /\/(wait|resize|plan|trial)$|\/exec\/:id\//;
 /** `docker inspect` tries these in turn, so they find nothing instead of refusing a lower role. */
 const lookups = /^GET \/(containers\/:id.*\/json|(images|plugins)\/\*)$/;
 /** These pass the access check and then fail, because the fixture has no update in progress. */
@@ -43,12 +43,13 @@ afterAll(() => fixture.close());
 /** Returns whether the route's request names an object of a stack. */
 function hasTarget({ method, path }: Route): boolean {
   if (path.endsWith("/registry-logins")) return method === "POST";
-  return /:id|:name|\/(create|reach)$/.test(path) && !path.startsWith("/nodes");
+  return /:id|:name|\/(create|trial|reach)$/.test(path) && !path.startsWith("/nodes");
 }
 
 /** Returns a valid request for the route that names an object of `stack`. */
 async function buildRequest({ method, path, resource }: Route, user: string, stack: Stack) {
-  const Name = `${stack}_${path.endsWith("/create") ? "new" : "a"}`;
+  const isCreate = /\/(create|trial)$/.test(path);
+  const Name = `${stack}_${isCreate ? "new" : "a"}`;
   const references: Record<string, string> = {
     task: `${stack}task`,
     container: containerIds[stack],
@@ -67,7 +68,6 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     await fixture.call("root", "POST", `/shoal/v1/stacks/${stack}/deploy`, stackBody);
   }
   const named = { Name, Labels: { [stackLabel]: stack } };
-  const isCreate = path.endsWith("/create");
   const bodies: Record<string, object> = {
     service: {
       ...aServiceBody(stack, isCreate ? "new" : "a", isCreate ? undefined : stackPorts[stack]),
@@ -122,7 +122,7 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
         expect([status, results, fixture.state.calls.length], name).toEqual([404, [], calls]);
       } else if (!hasRequiredRole || (stack === "blog" && hasTarget(route))) {
         const expected =
-          hasRequiredRole && !/\/create$|\/registry-logins/.test(route.path) ? 404 : 403;
+          hasRequiredRole && !/\/(create|trial)$|\/registry-logins/.test(route.path) ? 404 : 403;
         expect([status, results], `${name}: ${text}`).toEqual([expected, [`${role} denied`]]);
         expect([fixture.store.digest(), fixture.state.calls.length], name).toEqual([rows, calls]);
         if (route.method !== "HEAD") expect(text, name).toMatch(/the role \w+|stacks/);

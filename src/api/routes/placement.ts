@@ -8,15 +8,16 @@ import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";
 import { sendJson } from "../reply.ts";
 import { getQuery, readJson } from "../request.ts";
-import { getBackend } from "../request-scope.ts";
+import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
 export function placementRoutes(routes: RouteTable): void {
   routes.post(
     "/shoal/v1/placement/trial",
-    { action: "simulate", resource: "service", role: "admin" },
+    { action: "simulate", resource: "service", role: "deployer" },
     async (request, reply) => {
       const spec = readServiceSpec(await readJson(request), "service create");
+      getScope(request).audit.noteTarget(spec);
       await checkLogPatterns(spec.task.logDriver);
       const { nodes, waiting, warnings } = await getBackend(request).placement.tryService(spec);
       return sendJson(reply, {

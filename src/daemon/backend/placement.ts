@@ -32,7 +32,7 @@ export interface PlacementBackendOptions {
   readonly localNetworks: LocalNetworks;
 }
 
-/** These operations concern the tasks of all stacks, so their routes are for admins only. */
+/** Rebalancing concerns the tasks of all stacks, so its routes are for admins only. */
 export function createPlacementBackend(options: PlacementBackendOptions): PlacementBackend {
   const { store, clock, random } = options;
   const plan = (references: readonly string[]) =>
@@ -58,6 +58,7 @@ export function createPlacementBackend(options: PlacementBackendOptions): Placem
           creation,
           random,
           clock.now(),
+          store.restrictedUser,
         );
         return {
           nodes: [...placed].map(([id, tasks]) => ({ name: getNodeName(view, id), tasks })),

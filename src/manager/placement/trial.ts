@@ -3,6 +3,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
+import type { UserSpec } from "../../access/model/user.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { assignedNodeId, describeEvictions, findSuccessors } from "../rehearsal/outcomes.ts";
@@ -17,12 +18,16 @@ export interface PlacementPrediction {
   readonly warnings: readonly string[];
 }
 
-/** `group` creates the service `id`. A scheduled job is predicted as if its first run started now. */
+/**
+ * `group` creates the service `id`. A scheduled job is predicted as if its first run started now.
+ * The warnings for a `user` name no task of another stack.
+ */
 export function* predictPlacement(
   view: View,
   { id, group }: { readonly id: string; readonly group: ActionGroup },
   random: Random,
   now: InstantMs,
+  user: UserSpec | null = null,
 ): Steps<PlacementPrediction> {
   const startFirstRun: Write = (rows) => {
     const service = rows.table("services").get(id);
@@ -42,7 +47,7 @@ export function* predictPlacement(
   const service = rehearsal.view.table("services").get(id);
   const isShortened = service?.job !== undefined && rehearsal.shortened.has(id);
   const warnings = [
-    ...(yield* describeEvictions(view, rehearsal, null)),
+    ...(yield* describeEvictions(view, rehearsal, user)),
     ...(isShortened ? [describeShortening(service.spec)] : []),
   ];
   return { placed, waiting, warnings };
