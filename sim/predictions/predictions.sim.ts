@@ -26,6 +26,8 @@ test(`the predictions for ${seeds.length} swarms come true`, {
     ).entries()) {
       if (verdict === "wrong")
         expect.soft(predicted, `seed ${seed}, command ${position}: ${kind}`).toEqual(actual);
+      if (range !== null && verdict !== "equal")
+        process.stdout.write(`${verdict}: seed ${seed}, command ${position}: ${kind}\n`);
       // A command without any effect proves nothing about its kind.
       for (const key of [verdict, ...found, ...(actual.length > 0 ? [kind] : [])]) {
         counts.set(key, (counts.get(key) ?? 0) + 1);

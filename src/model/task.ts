@@ -5,7 +5,7 @@
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
-import type { Labels, Stored } from "./stored.ts";
+import { compareCreation, type Labels, type Stored } from "./stored.ts";
 import { isTerminal, type TaskState } from "./task-state.ts";
 
 export interface Mount {
@@ -375,6 +375,20 @@ export type TaskSlot = Pick<Task, "slot" | "nodeId" | "jobIteration">;
  */
 export function taskName(task: TaskSlot & Pick<Task, "serviceName" | "id">): string {
   return `${task.serviceName}.${formatSlot(task)}.${task.id}`;
+}
+/**
+ * Orders tasks from oldest to newest. Ties are broken by service name and slot, and only then by the
+ * ID. The IDs of new tasks and services are random, so a prediction cannot know their order.
+ */
+export function compareAge(a: Task, b: Task): number {
+  const compare = (x: string, y: string) => (x < y ? -1 : Number(x > y));
+  return (
+    compareCreation(a, b) ||
+    compare(a.serviceName, b.serviceName) ||
+    a.slot - b.slot ||
+    (a.slot === 0 && compare(a.nodeId ?? "", b.nodeId ?? "")) ||
+    compare(a.id, b.id)
+  );
 }
 /** Returns the slot number that users see, or the node ID for a global service. */
 export function formatSlot(task: TaskSlot): string {

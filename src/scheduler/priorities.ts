@@ -6,8 +6,7 @@
 import type { InstantMs } from "../lib/clock.ts";
 import { eachInSteps, type Steps } from "../lib/steps.ts";
 import type { Node } from "../model/node.ts";
-import { compareCreation } from "../model/stored.ts";
-import type { Task } from "../model/task.ts";
+import { compareAge, type Task } from "../model/task.ts";
 import { createCandidate } from "./candidate.ts";
 import { findRejectingFilter } from "./filters.ts";
 import { buildNodeView, groupKey, isActive, type NodeView, occupiesNode } from "./node-view.ts";
@@ -216,7 +215,7 @@ class PriorityPlan implements PrioritySchedule {
         (a, b) =>
           getPriority(a) - getPriority(b) ||
           reservationWeight(b) - reservationWeight(a) ||
-          compareNewestFirst(a, b),
+          compareAge(b, a),
       );
     if (evictable.length === 0) return null;
     const requirements = taskRequirements(task);
@@ -251,8 +250,4 @@ class PriorityPlan implements PrioritySchedule {
  */
 function reservationWeight({ spec: { reservations } }: Task): number {
   return (reservations?.memoryBytes ?? 0) + (reservations?.nanoCpus ?? 0);
-}
-
-function compareNewestFirst(a: Task, b: Task): number {
-  return compareCreation(b, a) || (a.id < b.id ? -1 : 1);
 }

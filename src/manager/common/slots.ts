@@ -14,8 +14,7 @@ import {
   usesStartFirstOnShutdown,
 } from "../../model/placement-labels.ts";
 import type { ServiceSpec } from "../../model/service.ts";
-import { compareCreation } from "../../model/stored.ts";
-import { isSuspended, slotKey, type Task } from "../../model/task.ts";
+import { compareAge, isSuspended, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import { clockSkewMsMax, stopMarginMs } from "./limits.ts";
@@ -81,7 +80,7 @@ export function buildSlot(key: string, rows: readonly Task[]): Slot {
       newest: firstTask,
     };
   }
-  const tasks = rows.length < 2 ? rows : [...rows].sort(byAge);
+  const tasks = rows.length < 2 ? rows : [...rows].sort(compareAge);
   const kept = tasks.filter((task) => task.desired !== "remove");
   return {
     key,
@@ -91,14 +90,6 @@ export function buildSlot(key: string, rows: readonly Task[]): Slot {
     suspended: kept.filter(isSuspended),
     newest: kept.findLast(({ stopReason }) => stopReason !== "original-returned") ?? null,
   };
-}
-
-/**
- * Orders tasks from oldest to newest. The ID breaks ties, so the order is the same on every
- * manager.
- */
-export function byAge(a: Task, b: Task): number {
-  return compareCreation(a, b) || (a.id < b.id ? -1 : 1);
 }
 
 /** Returns whether the task should run, now or later. */

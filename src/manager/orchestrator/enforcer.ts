@@ -7,7 +7,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import { includesResources, subtractResources } from "../../model/generic-resources.ts";
 import type { Node } from "../../model/node.ts";
 import { noResources, type Resources } from "../../model/resources.ts";
-import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
+import { compareAge, isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -15,7 +15,7 @@ import { awaitsVolumeMove } from "../../volumes/control/lookup.ts";
 import { needsFencing } from "../../volumes/control/writers.ts";
 import { meetsConstraints } from "../common/constraints.ts";
 import { type Controller, type Decision, noChange } from "../common/controller.ts";
-import { byAge, isLive } from "../common/slots.ts";
+import { isLive } from "../common/slots.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
 import { affectsEligibility } from "./service-keys.ts";
 
@@ -44,7 +44,7 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
   const groups: ActionGroup[] = [];
   let free = node.description?.resources ?? noResources;
   let freeGeneric = node.description?.genericResources ?? [];
-  const tasks = [...view.table("tasks").by("node", node.id)].sort(byAge);
+  const tasks = [...view.table("tasks").by("node", node.id)].sort(compareAge);
   for (const task of tasks) {
     const mayContinue = isLive(task) || isSuspended(task);
     if (!isOnNode(task) || !mayContinue || task.attached !== undefined || task.isEvicted) continue;

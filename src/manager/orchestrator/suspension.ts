@@ -5,12 +5,12 @@
  */
 import type { InstantMs } from "../../lib/clock.ts";
 import { isShuttingDown } from "../../model/node.ts";
-import { isSuspended, type Task } from "../../model/task.ts";
+import { compareAge, isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import { setDesiredState } from "../common/rows.ts";
-import { byAge, isLive, nodeLossReason, type Slot } from "../common/slots.ts";
+import { isLive, nodeLossReason, type Slot } from "../common/slots.ts";
 import { isSilent, mayAbandonTasks, nodeGraceMs } from "../silence-policy.ts";
 import type { ReconcileContext } from "./context.ts";
 
@@ -115,7 +115,7 @@ function healthyTasks(slot: Slot, view: View): readonly Task[] {
 }
 
 function isNewer(task: Task, other: Task): boolean {
-  return task !== other && byAge(task, other) > 0;
+  return task !== other && compareAge(task, other) > 0;
 }
 
 function isRunning(task: Task): boolean {

@@ -5,11 +5,10 @@
 import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { leaseDurationMs } from "../../model/exclusive.ts";
-import type { Task } from "../../model/task.ts";
+import { compareAge, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import { isExclusiveTask, mayBeRunning } from "../common/exclusive.ts";
-import { byAge } from "../common/slots.ts";
 
 /** Returns the reason why the task must not be placed yet, or null. */
 export function exclusiveWaitReason(task: Task, view: View): string | null {
@@ -20,7 +19,7 @@ export function exclusiveWaitReason(task: Task, view: View): string | null {
   const holder = others.find(mayBeRunning);
   if (holder !== undefined) return describeWait(holder, view);
   // Only the oldest task is placed, because its assignment may be proposed but not yet committed.
-  const older = others.find((other) => byAge(other, task) < 0);
+  const older = others.find((other) => compareAge(other, task) < 0);
   return older === undefined ? null : `waiting for the older exclusive task ${older.id}`;
 }
 

@@ -6,13 +6,23 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Node } from "../../model/node.ts";
 import type { Task } from "../../model/task.ts";
-import { aNode, aStatus, aTask, aTaskSpec, instant } from "../../model/testing/rows.ts";
+import {
+  aDescription,
+  aNode,
+  aServiceSpec,
+  aStatus,
+  aTask,
+  aTaskSpec,
+  instant,
+} from "../../model/testing/rows.ts";
 import { failureWindowMs } from "../../scheduler/node-view.ts";
+import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { Action, ActionGroup, Committed, Store } from "../../store/types.ts";
 import { nodeViews } from "../common/node-views.ts";
 import { explainTask } from "./explain-task.ts";
 import { placementController } from "./placement.ts";
+import { testService } from "../testing/rows.ts";
 
 const now = instant(60_000);
 const random = {
@@ -294,4 +304,40 @@ test("placement converges after one round from any state, and spreads tasks even
       }
     }),
   );
+});
+
+describe.each([
+  ["1", "2"],
+  ["2", "1"],
+])("among tasks of the same age, the random IDs %s and %s", (first, second) => {
+  const spec = aTaskSpec({ reservations: { nanoCpus: 1e9, memoryBytes: 0 } });
+  const description = aDescription({ resources: { nanoCpus: 2e9, memoryBytes: 1e9 } });
+  const of = (name: string, id: string) => ({ serviceName: name, serviceId: id, spec });
+
+  test("do not decide which is placed first", () => {
+    const store = createStore();
+    commit(store, [
+      ...["n1", "n2"].map((id) => putNode(aNode(id))),
+      putTask(pending(first, of("api", first))),
+      putTask(pending(second, of("web", second))),
+    ]);
+    commit(store, ...decide(store));
+    expect([first, second].map((id) => task(store, id).nodeId)).toEqual(["n1", "n2"]);
+  });
+
+  test("do not decide which is evicted", () => {
+    const store = createStore();
+    const running = { ...of("low", "low"), nodeId: "n", status: aStatus({ state: "running" }) };
+    const labels = { "shoal.priority": "5" };
+    commit(store, [
+      putNode(aNode("n", { description })),
+      insertRow("services", testService("low", aServiceSpec("low"))),
+      insertRow("services", testService("high", aServiceSpec("high", { labels }))),
+      putTask(aTask(first, { ...running, slot: 1 })),
+      putTask(aTask(second, { ...running, slot: 2 })),
+      putTask(pending("new", of("high", "high"))),
+    ]);
+    commit(store, ...decide(store));
+    expect([first, second].map((id) => task(store, id).desired)).toEqual(["running", "shutdown"]);
+  });
 });

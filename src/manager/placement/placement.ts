@@ -9,8 +9,7 @@ import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/s
 import type { Node } from "../../model/node.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
-import { compareCreation } from "../../model/stored.ts";
-import { isSuspended, type Task } from "../../model/task.ts";
+import { compareAge, isSuspended, type Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
 import { withCurrentPolicy } from "../../policy/control/tasks.ts";
 import { hasAllowFrom } from "../../policy/model/network-policy.ts";
@@ -130,7 +129,7 @@ function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
   const pending = view.table("tasks").by("state", "pending");
   const pendingTasks = yield* sortInSteps(
     yield* filterInSteps(pending, awaitsPlacement),
-    compareOldestFirst,
+    compareAge,
   );
   if (pendingTasks.length === 0) return [];
   const groups: ActionGroup[] = [];
@@ -195,23 +194,6 @@ function withCurrentData(task: Task, view: View): Task {
   // The volume has become a managed one, so its row records the location.
   const { data: _outdated, ...rest } = task;
   return rest;
-}
-
-/**
- * Orders tasks from oldest to newest. Ties are broken by service and slot rather than by random
- * IDs, so that a simulation predicts the same order.
- */
-function compareOldestFirst(a: Task, b: Task): number {
-  return (
-    compareCreation(a, b) ||
-    compare(a.serviceId, b.serviceId) ||
-    a.slot - b.slot ||
-    compare(a.id, b.id)
-  );
-}
-
-function compare(a: string, b: string): number {
-  return a < b ? -1 : Number(a > b);
 }
 
 function assignTask(

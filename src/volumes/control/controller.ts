@@ -126,7 +126,7 @@ function findPartnerNodeId(volume: ManagedVolume, { view, users }: TransferConte
     // All tasks use the same order, so that two volumes never swap their nodes.
     const placed = taskVolumes(task, view)
       .filter(({ nodeId }) => nodeId !== null)
-      .toSorted((a, b) => (a.id < b.id ? -1 : 1));
+      .toSorted((a, b) => (a.name < b.name ? -1 : 1));
     const partner = placed.find(({ labels }) => !followsTasks(labels)) ?? placed[0];
     const isSettled = partner?.state === "ready" && partner.transfer === null;
     if (isSettled && partner.nodeId !== volume.nodeId) return partner.nodeId;

@@ -10,8 +10,7 @@ import { findVolume } from "../../manager/common/task-volumes.ts";
 import { isExclusive } from "../../model/exclusive.ts";
 import type { TemplateTask } from "../../model/expand.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
-import { compareCreation } from "../../model/stored.ts";
-import { slotKey, type Task } from "../../model/task.ts";
+import { compareAge, slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { writableExternalMounts } from "../../model/task-volumes.ts";
 import { declaredWriters, stableName } from "../../model/volume-declarations.ts";
@@ -199,7 +198,7 @@ function compareClaims(a: Task, b: Task, view: View): number {
     const sameRun = tasks.filter(({ jobIteration }) => jobIteration === task.jobIteration);
     return Math.max(0, ...sameRun.map(({ runningAt }) => runningAt ?? 0));
   };
-  return ranAt(b) - ranAt(a) || compareCreation(a, b) || a.slot - b.slot || (a.id < b.id ? -1 : 1);
+  return ranAt(b) - ranAt(a) || compareAge(a, b);
 }
 
 function describeWait(holder: Task, task: Task, view: View): string {
