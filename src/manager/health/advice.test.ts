@@ -1,0 +1,144 @@
+/** Runs each command that `shoal service explain` advises, in the state that it explains. */
+import { describe, expect, test } from "vitest";
+import { runToCompletion } from "../../lib/steps.ts";
+import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
+import type { Labels } from "../../model/stored.ts";
+import type { ActionGroup } from "../../store/types.ts";
+import { withSchedule } from "../../volumes/control/backups/controller.ts";
+import { startRestore } from "../../volumes/control/backups/requests.ts";
+import {
+  constrained,
+  createCluster,
+  follow,
+  spec,
+} from "../../volumes/control/testing/volume-cluster.ts";
+import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
+import { adoptVolume, forgetVolume, promoteStandby } from "../../volumes/control/volumes.ts";
+import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { controlRollout } from "../control/rollouts.ts";
+import { updateService } from "../control/services.ts";
+import { assessService } from "./service-health.ts";
+
+/** Starts the service `db`. The commands call the operations that their API routes call. */
+async function start(first: ServiceSpec) {
+  const cluster = createCluster();
+  const { fixture, random, run } = cluster;
+  const { store, clock, proposer } = fixture;
+  const snapshot = { id: "a".repeat(64), time: clock.now(), sizeBytes: 1, mode: "pause" } as const;
+  const decide = ([, noun, verb, name = "", node = ""]: readonly string[]): ActionGroup => {
+    const [view, now] = [store.view(), clock.now()];
+    if (noun === "service") return controlRollout(view, name, verb as RolloutOperation, now).group;
+    if (verb === "adopt") return adoptVolume(view, name, node, random).group;
+    if (verb === "forget") return forgetVolume(view, name, random).group;
+    if (verb === "promote") return promoteStandby(view, name, random).group;
+    expect(verb).toBe("restore");
+    const target = { name, nodeId: "n1", stack: undefined };
+    return startRestore(view, target, { secretId: "s", snapshot }, now, random).group;
+  };
+  const explain = () =>
+    runToCompletion(assessService(fixture.service("db"), store.view(), clock.now()));
+  fixture.createService("db", first);
+  await run(2_000);
+  return {
+    ...cluster,
+    snapshot,
+    explain,
+    listCommands() {
+      const { error, advice } = explain();
+      return [...`${error} ${advice}`.matchAll(/"((?:shoal|docker) [^"]+)"/g)].map(
+        ([, one]) => one,
+      );
+    },
+    async execute(command: string) {
+      proposer.commit(decide(command.replace("NODE", "n2").split(" ")));
+      await run(20_000);
+    },
+    /** The nodes report nothing about volumes in the time that follows. */
+    async update(next: ServiceSpec) {
+      const { version } = fixture.service("db").meta;
+      proposer.commit(updateService(store.view(), "db", version, next, clock.now()).group);
+      await clock.advance(20_000);
+    },
+    listImages: () => fixture.running("db").map((task) => task.spec.container.image),
+  };
+}
+
+function withImage(base: ServiceSpec, image: string): ServiceSpec {
+  return { ...base, task: { ...base.task, container: { ...base.task.container, image } } };
+}
+
+describe("a missing volume", () => {
+  const commands = [
+    ["shoal volume adopt db NODE", "n2"],
+    ["shoal volume promote db", "n3"],
+    ["shoal volume restore db", "n1"],
+    ["shoal volume forget db", expect.any(String)],
+  ] as const;
+
+  test.for(commands)("is available again after %s", async ([command, nodeId]) => {
+    const db = spec([testVolumeMount("db", follow)]);
+    const { fixture, volume, setVolume, snapshot, ...swarm } = await start(db);
+    const now = fixture.clock.now();
+    const last = { jobId: "j", secretId: "s", snapshot, warning: null };
+    const lost: Partial<ManagedVolume> = {
+      state: "missing",
+      problem: "its directory does not exist",
+      fallback: { nodeId: "n3", copyId: "spare", takenAt: now },
+      backup: { ...withSchedule(undefined, "off", now), last },
+    };
+    setVolume("db", lost);
+    const { copyId } = volume("db");
+    await swarm.update(withImage(db, "v2"));
+    expect(swarm.explain()).toMatchObject({ state: "waiting", running: 0 });
+    expect(swarm.listCommands()).toEqual(commands.map(([advised]) => advised));
+    await swarm.execute(command);
+    expect(volume("db")).toMatchObject({ state: "ready", nodeId });
+    expect(volume("db").copyId).not.toBe(copyId);
+    expect(fixture.running("db")).toMatchObject([{ nodeId: volume("db").nodeId }]);
+    expect(swarm.explain().state).toBe("healthy");
+  });
+});
+
+const withCanary = (image: string, labels: Labels = {}) =>
+  withImage(spec([], { labels: { "shoal.canary": "1", ...labels } }), image);
+
+describe("a canary that fits on no node", () => {
+  async function startUpdate() {
+    const swarm = await start(withCanary("v1"));
+    const stable = swarm.fixture.running("db");
+    await swarm.update(constrained(withCanary("v2"), "node.labels.typo==a"));
+    expect(swarm.explain().state).toBe("waiting");
+    expect(swarm.listCommands()).toEqual(["shoal service abort db"]);
+    return { ...swarm, stable };
+  }
+
+  test("ends with an abort, which keeps the running task", async () => {
+    const { execute, explain, fixture, stable } = await startUpdate();
+    await execute("shoal service abort db");
+    expect([explain().state, fixture.running("db")]).toEqual(["healthy", stable]);
+  });
+
+  test("starts when the spec is corrected", async () => {
+    const { update, explain, listImages } = await startUpdate();
+    await update(withCanary("v2"));
+    expect([explain().state, listImages().sort()]).toEqual(["held", ["v1", "v2"]]);
+  });
+});
+
+describe("canaries whose check job is missing", () => {
+  const commands = [
+    ["shoal service promote db", "v2"],
+    ["shoal service abort db", "v1"],
+  ] as const;
+
+  test.for(commands)("end with %s", async ([command, image]) => {
+    const check = { "shoal.canary.check": "smoke" };
+    const swarm = await start(withCanary("v1", check));
+    await swarm.update(withCanary("v2", check));
+    expect(swarm.explain().summary).toContain("smoke is not a job, or does not exist");
+    expect(swarm.listCommands()).toEqual(commands.map(([advised]) => advised));
+    await swarm.execute(command);
+    await swarm.run(30_000);
+    expect([swarm.explain().state, swarm.listImages()]).toEqual(["healthy", [image]]);
+  });
+});
