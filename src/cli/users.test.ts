@@ -84,3 +84,25 @@ describe("stack rollback --format", () => {
     expect([code, err]).toEqual([1, expect.stringContaining(message)]);
   });
 });
+
+const create =
+  "service create -d --no-resolve-image --name shop_web -l com.docker.stack.namespace=shop";
+
+test("a deployer's misspelled label is refused with the label that was meant", async () => {
+  const { err } = await shoal("deployer", `${create} -l shoal.canary.trafic=10% busybox`);
+  expect(err).toContain("the most similar label is shoal.canary.traffic");
+});
+
+test("a network that is not shared is refused with the command that shares it", async () => {
+  const line = `${create} --network blog_a busybox`;
+  const { err } = await shoal("deployer", line);
+  const [, advised = ""] = /`shoal (user update [^`]+)`/.exec(err) ?? [];
+  expect(advised).toBe("user update deployer --share-add network:blog_a");
+  expect(await shoal("root", advised)).toMatchObject({ code: 0 });
+  expect(await shoal("deployer", line)).toMatchObject({ code: 0 });
+});
+
+test("a deployer predicts the placement of a new service", async () => {
+  const { code, out } = await shoal("deployer", `${create} --dry-run busybox`);
+  expect([code, out]).toEqual([0, expect.stringMatching(/^1 +w1/m)]);
+});

@@ -141,3 +141,18 @@ test("a session needs only the Upgrade header, and an unsupported protocol is na
   socket.destroy();
   expect(String(answer)).toContain("101 Switching Protocols");
 });
+
+test("a session begins after the empty chunked body that dockerode sends", async () => {
+  const headers = "Host: x\r\nConnection: Upgrade\r\nUpgrade: h2c\r\nTransfer-Encoding: chunked";
+  const socket = connect(served.socketPath);
+  socket.write(`POST /session HTTP/1.1\r\n${headers}\r\n\r\n0\r\n\r\n`);
+  const settings = Buffer.from("000000040000000000", "hex");
+  const acknowledgment = Buffer.from("000000040100000000", "hex");
+  let received = Buffer.alloc(0);
+  for await (const chunk of socket) {
+    if (received.length === 0) socket.write(settings);
+    received = Buffer.concat([received, chunk]);
+    if (received.includes(acknowledgment)) break;
+  }
+  expect(received.includes(acknowledgment)).toBe(true);
+});
