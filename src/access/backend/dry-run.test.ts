@@ -1,9 +1,9 @@
 /** Checks that the dry run of a new service applies a user's rights, and reveals nothing of other stacks. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { lookUp } from "../../manager/common/lookup.ts";
-import { stackLabel } from "../model/user.ts";
-import { insertRow, updateRow } from "../../store/actions.ts";
 import { StackFixture } from "../../stacks/backend/testing/stack-fixture.ts";
+import { insertRow, updateRow } from "../../store/actions.ts";
+import { stackLabel } from "../model/user.ts";
 import {
   type AccessFixture,
   aServiceBody,
@@ -63,7 +63,8 @@ test.for([
 
 test("only an admin sees that a task of another stack would be evicted", async () => {
   const swarm = new StackFixture();
-  const reserving = "resources: {reservations: {cpus: '4'}}";
+  const reserving =
+    "resources: {reservations: {cpus: '4'}}, placement: {constraints: [node.role==worker]}";
   await swarm.deploy(
     `services: {low: {image: a, deploy: {replicas: 3, labels: [shoal.priority=-5], ${reserving}}}}`,
   );

@@ -17,6 +17,7 @@ import { lookUp } from "../../manager/common/lookup.ts";
 import { findVolume, taskVolumes } from "../../manager/common/task-volumes.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import type { NetworkSpec } from "../../model/network.ts";
+import type { ServiceSpec } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { explainReach } from "../../policy/control/reach.ts";
 import type { TableName, Tables, View } from "../../store/types.ts";
@@ -50,7 +51,6 @@ import {
 import { reserveForAdmins } from "./admin-only.ts";
 import { restrictVolumeBackups } from "./restricted-backups.ts";
 import { hideCauses, restrictNodeObjects } from "./restricted-node.ts";
-import type { ServiceSpec } from "../../model/service.ts";
 
 /** A user, and the unfiltered rows that the user's requests are checked against. */
 interface Scope {

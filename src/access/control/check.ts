@@ -27,6 +27,7 @@ import {
   stackLabel,
   type UserSpec,
 } from "../model/user.ts";
+import { qualifyCheckJob } from "./label-rules.ts";
 import {
   checkPlacement,
   checkTaskNode,
@@ -39,7 +40,6 @@ import { fileRules, networkRules, notShared, serviceRules, volumeRules } from ".
 import { ownsLabels, restrictView } from "./visibility.ts";
 import { checkBackupAction } from "./volume-backups.ts";
 import { checkBackupSecret } from "./volume-labels.ts";
-import { qualifyCheckJob } from "./label-rules.ts";
 
 interface NamedSpec {
   readonly name: string;

@@ -1,6 +1,6 @@
 /** Deploys and rolls back stacks. The manager plans each change, and applies it only if the plan is still current. */
 import { h } from "preact";
-import { toStackRequest } from "../../stacks/files/deploy/deploy-plan.ts";
+import { toPlanRequest, toStackRequest } from "../../stacks/files/deploy/deploy-plan.ts";
 import { type DeployClient, Deployment } from "../../stacks/files/deploy/deployment.ts";
 import type { DeploymentJson, PlanJson } from "../../stacks/model/stack-plan.ts";
 import type { ParsedStack, StackSource } from "../stack-plan.ts";
@@ -9,7 +9,6 @@ import { ApiError, apiRequest, jsonRequest } from "./engine.ts";
 import { findNewWarnings, planView, warningList } from "./plan-view.ts";
 import { dataRollbackNotice } from "./service-proposals.ts";
 import { releaseEdits } from "./unsaved-edits.ts";
-import { toPlanRequest } from "../../stacks/files/deploy/deploy-plan.ts";
 
 export interface DeploymentInput {
   readonly name: string;

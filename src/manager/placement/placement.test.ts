@@ -20,9 +20,9 @@ import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { Action, ActionGroup, Committed, Store } from "../../store/types.ts";
 import { nodeViews } from "../common/node-views.ts";
+import { testService } from "../testing/rows.ts";
 import { explainTask } from "./explain-task.ts";
 import { placementController } from "./placement.ts";
-import { testService } from "../testing/rows.ts";
 
 const now = instant(60_000);
 const random = {

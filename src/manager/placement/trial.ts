@@ -1,9 +1,9 @@
 /** Predicts where the tasks of a new service would be placed, from a rehearsal. */
 
+import type { UserSpec } from "../../access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
-import type { UserSpec } from "../../access/model/user.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { assignedNodeId, describeEvictions, findSuccessors } from "../rehearsal/outcomes.ts";

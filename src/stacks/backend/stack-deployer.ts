@@ -3,7 +3,7 @@ import { createHmac } from "node:crypto";
 import { AccessDenied } from "../../access/model/user.ts";
 import { listSpecChanges } from "../../api/convert/spec-changes.ts";
 import type { NetworkBackend } from "../../backend/networks.ts";
-import type { DeploymentOptions, PlanOptions } from "../../backend/stacks.ts";
+import type { DeploymentOptions, PlanOptions, StackDefinition } from "../../backend/stacks.ts";
 import { type LocalNetworks, refuseLocalNetworks } from "../../daemon/common/local-networks.ts";
 import { predict } from "../../daemon/common/predictions.ts";
 import type { StoreAccess } from "../../daemon/common/store-access.ts";
@@ -38,7 +38,6 @@ import {
 } from "../control/stack-revisions.ts";
 import { stackFileBytesMax } from "../model/revision.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
-import type { StackDefinition } from "../../backend/stacks.ts";
 
 const tokenLength = 32;
 /** Each rehearsal holds a copy of the store, so all requests of the daemon share this limit. */

@@ -1,13 +1,16 @@
 /** Checks that the manager decides whether a `depends_on` that the Docker CLI has ignored is a change. */
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
-import { type AccessFixture, openAccessFixture } from "../../access/backend/testing/access-fixture.ts";
-import { toPlanRequest } from "../files/deploy/deploy-plan.ts";
+import {
+  type AccessFixture,
+  openAccessFixture,
+} from "../../access/backend/testing/access-fixture.ts";
+import { FixtureEngine, runCli } from "../../cli/testing/fixture-engine.ts";
+import { swarmRoutes } from "../../cli/testing/swarm-fixture.ts";
 import { readYaml } from "../files/adapters/yaml.ts";
+import { toPlanRequest } from "../files/deploy/deploy-plan.ts";
 import { toDesiredStack } from "../files/desired-stack.ts";
 import { createStack } from "../files/stack.ts";
 import { readStack } from "../files/stack-file.ts";
-import { FixtureEngine, runCli } from "../../cli/testing/fixture-engine.ts";
-import { swarmRoutes } from "../../cli/testing/swarm-fixture.ts";
 
 let fixture: AccessFixture;
 beforeAll(async () => {

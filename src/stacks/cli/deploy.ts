@@ -5,11 +5,15 @@ import { DaemonError } from "../../cli/client.ts";
 import { escapeLine } from "../../cli/output/escape.ts";
 import { registryAuthHeader } from "../../cli/registry-auth.ts";
 import { failure } from "../../lib/errors.ts";
-import { type DeployOptions, getImage, toStackRequest } from "../files/deploy/deploy-plan.ts";
+import {
+  type DeployOptions,
+  getImage,
+  toPlanRequest,
+  toStackRequest,
+} from "../files/deploy/deploy-plan.ts";
 import { type DeployClient, Deployment } from "../files/deploy/deployment.ts";
 import type { DesiredStack } from "../files/desired-stack.ts";
 import type { DeploymentJson, PlanJson } from "../model/stack-plan.ts";
-import { toPlanRequest } from "../files/deploy/deploy-plan.ts";
 
 export interface StackOptions extends DeployOptions {
   readonly withRegistryAuth: boolean;

@@ -5,11 +5,10 @@ import { type Cli, printLine } from "../../cli/cli.ts";
 import { filterQuery } from "../../cli/client.ts";
 import { escapeLine } from "../../cli/output/escape.ts";
 import { failure } from "../../lib/errors.ts";
-import { heldMessagePrefix } from "../../model/canary.ts";
-import { findCheckJob } from "../../model/canary.ts";
-import type { DeploymentJson, RevisionJson } from "../model/stack-plan.ts";
+import { findCheckJob, heldMessagePrefix } from "../../model/canary.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import { stackLabel } from "../files/stack.ts";
+import type { DeploymentJson, RevisionJson } from "../model/stack-plan.ts";
 import { stackPath } from "./deploy.ts";
 import { computeProgress, type ServiceProgress } from "./progress.ts";
 

@@ -1,8 +1,8 @@
 /** Keeps the plan empty for a file that `docker stack deploy` has deployed, which ignores `depends_on`. */
 import type { StackDefinition } from "../../backend/stacks.ts";
 import { dependsOnLabel } from "../../model/depends-on.ts";
-import type { ServicePlanJson } from "../model/stack-plan.ts";
 import type { View } from "../../store/types.ts";
+import type { ServicePlanJson } from "../model/stack-plan.ts";
 import { listStackRevisions } from "./stack-revisions.ts";
 import { wasEdited } from "./stack-rollback.ts";
 

@@ -2,6 +2,7 @@
 
 import { redactText } from "../../access/control/redact.ts";
 import type { UserSpec } from "../../access/model/user.ts";
+import type { StackDefinition } from "../../backend/stacks.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
 import { describeEvictions } from "../../manager/rehearsal/outcomes.ts";
@@ -42,7 +43,6 @@ import {
 } from "./rehearsal.ts";
 import { archiveSpec } from "./service-revisions.ts";
 import { compareTasks, noTaskChanges, type TaskChanges } from "./task-changes.ts";
-import type { StackDefinition } from "../../backend/stacks.ts";
 
 export interface PlanContext extends StepContext {
   /** Compares two normalized specs. `before` is null for a new service. */

@@ -1,8 +1,9 @@
 /** Judges the revisions of a stack from the outcomes of their services. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { differsOnlyInScale } from "../../manager/control/rollback-target.ts";
-import type { View } from "../../store/types.ts";
 import { findCheckJob } from "../../model/canary.ts";
+import { isJob } from "../../model/service.ts";
+import type { View } from "../../store/types.ts";
 import type {
   ArchivedSpec,
   RevisionOutcome,
@@ -12,7 +13,6 @@ import type {
 } from "../model/revision.ts";
 import { findStackService } from "./deployment-steps.ts";
 import { computeOutcome, listServiceRevisions } from "./service-revisions.ts";
-import { isJob } from "../../model/service.ts";
 
 export interface StackOutcome {
   readonly outcome: RevisionOutcome;

@@ -1,12 +1,11 @@
 /** Selects what the rollback of a stack, or the abort of its deployment, restores. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import { differsOnlyInScale } from "../../manager/control/rollback-target.ts";
+import { differsOnlyInScale, isOnTrial } from "../../manager/control/rollback-target.ts";
 import type { Service } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import type { View } from "../../store/types.ts";
 import type { ArchivedSpec, ServiceRevision, StackRevision } from "../model/revision.ts";
-import { isOnTrial } from "../../manager/control/rollback-target.ts";
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
 import {
   archiveSpec,

@@ -1,9 +1,14 @@
 /** Checks with the real controllers which job the label shoal.canary.check names inside a stack. */
 import { expect, test } from "vitest";
+import type { UserSpec } from "../../access/model/user.ts";
 import { testServiceSpec } from "../../manager/testing/rows.ts";
 import type { Task } from "../../model/task.ts";
-import type { UserSpec } from "../../access/model/user.ts";
-import { defineStack, noOptions, planOptions, StackFixture } from "../../stacks/backend/testing/stack-fixture.ts";
+import {
+  defineStack,
+  noOptions,
+  planOptions,
+  StackFixture,
+} from "../../stacks/backend/testing/stack-fixture.ts";
 
 const deployer: UserSpec = {
   name: "ci",
