@@ -76,6 +76,13 @@ export function requestRebalance(view: View, serviceIds: Iterable<string>): Acti
     .map((service) => updateRow("services", service, { isRebalancing: true }));
 }
 
+/** Returns true if a user has requested a rebalance that has not finished, or tasks are being moved. */
+export function* isRebalanceInProgress(view: View): Steps<boolean> {
+  const services = servicesToRebalance(view);
+  if (services.some(({ isRebalancing }) => isRebalancing === true)) return true;
+  return (yield* countMoves(view, services)) > 0;
+}
+
 export type ServiceMove = PlannedMove & { readonly service: Service };
 
 /** Plans the moves that would spread the tasks of these services evenly. */

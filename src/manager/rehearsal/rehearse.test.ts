@@ -4,6 +4,7 @@ import { runToCompletion } from "../../lib/steps.ts";
 import { StackFixture } from "../../stacks/backend/testing/stack-fixture.ts";
 import type { PlanJson } from "../../stacks/model/stack-plan.ts";
 import { insertRow } from "../../store/actions.ts";
+import { requestRebalance } from "../placement/rebalance.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testDescription, testService, testServiceSpec } from "../testing/rows.ts";
 import { rehearsedTasksMax } from "./limits.ts";
@@ -80,4 +81,22 @@ test("the check job of canaries passes", async () => {
     web: {image: a, user: ${user}, deploy: {replicas: 2, labels: [shoal.canary=1, shoal.canary.check=st_check]}}`;
   await swarm.deploy(file("a"));
   expect(actions(await swarm.plan(file("b")))).toEqual(["replace", "replace"]);
+});
+
+test("an uneven service is rebalanced only while the leader would do so", async () => {
+  const swarm = new StackFixture();
+  const { cluster } = swarm;
+  const setAvailability = (availability: "active" | "pause") =>
+    cluster.setNode("n3", { spec: { ...cluster.node("n3").spec, availability } });
+  setAvailability("pause");
+  await swarm.deploy(web("a", "replicas: 3, labels: [shoal.rebalance=auto]"));
+  // The fixture does not rebalance, so the tasks stay uneven.
+  setAvailability("active");
+  const countMoves = (hasNewLeader: boolean) => {
+    const options = { now: cluster.clock.now(), random: createTestRandom(77), hasNewLeader };
+    return runToCompletion(rehearse(cluster.store.view(), [], options)).created.size;
+  };
+  expect([countMoves(false), countMoves(true)]).toEqual([0, 1]);
+  cluster.proposer.commit(requestRebalance(cluster.store.view(), [swarm.service("st_web").id]));
+  expect(countMoves(false)).toBe(1);
 });

@@ -10,6 +10,7 @@ import type { ActionGroup, GroupResult, Store } from "../../store/types.ts";
 import type { Controller } from "../common/controller.ts";
 import { createControllers } from "../controllers.ts";
 import { enforcerController } from "../orchestrator/enforcer.ts";
+import { isRebalanceInProgress, rebalanceController } from "../placement/rebalance.ts";
 
 /** Fewer than in an entry of the leader, so that applying them fits into a time slice. */
 const groupsPerEntry = 128;
@@ -66,6 +67,10 @@ export class SimulatedLoop {
     for (const { controller, ready } of this.#queues) {
       // The enforcer has no timers, and at its start it rejects tasks that the current leader keeps.
       if (controller === enforcerController && !hasNewLeader) continue;
+      // The current leader leaves uneven services alone until a node joins or returns.
+      if (controller === rebalanceController && !hasNewLeader) {
+        if (!(yield* isRebalanceInProgress(this.#store.view()))) continue;
+      }
       yield* eachInSteps(controller.keysAtStart(this.#store.view()), (key) => ready.add(key));
       yield;
     }
