@@ -224,3 +224,36 @@ test("a deployer sets up backups only to a shared destination, whose secret stay
     text: expect.stringContaining("--share-add secret:offsite"),
   });
 });
+
+test.each([
+  ["Secrets", "secrets", "Secret"],
+  ["Configs", "configs", "Config"],
+] as const)("a deployer renews one of the %s that its service uses", async (field, table, noun) => {
+  const labels = { [stackLabel]: "shop", "shoal.renew": "auto" };
+  const file = (text: string) => ({ Name: "shop_key", Labels: labels, Data: btoa(text) });
+  const findFile = () => lookUp(fixture.store.view(), table, "shop_key");
+  await fixture.call("deployer", "POST", `/${table}/create`, file("1"));
+  const { id, meta } = findFile();
+  const File = { Name: "key", UID: "0", GID: "0", Mode: 292 };
+  const references = [{ [`${noun}ID`]: id, [`${noun}Name`]: "shop_key", File }];
+  const body = aServiceBody("shop", "b");
+  const ContainerSpec = { Image: "busybox", [field]: references };
+  const TaskTemplate = { ...body.TaskTemplate, ContainerSpec };
+  await fixture.call("deployer", "POST", "/services/create", { ...body, TaskTemplate });
+
+  const path = `/${table}/${id}/update?version=${meta.version}`;
+  expect(await fixture.call("deployer", "POST", path, file("2"))).toMatchObject({ status: 200 });
+  expect(findFile().id).not.toBe(id);
+  expect(find("services", "shop_b").spec.task.container[table]).toMatchObject([
+    { id: findFile().id },
+  ]);
+});
+
+test("a deployer removes its own volume while a node has an old copy of it", async () => {
+  const oldCopies = [{ nodeId: "w1", copyId: "old", isMoved: false }];
+  fixture.proposer.commit([updateRow("volumes", find("volumes", "shop_a"), { oldCopies })]);
+
+  const { status } = await fixture.call("deployer", "DELETE", "/shoal/v1/volumes/shop_a?force=1");
+  expect(status).toBe(204);
+  expect(find("volumes", "shop_a")).toMatchObject({ generation: 2, oldCopies });
+});

@@ -17,6 +17,7 @@ import type { Task } from "../../model/task.ts";
 import type { VolumeSpec } from "../../model/volume.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import { getVolumeStack } from "../../volumes/control/lookup.ts";
+import { storeRemovedVolume } from "../../volumes/control/removed-row.ts";
 import {
   deny,
   formatStacks,
@@ -58,10 +59,22 @@ const noRegistryAuth = "e30=";
 
 /** Throws AccessDenied unless the user may commit every action of the group. */
 export function checkActions(user: UserSpec, view: View, group: ActionGroup): void {
-  for (const action of group) checkAction(user, view, action);
+  const writtenFileIds = new Set(
+    group.flatMap((action) =>
+      action.kind === "put" && (action.table === "secrets" || action.table === "configs")
+        ? [action.row.id]
+        : [],
+    ),
+  );
+  for (const action of group) checkAction(user, view, action, writtenFileIds);
 }
 
-function checkAction(user: UserSpec, view: View, action: Action): void {
+function checkAction(
+  user: UserSpec,
+  view: View,
+  action: Action,
+  writtenFileIds: ReadonlySet<string>,
+): void {
   if (action.kind === "check" || checkBackupAction(user, view, action)) return;
   if (action.table === "registryLogins") {
     const login = action.kind === "put" ? action.row : view.table("registryLogins").get(action.id);
@@ -69,10 +82,13 @@ function checkAction(user: UserSpec, view: View, action: Action): void {
       checkRegistryLogin(user, login.stack, action.kind === "put" ? login.source : null);
     return;
   }
-  if (action.table === "volumes" && action.kind === "remove") {
-    const volume = view.table("volumes").get(action.id);
-    if (volume !== undefined) checkVolumeRemoval(user, getVolumeStack(view, volume));
-    return;
+  if (action.table === "volumes") {
+    const volume = view.table("volumes").get(action.kind === "put" ? action.row.id : action.id);
+    const isRemoval =
+      action.kind === "remove" ||
+      (volume !== undefined && isDeepEqual(action, storeRemovedVolume(volume, view)));
+    if (isRemoval && volume !== undefined) checkVolumeRemoval(user, getVolumeStack(view, volume));
+    if (isRemoval) return;
   }
   const { table } = action;
   if (table !== "services" && table !== "networks" && table !== "secrets" && table !== "configs") {
@@ -89,7 +105,7 @@ function checkAction(user: UserSpec, view: View, action: Action): void {
   } else if (action.table === "services") {
     const service = (before as Service | undefined) ?? null;
     const { spec, canary } = action.row;
-    checkService(user, view, service, spec);
+    checkService(user, view, service, spec, writtenFileIds);
     if (canary?.phase === "aborting" && service?.canary?.phase !== "aborting") {
       checkRestoredSettings(user, view, spec, canary.stableSpec);
     }
@@ -115,8 +131,10 @@ export function checkService(
   view: View,
   before: Service | null,
   spec: ServiceSpec,
+  writtenFileIds: ReadonlySet<string> = new Set(),
 ): void {
-  const context = checkOwnership(user, view, "service", before?.spec ?? null, spec);
+  const ownership = checkOwnership(user, view, "service", before?.spec ?? null, spec);
+  const context = { ...ownership, writtenFileIds };
   requireRole(user, "operator", `change service ${spec.name}`);
   if (before !== null && isOperationalChange(before.spec, spec)) return;
   if (spec !== before?.previousSpec) {

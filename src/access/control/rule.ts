@@ -10,6 +10,8 @@ export interface RuleContext {
   /** The stack and the name of the object that is checked. */
   readonly stack: string;
   readonly name: string;
+  /** The secrets and configs that the same request writes. Each has its own check. */
+  readonly writtenFileIds?: ReadonlySet<string>;
 }
 
 /**

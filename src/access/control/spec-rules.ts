@@ -257,6 +257,7 @@ function checkFiles(
 ): void {
   const { user, view } = context;
   for (const { id, name } of references) {
+    if (context.writtenFileIds?.has(id) === true) continue;
     const row = view.table(`${kind}s`).get(id);
     if (row === undefined || !isVisible(user, view, `${kind}s`, row)) {
       throw notShared(kind, name, context);

@@ -13,11 +13,11 @@ import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
-import { removeRow } from "../../store/actions.ts";
 import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
 import { getVolumeStack, hostnameOf, nodeName, requireVolume } from "../control/lookup.ts";
 import { findListedCopies } from "../control/node-lists.ts";
 import { checkLoss, notFound, planRemoval } from "../control/removal.ts";
+import { storeRemovedVolume } from "../control/removed-row.ts";
 import { adoptKeptCopy, adoptVolume, refusal } from "../control/volumes.ts";
 
 /** Sends a request about a volume to a node. `operation` begins the message of an error. */
@@ -119,7 +119,7 @@ export function createVolumeDataBackend({
       if (volume === undefined) return;
       await change(name, (current) => {
         const row = current.table("volumes").get(volume.id);
-        return { group: row?.copyId === volume.copyId ? [removeRow("volumes", row)] : [] };
+        return { group: row?.copyId === volume.copyId ? [storeRemovedVolume(row, current)] : [] };
       }).catch((error: unknown) => {
         // The node's own report of the removal may be committed first.
         if (!(error instanceof ShoalError) || error.code !== "not-found") throw error;

@@ -28,6 +28,7 @@ import {
   targetRecheckMs,
 } from "./limits.ts";
 import { findPause } from "./outcomes.ts";
+import { dropAbandonedRow } from "./removed-row.ts";
 import { stepStandby } from "./standby.ts";
 import {
   chooseTarget,
@@ -94,7 +95,10 @@ function* decide(view: View, now: InstantMs, random: Random): Steps<Decision> {
     const group = mayMove && needsMove(volume, context) ? findGroup(volume, users, view) : null;
     const move = group === null ? [] : startAutomaticMove(volume, group, context, random);
     if (group === null || move.length === 0) {
-      const action = dropLostCopies(volume, view) ?? stepStandby(volume, context, random);
+      const action =
+        dropAbandonedRow(volume, view) ??
+        dropLostCopies(volume, view) ??
+        stepStandby(volume, context, random);
       builder.add(action === null ? [] : [action]);
       continue;
     }

@@ -13,7 +13,7 @@ import { doubtLocations, storeLocation } from "./locate.ts";
 import { storeVolumeList } from "./node-lists.ts";
 import { planRemoval } from "./removal.ts";
 import { storeReport } from "./reports.ts";
-import { unavailableReason } from "./status.ts";
+import { unavailableReason, volumeNotice } from "./status.ts";
 import { constrained, createCluster, follow, nodeIds, spec } from "./testing/volume-cluster.ts";
 import { testVolumeMount } from "./testing/volume-fixture.ts";
 import { forgetVolume, moveVolume, promoteStandby } from "./volumes.ts";
@@ -328,6 +328,51 @@ test("a copy that is being activated survives the removal of other data, and nee
   const request = { name: "db", node: null, isForced: false };
   expect(() => planRemoval(view(), request, () => true)).toThrow("is not in place yet");
   expect(() => forgetVolume(view(), "db", random)).toThrow("is not in place yet");
+});
+
+describe("a volume that is removed while a node that is down has an old copy", () => {
+  async function startAndRemove() {
+    const cluster = await start();
+    const { fixture, view, volume, setVolume, run } = cluster;
+    fixture.removeService("db");
+    fixture.setNode("n2", { state: "down" });
+    setVolume("db", { oldCopies: [{ nodeId: "n2", copyId: otherCopyId, isMoved: false }] });
+    const before = volume("db");
+    const report = (nodeId: string, kind: "removed" | "set-aside", copyId: string) => {
+      const result = { kind, volumeId: before.id, copyId };
+      const action = storeReport(result, nodeId, view(), fixture.clock.now());
+      fixture.proposer.commit(action === null ? [] : [action]);
+    };
+    report("n1", "removed", before.copyId);
+    await run(1_000);
+    return { ...cluster, before, report };
+  }
+
+  test("is listed until the node has renamed that copy", async () => {
+    const { view, volume, run, report } = await startAndRemove();
+    expect(volumeAssignments(view(), "n2")).toMatchObject([{ role: "old", action: "rename" }]);
+    expect(volumeNotice(volume("db"), view())).toContain("is listed until n2 has set");
+    report("n2", "set-aside", otherCopyId);
+    await run(1_000);
+    expect(view().table("volumes").size).toBe(0);
+  });
+
+  test("goes after the advised removal of the node", async () => {
+    const { fixture, view, volume, run } = await startAndRemove();
+    expect(volumeNotice(volume("db"), view())).toContain('run "docker node rm n2"');
+    fixture.proposer.commit([removeRow("nodes", fixture.node("n2"))]);
+    await run(1_000);
+    expect(view().table("volumes").size).toBe(0);
+  });
+
+  test("gives the next service new data", async () => {
+    const { fixture, volume, run, before } = await startAndRemove();
+    fixture.createService("next", { ...db, name: "next" });
+    await run(2_000);
+    expect(fixture.running("next")).toHaveLength(1);
+    expect(lineageOf(volume("db"))).not.toBe(lineageOf(before));
+    expect(volume("db").oldCopies).toMatchObject([{ nodeId: "n2" }]);
+  });
 });
 
 test("an ordinary volume is not removed from the node on which a service uses it", async () => {

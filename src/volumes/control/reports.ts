@@ -1,7 +1,7 @@
 /** Converts the volume reports of nodes into row updates. A report about an outdated assignment is ignored. */
 
 import type { InstantMs } from "../../lib/clock.ts";
-import { removeRow, updateRow } from "../../store/actions.ts";
+import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type { AssignmentReport } from "../../wire/volumes.ts";
 import {
@@ -15,6 +15,7 @@ import { storeBackupReport } from "./backups/jobs.ts";
 import { reportedErrorLengthMax } from "./limits.ts";
 import { servicesUsing } from "./lookup.ts";
 import { withPause } from "./outcomes.ts";
+import { storeRemovedVolume } from "./removed-row.ts";
 import { failRun } from "./standby.ts";
 
 type Report<K extends AssignmentReport["kind"]> = Extract<AssignmentReport, { readonly kind: K }>;
@@ -99,7 +100,7 @@ function storeRemoval(volume: ManagedVolume, view: View): Action | null {
   // The copy does not have the name yet, so the user has removed a volume that was in its way.
   if (volume.state === "activating" || volume.state === "creating") return null;
   if (volume.transfer === null && servicesUsing(volume.name, view).length === 0) {
-    return removeRow("volumes", volume);
+    return storeRemovedVolume(volume, view);
   }
   const problem = 'it was removed with "docker volume rm"';
   return volume.problem === problem

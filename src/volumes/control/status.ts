@@ -17,6 +17,7 @@ import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
 import { awaitsVolumeMove, canGoBack, nodeName, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
 import { findSilentNodes } from "./node-lists.ts";
+import { findNamedOldCopy, isAbandoned } from "./removed-row.ts";
 import { sourceProblem } from "./targets.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
@@ -74,6 +75,11 @@ export function isDataAvailable(volume: ManagedVolume, view: View): boolean {
 /** Returns what an operator should know about the volume now, or null if all is well. */
 export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   if (volume.transfer !== null) return describeTransfer(volume, view);
+  const oldCopy = findNamedOldCopy(volume);
+  if (oldCopy !== undefined && isAbandoned(volume, view)) {
+    const holder = nodeName(view, oldCopy.nodeId);
+    return `volume ${volume.name} has no data, and is listed until ${holder} has set an old copy aside; if that node is gone for good, run "docker node rm ${holder}"`;
+  }
   if (isActivating(volume))
     return unavailableReason(volume, view) ?? describeActivation(volume, view);
   const notices = [

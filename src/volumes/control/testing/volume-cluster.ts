@@ -101,7 +101,9 @@ export function createCluster(): VolumeCluster {
     async run(durationMs: number, observe: () => void = () => {}) {
       for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs += 100) {
         await clock.advance(100);
-        for (const id of nodeIds) if (store.view().table("nodes").get(id)) respond(id);
+        for (const id of nodeIds) {
+          if (store.view().table("nodes").get(id)?.state === "ready") respond(id);
+        }
         observe();
       }
     },
