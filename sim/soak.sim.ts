@@ -1,5 +1,5 @@
 // Runs a few short episodes of the soak test. `script/soak --simulator` runs many long ones.
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import type { EpisodeResult } from "../soak/episode.ts";
 import { describeFailure } from "../soak/report.ts";
 import { runSimulatedEpisode, simulatedSteps } from "../soak/simulator/episode.ts";
@@ -7,10 +7,6 @@ import { runSimulatedEpisode, simulatedSteps } from "../soak/simulator/episode.t
 const countMax = 6;
 const runEpisode = (seed: number) =>
   runSimulatedEpisode({ seed, steps: { ...simulatedSteps, countMax } });
-
-// The API ends a time slice by the real clock, so a busy host would pause requests at other points.
-beforeAll(() => void vi.useFakeTimers({ toFake: ["performance"] }));
-afterAll(() => void vi.useRealTimers());
 
 /** The first run of each seed, which the tests share. */
 const firstRuns = new Map<number, Promise<EpisodeResult>>();

@@ -9,6 +9,7 @@ import { setUp, tearDown } from "./household.ts";
 import { Operator, StepSkipped } from "./operator.ts";
 import { BrokenPromise, type PromiseName } from "./promises.ts";
 import type { Site } from "./site.ts";
+import type { SwarmState } from "./state.ts";
 import { verbs } from "./verbs/all.ts";
 import type { Situation, Verb } from "./verbs/verb.ts";
 
@@ -81,7 +82,7 @@ export class Episode {
     try {
       await setUp(operator, random.fork("setup"));
       if ("countMax" in steps) await this.#improvise(random.fork("steps"), steps);
-      else for (const step of steps) await this.#take(step);
+      else for (const step of steps) await this.#take(step, await operator.look());
       await tearDown(operator);
       return this.conclude(null);
     } catch (error) {
@@ -132,16 +133,17 @@ export class Episode {
         stack: book.team.stack,
         seed: random.below(1_000_000),
       };
-      await this.#take(step);
+      await this.#take(step, situation.state);
     }
   }
 
-  async #take(step: Step): Promise<void> {
+  /** A replay looks at the swarm as often as the first run did, so that its timing is the same. */
+  async #take(step: Step, state: SwarmState): Promise<void> {
     const operator = this.#operator;
     const verb = verbs.find(({ name }) => name === step.verb);
     const book = operator.books.find(({ team }) => team.stack === step.stack);
     if (verb === undefined || book === undefined) return;
-    const situation = { operator, book, state: await operator.look() };
+    const situation = { operator, book, state };
     if (weigh(verb, situation) === 0) return;
     this.#taken.push(step);
     const random = createRandom(step.seed, step.verb);

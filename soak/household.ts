@@ -4,6 +4,7 @@ import { settle } from "./judges/settle.ts";
 import type { Operator } from "./operator.ts";
 import { BrokenPromise } from "./promises.ts";
 import { backupSecret, teams } from "./stack-file.ts";
+import type { SwarmState } from "./state.ts";
 import { checkSnapshots, rehearseRestore } from "./verbs/backups.ts";
 
 const deployers = teams.filter(({ user }) => user !== "root");
@@ -45,8 +46,11 @@ export async function tearDown(operator: Operator): Promise<void> {
     () => removeObjects(operator),
     removalMsMax,
   );
-  const findLeftovers = async () =>
-    (await operator.site.findLeftovers()).slice(0, 30).join("\n") || null;
+  const findLeftovers = async (state: SwarmState) => {
+    // The former data of a removed volume may be listed as a kept copy only now.
+    if (state.volumes.length > 0) await removeObjects(operator);
+    return (await operator.site.findLeftovers()).slice(0, 30).join("\n") || null;
+  };
   await operator.expect(
     "leftovers",
     "the nodes hold something of removed objects",

@@ -69,8 +69,7 @@ export class SimulatedSite implements Site {
       do await drainMicrotasks();
       while (
         this.#commands.isBusy ||
-        (this.#openRequestCount > 0 &&
-          process.getActiveResourcesInfo().filter((kind) => kind === "Immediate").length > 1)
+        (this.#openRequestCount > 0 && process.getActiveResourcesInfo().includes("Immediate"))
       );
     };
   }

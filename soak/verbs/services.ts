@@ -154,9 +154,12 @@ const createServices: Verb = {
       flags.push("--mount source=scratch,target=/scratch,volume-label=shoal.volume=follow");
     const size = (replicasMax: number) =>
       `--reserve-cpu 1.2 --replicas ${random.between(1, replicasMax)}`;
-    await createAsPredicted(turn, "batch", `${size(6)} ${flags.join(" ")}`);
-    await createAsPredicted(turn, "urgent", `${size(4)} --label shoal.priority=-5`);
-    await operator.must("root", "shoal service rm batch urgent");
+    try {
+      await createAsPredicted(turn, "batch", `${size(6)} ${flags.join(" ")}`);
+      await createAsPredicted(turn, "urgent", `${size(4)} --label shoal.priority=-5`);
+    } finally {
+      await operator.must("root", "shoal service rm batch urgent", { unless: /not found/ });
+    }
   },
 };
 
