@@ -3,7 +3,7 @@ import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 /** Short files whose tests take minutes. Begun last, as vitest begins short files, one of them would run alone at the end. */
-const long = /\/(crash|package|raft-faults|docker|behaviour-jobs)\.cluster\.ts$/;
+const long = /\/(soak|crash|package|raft-faults|docker|behaviour-jobs)\.cluster\.ts$/;
 
 class LongFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

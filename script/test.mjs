@@ -1,5 +1,6 @@
 // Runs the kinds of tests one after the other, shows what they print, and adds up what they counted.
-import { spawnSync } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
@@ -38,8 +39,27 @@ function run(name, command, args, { keep = false, ...options } = {}) {
   return result;
 }
 
-function check(name, command, args, options) {
-  if (run(name, command, args, options).status !== 0) broken.push(name);
+/**
+ * Starts commands that only compile or lint, one after the other and at the lowest priority. They use the processor time that the
+ * tests leave idle. Returns a function that waits for them and reports their results.
+ */
+function startChecks(checks) {
+  const folder = mkdtempSync(join(tmpdir(), "shoal-test-"));
+  const quote = (word) => `'${word.replaceAll("'", "'\\''")}'`;
+  const lines = checks.map(({ words, cwd = "." }, index) => {
+    const path = quote(join(folder, String(index)));
+    return `(cd ${cwd} && ${words.map(quote).join(" ")}) >${path}.log 2>&1 && touch ${path}.ok`;
+  });
+  const exit = once(spawn("nice", ["-n", "19", "sh", "-c", lines.join("\n")], { stdio: "ignore" }), "exit");
+  return async () => {
+    await exit;
+    for (const [index, { name }] of checks.entries()) {
+      const isOk = existsSync(join(folder, `${index}.ok`));
+      process.stdout.write(`\n== ${name}\n${readFileSync(join(folder, `${index}.log`), "utf8")}== ${name}: ${isOk ? "ok" : "FAILED"}\n`);
+      if (!isOk) broken.push(name);
+    }
+    rmSync(folder, { recursive: true, force: true });
+  };
 }
 
 function add({ passed, failed, skipped }) {
@@ -106,10 +126,11 @@ function vitest(project, args = []) {
   if (first.status !== 0 && !mended) broken.push(name);
 }
 
+// Without documentation tests, of which there are none: rustdoc reads each crate to find that out.
+const cargoTest = ["test", "--profile", "tested", "--locked", "--quiet", "--no-fail-fast", "--lib", "--bins", "--tests"];
+
 function cargoTests() {
-  // Without documentation tests, of which there are none: rustdoc reads each crate to find that out.
-  const targets = ["--lib", "--bins", "--tests"];
-  const result = run("cargo test", "cargo", ["test", "--profile", "tested", "--locked", "--quiet", "--no-fail-fast", ...targets, "--", "--show-output"], {
+  const result = run("cargo test", "cargo", [...cargoTest, "--", "--show-output"], {
     cwd: "native",
     keep: true,
     env: { ...process.env, SHOAL_CORE: join(process.cwd(), "native/target/release/shoal-core") },
@@ -125,37 +146,43 @@ function cargoTests() {
   for (const [, test, why] of output.matchAll(/^thread '([^']+)'[^\n]* panicked at ([^\n]+)/gm)) failures.push(`cargo test: ${test}: ${why}`);
 }
 
-/** Type-checks the core for arm64 if Rust's standard library for that target is installed. */
-function checkArm64() {
+/** Returns the type check of the core for arm64, if Rust's standard library for that target is installed. */
+function listArm64Checks() {
   const target = "aarch64-unknown-linux-gnu";
   const name = `cargo check for ${target}`;
   const library = spawnSync("rustc", ["--print", "target-libdir", "--target", target], { cwd: "native", encoding: "utf8" });
   if (library.status !== 0 || !existsSync(library.stdout.trim())) {
     skips.push({ name, reason: `the target is not installed; run "rustup target add ${target}"` });
     sum.skipped += 1;
-    return;
+    return [];
   }
   // A type check links nothing, so the C code of the ring crate needs no cross compiler. The separate target directory keeps the
   // empty results of these stand-ins away from real cross builds.
-  const env = { ...process.env, CC_aarch64_unknown_linux_gnu: "true", AR_aarch64_unknown_linux_gnu: "true" };
-  check(name, "cargo", ["check", "--locked", "--quiet", "-p", "shoal-core", "--target", target, "--target-dir", "target/arm64-check"], { cwd: "native", env });
+  const env = ["env", "CC_aarch64_unknown_linux_gnu=true", "AR_aarch64_unknown_linux_gnu=true"];
+  const words = [...env, "cargo", "check", "--locked", "--quiet", "-p", "shoal-core", "--target", target, "--target-dir", "target/arm64-check"];
+  return [{ name, words, cwd: "native" }];
 }
 
 const wants = (name) => kind === "all" || kind === name;
+const checks = [];
 if (wants("unit")) {
-  check("biome", "node_modules/.bin/biome", ["ci", "."]);
-  check("tsc", "node_modules/.bin/tsc", ["-p", "."]);
-  vitest("unit");
+  checks.push({ name: "biome", words: ["node_modules/.bin/biome", "ci", "."] }, { name: "tsc", words: ["node_modules/.bin/tsc", "-p", "."] });
 }
-if (wants("sim")) vitest("sim");
 if (wants("native")) {
-  const cwd = "native";
-  check("cargo fmt", "cargo", ["fmt", "--check"], { cwd });
-  check("cargo clippy", "cargo", ["clippy", "--profile", "tested", "--locked", "--quiet", "--all-targets", "--", "-D", "warnings"], { cwd });
-  checkArm64();
-  cargoTests();
+  const cargo = (name, ...args) => ({ name, words: ["cargo", ...args], cwd: "native" });
+  checks.push(
+    cargo("cargo fmt", "fmt", "--check"),
+    cargo("cargo clippy", "clippy", "--profile", "tested", "--locked", "--quiet", "--all-targets", "--", "-D", "warnings"),
+    ...listArm64Checks(),
+    cargo("cargo test --no-run", ...cargoTest, "--no-run"),
+  );
 }
+const finishChecks = startChecks(checks);
+if (wants("unit")) vitest("unit");
+if (wants("sim")) vitest("sim");
 if (wants("cluster")) vitest("cluster");
+await finishChecks();
+if (wants("native")) cargoTests();
 // Minutes on a box whose kernel runs guests, and many more where processors are emulated: only when it is asked for.
 if (kind === "vm" || kind === "arm64") vitest(kind);
 if (kind === "hosts") {
