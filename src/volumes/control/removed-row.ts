@@ -4,14 +4,9 @@
  */
 import { removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import type { ManagedVolume, OldCopy } from "../model/managed-volume.ts";
-import { servicesUsing } from "./lookup.ts";
+import type { ManagedVolume } from "../model/managed-volume.ts";
+import { findNamedOldCopy, isAbandoned } from "./status.ts";
 import { withNewCopy } from "./switch.ts";
-
-/** Returns an old copy that may still have the volume's name. */
-export function findNamedOldCopy({ oldCopies }: ManagedVolume): OldCopy | undefined {
-  return oldCopies.find(({ isExpired }) => isExpired !== true);
-}
 
 /** Returns the write that records the removal of a volume's data. */
 export function storeRemovedVolume(volume: ManagedVolume, view: View): Action {
@@ -22,13 +17,6 @@ export function storeRemovedVolume(volume: ManagedVolume, view: View): Action {
   const next = { nodeId: null, copyId, state: "unplaced", lineage: copyId } as const;
   const changes = withNewCopy(removed, next, false, view);
   return updateRow("volumes", volume, { ...changes, sizeBytes: null });
-}
-
-/** Returns true if the volume's data was removed or forgotten, and no service waits for new data. */
-export function isAbandoned(volume: ManagedVolume, view: View): boolean {
-  const { state, generation, transfer, name } = volume;
-  if (state !== "unplaced" || generation === 1 || transfer !== null) return false;
-  return servicesUsing(name, view).length === 0;
 }
 
 /** Removes the row of an abandoned volume once its old copies have been set aside. */

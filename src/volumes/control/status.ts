@@ -9,15 +9,15 @@ import {
   isClosedForTransfer,
   isInDoubt,
   type ManagedVolume,
+  type OldCopy,
 } from "../model/managed-volume.ts";
 import { isStoppedForBackup } from "../model/volume-backup.ts";
 import { stoppedMsMax } from "./backups/limits.ts";
 import { backupNotices } from "./backups/status.ts";
 import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
-import { awaitsVolumeMove, canGoBack, nodeName, tasksOnVolume } from "./lookup.ts";
+import { awaitsVolumeMove, canGoBack, nodeName, servicesUsing, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
 import { findSilentNodes } from "./node-lists.ts";
-import { findNamedOldCopy, isAbandoned } from "./removed-row.ts";
 import { sourceProblem } from "./targets.ts";
 
 /** Returns the state that users see. A volume is lost if its node was removed from the swarm. */
@@ -70,6 +70,18 @@ export function isDataAvailable(volume: ManagedVolume, view: View): boolean {
   // A node that fails to create or activate a copy keeps trying, but it may never succeed.
   if (volume.problem !== null) return false;
   return unavailableReason({ ...volume, backup: undefined }, view) === null;
+}
+
+/** Returns an old copy that may still have the volume's name. */
+export function findNamedOldCopy({ oldCopies }: ManagedVolume): OldCopy | undefined {
+  return oldCopies.find(({ isExpired }) => isExpired !== true);
+}
+
+/** Returns true if the volume's data was removed or forgotten, and no service waits for new data. */
+export function isAbandoned(volume: ManagedVolume, view: View): boolean {
+  const { state, generation, transfer, name } = volume;
+  if (state !== "unplaced" || generation === 1 || transfer !== null) return false;
+  return servicesUsing(name, view).length === 0;
 }
 
 /** Returns what an operator should know about the volume now, or null if all is well. */
