@@ -1,10 +1,12 @@
 import { expect, test } from "vitest";
 import { runToCompletion } from "../../lib/steps.ts";
+import { defaultUpdate } from "../../model/defaults.ts";
 import { currentLevel } from "../../model/feature-level.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { RestartPolicy } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import { lookUp } from "../common/lookup.ts";
+import { controlRollout } from "../control/rollouts.ts";
 import { createService, updateService } from "../control/services.ts";
 import { orchestratorControllers } from "../orchestrator/controllers.ts";
 import { placementController } from "../placement/placement.ts";
@@ -158,4 +160,24 @@ test("a change of a node stops no old task while an update with wrong constraint
   }
   await fixture.clock.advance(5_000);
   expect(assess().running).toBe(2);
+});
+
+test("the command that is advised for a paused rollback completes it", async () => {
+  const update = { ...defaultUpdate, failureAction: "rollback" } as const;
+  const { fixture, assess } = start({ update }, healthyPlan);
+  const { store, clock, proposer } = fixture;
+  await clock.advance(1_000);
+  fixture.plan = { ...healthyPlan, end: () => ({ state: "failed", afterMs: 100 }) };
+  const { id, spec, meta } = lookUp(store.view(), "services", "pay");
+  const next = { ...spec, task: { ...spec.task, forceUpdate: 1 } };
+  proposer.commit(updateService(store.view(), id, meta.version, next, clock.now()).group);
+  await clock.advance(30_000);
+  expect(fixture.service(id).updateStatus?.state).toBe("rollback_paused");
+  expect(assess().advice).toContain('"shoal service resume pay"');
+
+  fixture.plan = healthyPlan;
+  proposer.commit(controlRollout(store.view(), "pay", "resume", clock.now()).group);
+  await clock.advance(120_000);
+  expect(fixture.service(id).updateStatus?.state).toBe("rollback_completed");
+  expect(fixture.running(id)).toHaveLength(2);
 });

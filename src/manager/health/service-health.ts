@@ -1,4 +1,5 @@
 /** Decides the verdict on a service from its rows. */
+
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { heldMessagePrefix } from "../../model/canary.ts";
@@ -17,6 +18,7 @@ import { hasAllowFrom } from "../../policy/model/network-policy.ts";
 import type { View } from "../../store/types.ts";
 import { unavailableReason } from "../../volumes/control/status.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
+import { findRemovedFile } from "../orchestrator/update.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
@@ -65,7 +67,7 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
   const verdict = isJob(service.spec)
     ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
-    : withPolicy(judgeService(service, survey, wanted, now), service, view);
+    : withPolicy(judgeService(service, survey, wanted, view, now), service, view);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
   const explained = { ...verdict, ...explainVolumeWait(verdict, survey, view) };
   const health = { error: null, advice: null, ...explained, ...counts, skippedRuns, nextRunAt };
@@ -91,6 +93,7 @@ function judgeService(
   service: Service,
   survey: TaskSurvey,
   wanted: number,
+  view: View,
   now: InstantMs,
 ): Verdict {
   const { name } = service.spec;
@@ -99,11 +102,18 @@ function judgeService(
   const update = service.updateStatus;
   if (update?.state === "paused" || update?.state === "rollback_paused") {
     const subject = update.state === "paused" ? "update" : "rollback";
+    const { previousSpec } = service;
+    // The previous spec of a rollback is the one that it was meant to leave.
+    const canRollBack =
+      subject === "update" && previousSpec !== null && findRemovedFile(previousSpec, view) === null;
+    const remedy = canRollBack
+      ? `"docker service rollback ${name}"`
+      : `"shoal service resume ${name}" to try again`;
     return {
       state: "update-failed",
       summary: `the ${subject} is paused after a failure, ${count}`,
       error: describeEnd(lastFailure) ?? survey.blocked?.status.error ?? update.message,
-      advice: `Run "docker service rollback ${name}", or correct the spec and update the service again.`,
+      advice: `Run ${remedy}, or correct the spec and update the service again.`,
     };
   }
   if (abandoned !== null) {

@@ -2,6 +2,7 @@
  * Runs the canaries of an update. They have slots of their own, which do not count as replicas. The
  * phase is stored in the service's row, so that a new leader continues it.
  */
+
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { type CanaryPolicy, readCanaryPolicy } from "../../model/canary.ts";
 import { withTaskLabelsOf } from "../../model/label-effects.ts";
@@ -21,6 +22,7 @@ import { withCurrentFileNames } from "../file-names.ts";
 import { decideHold, enterPhase } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
+import { restoreSpec } from "./restored-spec.ts";
 import { freeSlotNumbers } from "./scale.ts";
 import { stepSuspended } from "./suspension.ts";
 import { replaceSlotTasks, rollbackBlocker, updateInProgress } from "./update.ts";
@@ -210,14 +212,16 @@ function finishAbort(
     const updateStatus = { ...status, state: "paused", message: `${message}; ${blocker}` } as const;
     return write(context, { canary: null, updateStatus });
   }
+  const spec = { ...withCurrentFileNames(context.view, stableSpec), mode: service.spec.mode };
+  const { changes, remark } = restoreSpec(context.view, service, spec);
   return write(context, {
+    ...changes,
     canary: null,
     isUpdatePaused: false,
-    spec: { ...withCurrentFileNames(context.view, stableSpec), mode: service.spec.mode },
     specVersion: specVersionOfThisWrite,
     previousSpec: null,
     previousSpecVersion: null,
-    updateStatus: endUpdate(status, "rollback_completed", message, now),
+    updateStatus: endUpdate(status, "rollback_completed", message + remark, now),
   });
 }
 

@@ -29,6 +29,7 @@ import { isInFuture, isLive, nodeLossReason, type Slot, stopGraceMs } from "../c
 import { findBlockedSlots } from "./blocked-slots.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, endedAt } from "./restart.ts";
+import { keptPortsRemark, restoreSpec } from "./restored-spec.ts";
 import { canStartFirst } from "./start-first.ts";
 import { isCreatedByUpdate } from "./update-tasks.ts";
 
@@ -137,7 +138,8 @@ export function* planUpdate(context: ReconcileContext, slots: readonly Slot[]): 
   }
   const isRollback = status.state === "rollback_started";
   const state = isRollback ? "rollback_completed" : "completed";
-  const message = isRollback ? "rollback completed" : "update completed";
+  const remark = status.message.endsWith(keptPortsRemark) ? keptPortsRemark : "";
+  const message = isRollback ? `rollback completed${remark}` : "update completed";
   return { ...emptyPlan, service: setUpdateState(service, status, state, message, now) };
 }
 
@@ -367,8 +369,9 @@ function applyFailureAction(
     const message = `update paused ${cause}: ${blocker}`;
     return { ...emptyPlan, service: setUpdateState(service, status, "paused", message, now) };
   }
+  const { changes, remark } = restoreSpec(context.view, service, service.previousSpec);
   const action = updateRow("services", service, {
-    spec: service.previousSpec,
+    ...changes,
     // Use a new version. With the old one, only timestamps would distinguish this rollback's tasks
     // from earlier ones.
     specVersion: specVersionOfThisWrite,
@@ -379,7 +382,7 @@ function applyFailureAction(
       startedAt: now,
       startedVersion: context.view.index,
       completedAt: null,
-      message: `update rolled back ${cause}`,
+      message: `update rolled back ${cause}${remark}`,
     },
   });
   return { slotsToReplace: new Set(), service: action, rollsBack: true };
@@ -392,12 +395,18 @@ function applyFailureAction(
 export function rollbackBlocker({ service, view }: ReconcileContext): string | null {
   const { previousSpec } = service;
   if (previousSpec === null) return "there is no previous spec to roll back to";
-  const { secrets, configs } = previousSpec.task.container;
+  const missing = findRemovedFile(previousSpec, view);
+  if (missing === null) return findRefusal(service, previousSpec, view);
+  return `the previous spec uses ${missing}, which was removed`;
+}
+
+/** Returns the kind and the name of a secret or config of the spec that no longer exists, or null. */
+export function findRemovedFile({ task }: ServiceSpec, view: View): string | null {
+  const { secrets, configs } = task.container;
   const secret = secrets.find(({ id }) => view.table("secrets").get(id) === undefined);
   const config = configs.find(({ id }) => view.table("configs").get(id) === undefined);
-  if (secret === undefined && config === undefined) return findRefusal(service, previousSpec, view);
-  const missing = secret === undefined ? `config ${config?.name}` : `secret ${secret.name}`;
-  return `the previous spec uses ${missing}, which was removed`;
+  if (secret !== undefined) return `secret ${secret.name}`;
+  return config === undefined ? null : `config ${config.name}`;
 }
 
 /** Applies the checks that the same rollback would have to pass as a user's request. */

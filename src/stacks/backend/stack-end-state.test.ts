@@ -1,5 +1,6 @@
 /** Checks that plans, deployments and rollbacks are judged by their end state. */
 import { expect, test } from "vitest";
+import { healthyPlan } from "../../manager/testing/cluster-fixture.ts";
 import { defineStack, noOptions, StackFixture } from "./testing/stack-fixture.ts";
 
 const sharedVolume =
@@ -121,4 +122,36 @@ test.for<[Services, Services, string]>([
   await expect(swarm.plan(file(after))).rejects.toThrow(message);
   await expect(swarm.deploy(file(after))).rejects.toThrow(message);
   expect(swarm.cluster.store.digest()).toBe(digest);
+});
+
+const rollsBack = "deploy: {update_config: {failure_action: rollback}}";
+const hasCanary = "deploy: {labels: [shoal.canary=1]}";
+
+test.for<[string, string, readonly string[]]>([
+  ["both roll back", rollsBack, ["a", "b"]],
+  ["one rolls back", rollsBack, ["a"]],
+  ["the canaries of both fail", hasCanary, ["a", "b"]],
+  ["the canary of one fails", hasCanary, ["a"]],
+])("services that swap ports keep running if %s", async ([, deploy, broken]) => {
+  const first = { a: port(81, deploy), b: port(82, deploy) };
+  const swarm = await start(first);
+  swarm.cluster.plan = {
+    ...healthyPlan,
+    end: ({ spec }) => (spec.container.user === "bad" ? { state: "failed", afterMs: 100 } : null),
+  };
+  const keys = (name: string) => `user: ${broken.includes(name) ? "bad" : "good"}, ${deploy}`;
+  await swarm.deploy(file({ a: port(82, keys("a")), b: port(81, keys("b")) }));
+
+  const { spec, endpoint, updateStatus } = swarm.service("st_a");
+  expect([spec.ports, endpoint?.ports]).toMatchObject([[{ published: 82 }], [{ published: 82 }]]);
+  expect(spec.task.container.user).not.toBe("bad");
+  expect(updateStatus).toMatchObject({
+    state: "rollback_completed",
+    message: expect.stringContaining("keeps its new ports"),
+  });
+  expect(swarm.liveTasks().every(({ status }) => status.state === "running")).toBe(true);
+
+  await swarm.backend.stacks.rollBack("st", null, noOptions);
+  await swarm.settle();
+  await expectState(swarm, first);
 });
