@@ -168,15 +168,8 @@ export class AuditRecord {
     // A deployment writes many rows, and the first one need not name the stack.
     if (this.#target !== null && this.#audited.match?.route.resource === "stack")
       return this.#target;
-    const row: {
-      spec?: { name: string; labels?: Labels };
-      stack?: string;
-      host?: string;
-      id: string;
-    } | null = this.#change?.before ?? this.#change?.after ?? null;
-    if (row?.stack !== undefined) return { name: row.host ?? row.stack, stack: row.stack };
-    if (row?.spec?.name)
-      return { name: row.spec.name, stack: getStack(row.spec.labels ?? {}) ?? "" };
+    const changed = this.#change && describeRow(this.#change);
+    if (changed !== null) return changed;
     if (this.#target !== null) return this.#target;
     const { request, match, caller } = this.#audited;
     if (match === null) return { name: "", stack: "" };
@@ -192,6 +185,21 @@ export class AuditRecord {
     const described = isAuthenticated ? this.#backend.access.describe(resource, lookup) : null;
     return described ?? { name: reference, stack: "" };
   }
+}
+
+/** Returns the object that a changed row stands for, or null if the row does not name it. */
+function describeRow({ before, after }: RowChange): Target | null {
+  const row: {
+    id: string;
+    spec?: { name: string; labels?: Labels };
+    name?: string;
+    host?: string;
+    stack?: string | undefined;
+  } | null = before ?? after;
+  if (row?.spec?.name) return { name: row.spec.name, stack: getStack(row.spec.labels ?? {}) ?? "" };
+  if (row?.stack === undefined) return null;
+  // A volume has a name, and a registry login has a host. A quota is named after its stack.
+  return { name: row.name ?? row.host ?? row.stack, stack: row.stack };
 }
 
 /** Returns whether the request changes something, or reads logs, files or keys. */

@@ -93,6 +93,17 @@ test("a deployer backs up, verifies and restores its volume after its service is
   expect(fixture.audit.at(-1)).toMatchObject({ Verb: "restore", Stack: "shop", Result: "allowed" });
 });
 
+test.for(["shop", ""])("the audit log names a volume of the stack %j", async (stack) => {
+  change("shop_a", { stack });
+  await fixture.call("root", "DELETE", "/services/shop_a");
+  fixture.audit.length = 0;
+  const verbs = ["backup", "cancel", "restore", "cancel"];
+  for (const verb of verbs) await post(`shop_a/${verb}`, "admin");
+  const entry = { Kind: "volume", Object: "shop_a", Stack: stack, Result: "allowed" };
+  expect(fixture.audit).toMatchObject(verbs.map((Verb) => ({ ...entry, Verb })));
+  expect(fixture.audit.flatMap(({ Changes }) => Changes ?? [])).toEqual([]);
+});
+
 test("a deployer reads only the snapshots of its stacks in this swarm", async () => {
   expect(await listIds("shop_a", "admin")).toEqual(["0", "1", "2", "3", "4"]);
   expect(await listIds("shop_a")).toEqual(["2", "3"]);
