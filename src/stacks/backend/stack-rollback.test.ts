@@ -135,10 +135,21 @@ describe("the rollback of a stack", () => {
     for (const version of ["v1", "v2", "v3"]) await deploy(version, "");
     expect([(await rollBack()).RollbackTo, (await rollBack()).RollbackTo]).toEqual([2, 1]);
     await expect(rollBack()).rejects.toThrow(
-      /no earlier revision that succeeded.*3 \(rolled back\)/,
+      /no earlier revision that a rollback selects.*3 \(rolled back\)/,
     );
     expect((await rollBack(3)).Warnings).toEqual(['the outcome of revision 3 is "rolled back"']);
     expect(running()).toBe("v3 v3 | v3");
+  });
+
+  test("says why it skips revisions that were deployed", async () => {
+    const { deploy, rollBack, running } = start();
+    for (const version of ["v1", "v2", "v3"]) await deploy(version, "");
+    await rollBack(1);
+    await expect(rollBack()).rejects.toThrow(
+      "it skips 1 (deployed, but the same as the current revision), 2 (deployed, but undone by a later rollback), 3 (rolled back); to restore one of these revisions, name it with --to",
+    );
+    await rollBack(2);
+    expect(running()).toBe("v2 v2 | v2");
   });
 
   test("keeps its target when it is repeated before it has finished", async () => {

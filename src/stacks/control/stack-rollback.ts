@@ -165,12 +165,17 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
   const target = succeeded.find((revision) => !isLeft || !hasSameServices(revision, latest));
   if (target !== undefined) return target;
   const others = revisions.filter((revision) => revision !== latest && revision.services !== null);
-  const listed = others.map((revision) => `${revision.number} (${getOutcome(revision)})`);
+  const explainSkip = (revision: StackRevision) => {
+    if (succeeded.includes(revision)) return "deployed, but the same as the current revision";
+    const outcome = getOutcome(revision);
+    return outcome === "deployed" ? "deployed, but undone by a later rollback" : outcome;
+  };
+  const listed = others.map((revision) => `${revision.number} (${explainSkip(revision)})`);
   throw failure(
     "failed-precondition",
     others.length === 0
       ? `stack ${stack} has no earlier revision to roll back to; ${recordingNotice}`
-      : `stack ${stack} has no earlier revision that succeeded; to restore one of the revisions ${listed.join(", ")}, name it with --to`,
+      : `stack ${stack} has no earlier revision that a rollback selects by default; it skips ${listed.join(", ")}; to restore one of these revisions, name it with --to`,
   );
 }
 
