@@ -308,3 +308,26 @@ it("adds the machine's address to NO_PROXY only once", () => {
   expect(noProxy({ no_proxy: "a,b" }, "10.0.0.1")).toEqual({ no_proxy: "a,b,10.0.0.1" });
   expect(noProxy({ NO_PROXY: "10.0.0.1" }, "10.0.0.1")).toEqual({ NO_PROXY: "10.0.0.1" });
 });
+
+it("node drain --dry-run prints the forecast of a drain and changes nothing", async () => {
+  const task = { Name: "web.1", From: leaderNode.ID, To: "w2", AfterMs: 1_500, Reason: "" };
+  engine = await FixtureEngine.open({
+    ...swarmRoutes,
+    "GET /shoal/v1/nodes/forecast": {
+      json: { KeepsMajority: true, Tasks: [{ ...task, Volumes: ["data"] }] },
+    },
+  });
+  const { code, out } = await engine.run("node", "drain", "--dry-run", "m10");
+  expect(code).toBe(0);
+  expect(out).toMatch(/web\.1 +m10 +w2 +1\.5 s +starts without the data in volume data/);
+  for (const flag of ["--wait", "--timeout=1s"]) {
+    expect(await engine.run("node", "drain", "--dry-run", flag, "m10")).toMatchObject({
+      code: 1,
+      err: expect.stringContaining("--dry-run cannot be combined"),
+    });
+  }
+  expect(engine.requests.map(({ method, path }) => `${method} ${path}`).sort()).toEqual([
+    "GET /nodes",
+    "GET /shoal/v1/nodes/forecast?drain=m10",
+  ]);
+});

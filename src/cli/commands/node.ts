@@ -23,6 +23,7 @@ import { taskTable } from "../output/tasks.ts";
 import { naturalOrder } from "../output/units.ts";
 import { nodeDf } from "./disk-space.ts";
 import { waitUntilDrained } from "./drain.ts";
+import { showForecast } from "./simulate.ts";
 
 /** The default timeout of `drain --wait`. */
 const defaultDrainTimeoutMs = 600_000;
@@ -152,9 +153,17 @@ const drain: CommandSpec = {
   flags: [
     { name: "wait", kind: "bool", help: "Wait until the node's tasks have stopped" },
     { name: "timeout", kind: "duration", help: "Maximum time to wait", default: "10m" },
+    { name: "dry-run", kind: "bool", help: "Show where the tasks would move, and change nothing" },
   ],
   run: async ({ cli, args, flags }) => {
     const reference = args[0] ?? "";
+    if (flags.isEnabled("dry-run")) {
+      if (flags.isEnabled("wait") || flags.has("timeout")) {
+        throw failure("invalid", "--dry-run cannot be combined with --wait or --timeout");
+      }
+      const node = reference === "self" ? await resolveSelf(cli, reference) : reference;
+      return await showForecast(cli, "drain", [node]);
+    }
     await changeNode(cli, reference, (node) => ({ ...node.Spec, Availability: "drain" }));
     if (!flags.isEnabled("wait")) {
       printLine(cli, reference);

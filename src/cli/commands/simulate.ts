@@ -27,20 +27,28 @@ export const simulate: CommandSpec = {
     const without = flags.list("without");
     if (without.length === 0)
       throw failure("invalid", "specify the nodes whose loss to simulate with --without NODE");
-    const names = [...without, ...args];
-    const query = new URLSearchParams(names.map((name) => ["without", name]));
-    const [forecast, nodes] = await Promise.all([
-      cli.engine().unversionedJson<ForecastJson>("GET", `/shoal/v1/nodes/forecast?${query}`),
-      cli.engine().json<readonly NodeJson[]>("GET", "/nodes"),
-    ]);
-    return printForecast(
-      cli,
-      forecast,
-      new Map(nodes.map((node) => [node.ID, nodeName(node)])),
-      names,
-    );
+    return await showForecast(cli, "without", [...without, ...args]);
   },
 };
+
+/** Prints what the loss or the drain of the nodes would do, and returns the exit code. */
+export async function showForecast(
+  cli: Cli,
+  event: "without" | "drain",
+  names: readonly string[],
+): Promise<number> {
+  const query = new URLSearchParams(names.map((name) => [event, name]));
+  const [forecast, nodes] = await Promise.all([
+    cli.engine().unversionedJson<ForecastJson>("GET", `/shoal/v1/nodes/forecast?${query}`),
+    cli.engine().json<readonly NodeJson[]>("GET", "/nodes"),
+  ]);
+  return printForecast(
+    cli,
+    forecast,
+    new Map(nodes.map((node) => [node.ID, nodeName(node)])),
+    names,
+  );
+}
 
 /**
  * Prints the forecast. Returns exit code 1 if quorum would be lost or a task could not be
