@@ -3,9 +3,10 @@ import { describe, expect, test } from "vitest";
 import { runToCompletion } from "../../lib/steps.ts";
 import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
+import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { withSchedule } from "../../volumes/control/backups/controller.ts";
-import { startRestore } from "../../volumes/control/backups/requests.ts";
+import { chooseRestoreNode, startRestore } from "../../volumes/control/backups/requests.ts";
 import {
   constrained,
   createCluster,
@@ -28,6 +29,10 @@ async function start(first: ServiceSpec) {
   const decide = ([, noun, verb, name = "", node = ""]: readonly string[]): ActionGroup => {
     const [view, now] = [store.view(), clock.now()];
     if (noun === "service") return controlRollout(view, name, verb as RolloutOperation, now).group;
+    if (verb === "drain") {
+      const row = fixture.node(node);
+      return [updateRow("nodes", row, { spec: { ...row.spec, availability: "drain" } })];
+    }
     if (verb === "adopt") return adoptVolume(view, name, node, random).group;
     if (verb === "forget") return forgetVolume(view, name, random).group;
     if (verb === "promote") return promoteStandby(view, name, random).group;
@@ -96,6 +101,81 @@ describe("a missing volume", () => {
     expect(volume("db").copyId).not.toBe(copyId);
     expect(fixture.running("db")).toMatchObject([{ nodeId: volume("db").nodeId }]);
     expect(swarm.explain().state).toBe("healthy");
+  });
+});
+
+describe("a volume on a node with a condition", () => {
+  const mount = testVolumeMount("db", follow);
+  const db = spec([mount]);
+
+  async function startBlocked(first: ServiceSpec, kind = "disk-full", nodeIds = ["n1"]) {
+    const swarm = await start(first);
+    const { fixture } = swarm;
+    expect(swarm.volume("db").nodeId).toBe("n1");
+    const conditions = [{ kind, effect: "block", message: "it is broken" } as const];
+    for (const id of nodeIds) {
+      const { description } = fixture.node(id);
+      fixture.setNode(id, { description: description && { ...description, conditions } });
+    }
+    const chooseNode = (node: string | null) =>
+      chooseRestoreNode(
+        fixture.store.view(),
+        { name: "db", sourceName: "db" },
+        node,
+        fixture.clock.now(),
+      );
+    return { ...swarm, chooseNode };
+  }
+
+  test.for(["an update", "a new task"])("moves with a drain if %s waits", async (waiting) => {
+    const swarm = await startBlocked(db);
+    if (waiting === "a new task") {
+      await swarm.update({ ...db, mode: { kind: "replicated", replicas: 0 } });
+    }
+    await swarm.update(withImage(db, "v2"));
+    expect(swarm.explain().summary).toMatch(
+      waiting === "an update" ? /^an update/ : /^a task waits/,
+    );
+    expect(swarm.explain().advice).toMatch(/^Node n1 has the condition disk-full.*ask an admin/);
+    expect(swarm.listCommands()).toEqual(["docker info", "shoal node drain --wait n1"]);
+    await swarm.execute("shoal node drain --wait n1");
+    const { nodeId } = swarm.volume("db");
+    expect(nodeId).not.toBe("n1");
+    expect(swarm.fixture.running("db")).toMatchObject([{ nodeId }]);
+    expect([swarm.explain().state, swarm.listImages()]).toEqual(["healthy", ["v2"]]);
+  });
+
+  test.for<[string, ServiceSpec, string?, string[]?]>([
+    ["it is pinned", spec([testVolumeMount("db", { "shoal.volume": "pinned" })])],
+    ["other data would stay", spec([mount, testVolumeMount("plain", {})])],
+    ["a constraint excludes the other nodes", constrained(db, "node.id==n1")],
+    ["the disk is read-only", db, "read-only-disk"],
+    ["all nodes are blocked", db, "disk-full", ["n1", "n2", "n3"]],
+  ])("gets no advice to drain if %s", async ([, first, kind, nodeIds]) => {
+    const swarm = await startBlocked(first, kind, nodeIds);
+    await swarm.update(withImage(first, "v2"));
+    expect(swarm.explain().advice).toMatch(/^Node n1 has the condition/);
+    expect(swarm.listCommands()).toEqual(["docker info"]);
+  });
+
+  test("is restored on the node that the refusal names", async () => {
+    const { chooseNode, fixture, random, snapshot, run, volume } = await startBlocked(db);
+    expect(() => chooseNode(null)).toThrow(/on n1: .* disk-full; .* add --node n2$/);
+    const target = { name: "db", nodeId: chooseNode("n2").id, stack: undefined };
+    const [view, now] = [fixture.store.view(), fixture.clock.now()];
+    fixture.proposer.commit(
+      startRestore(view, target, { secretId: "s", snapshot }, now, random).group,
+    );
+    await run(20_000);
+    expect([volume("db"), ...fixture.running("db")]).toMatchObject([
+      { nodeId: "n2" },
+      { nodeId: "n2" },
+    ]);
+  });
+
+  test("gets no advice to restore elsewhere if no other node can take it", async () => {
+    const { chooseNode } = await startBlocked(constrained(db, "node.id==n1"));
+    expect(() => chooseNode(null)).toThrow(/disk-full$/);
   });
 });
 

@@ -19,6 +19,7 @@ import type { View } from "../../store/types.ts";
 import { unavailableReason } from "../../volumes/control/status.ts";
 import { taskVolumes } from "../common/task-volumes.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
+import { adviseOnCondition, conditionAdvice } from "./condition-advice.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
 
@@ -28,9 +29,6 @@ const cacheMs = 1_000;
 const scheduleHorizonMs = 32 * 24 * 60 * 60_000;
 /** A reason to wait is a problem only after this time, because most waits are part of a normal start. */
 const waitToleranceMs = 10_000;
-
-const conditionAdvice =
-  'Remove the cause that "docker info" names on a manager. The service then continues by itself.';
 
 type Verdict = Pick<ServiceHealth, "state" | "summary"> &
   Partial<Pick<ServiceHealth, "error" | "advice">>;
@@ -70,6 +68,9 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
     : withPolicy(judgeService(service, survey, wanted, view, now), service, view);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
   const explained = { ...verdict, ...explainVolumeWait(verdict, survey, view) };
+  if (verdict.advice === conditionAdvice) {
+    explained.advice = adviseOnCondition(service, survey, view, now);
+  }
   const health = { error: null, advice: null, ...explained, ...counts, skippedRuns, nextRunAt };
   verdicts.set(service, { stamp, at: now, health });
   return health;

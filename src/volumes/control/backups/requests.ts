@@ -168,8 +168,14 @@ export function chooseRestoreNode(
     linked !== undefined && linked.nodeId !== nodeId
       ? `a task mounts it together with volume ${linked.name}, which is on ${linked.nodeName}`
       : targetProblem(group, nodeId, view, now);
-  if (problem !== null) throw refusal("restore", `${name} on ${nodeName(view, nodeId)}`, problem);
-  return lookUp(view, "nodes", nodeId);
+  if (problem === null) return lookUp(view, "nodes", nodeId);
+  const mayChoose = reference === null && linked === undefined;
+  const otherId = mayChoose ? chooseTarget(group, allowsNode, view, now) : null;
+  const advice =
+    otherId === null
+      ? ""
+      : `; to restore it on another node, add --node ${nodeName(view, otherId)}`;
+  throw refusal("restore", `${name} on ${nodeName(view, nodeId)}`, `${problem}${advice}`);
 }
 
 /** Starts the transfer that restores a snapshot, and creates the volume's row if there is none. */
