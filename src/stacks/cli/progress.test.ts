@@ -12,6 +12,7 @@ test.for<[string, "deploy" | "rollback", TaskJson[], TaskJson[], string]>([
   ["", "deploy", both, [], "done: 2 of 2 running"],
   ["updating", "deploy", [], both, "open: 0 of 2 updated, 2 running the previous version"],
   ["completed", "deploy", [task(1), unready], [], "open: 1 of 2 running: not ready: status 503"],
+  ["updating", "deploy", [...both, task(3)], [], "open: 2 of 2 running"],
   ["held", "deploy", [task(3)], both, "done: update held"],
   ["rollback_completed", "deploy", both, [], "failed: rollback_completed"],
   ["held", "rollback", [task(3)], both, "open: update held"],

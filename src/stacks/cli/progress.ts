@@ -66,10 +66,12 @@ export function computeProgress(
   const unconverged = newest.filter((task) => !isConverged(task));
   const reason = unconverged.find(({ Status: { Err: error } }) => error)?.Status.Err ?? "";
   const oldCount = outdated.filter(({ Status }) => Status.State === "running").length;
+  // Promoted canaries run beside the replicas until these have been replaced.
+  const doneCount = Math.min(converged.length, desiredCount);
   const count =
     oldCount === 0
-      ? `${converged.length} of ${desiredCount} ${isJob ? "completed" : "running"}`
-      : `${converged.length} of ${desiredCount} updated, ${oldCount} running the previous version`;
+      ? `${doneCount} of ${desiredCount} ${isJob ? "completed" : "running"}`
+      : `${doneCount} of ${desiredCount} updated, ${oldCount} running the previous version`;
   const text = reason === "" ? count : `${count}: ${reason}`;
   // If a task will be restarted, its replacement is created as soon as it is marked for shutdown.
   // So if the newest task is marked for shutdown, the restart policy has given up.
