@@ -188,6 +188,15 @@ export class EngineClient {
           `permission denied while trying to connect to the daemon socket at ${host}: ${error.message}`,
           error,
         );
+      case "UNABLE_TO_VERIFY_LEAF_SIGNATURE":
+      case "UNABLE_TO_GET_ISSUER_CERT_LOCALLY":
+      case "SELF_SIGNED_CERT_IN_CHAIN":
+      case "CERT_SIGNATURE_FAILURE":
+        return failure(
+          "unavailable",
+          `error during connect: ${host}: ${error.message}. The daemon's certificate is not signed by the authority that this client trusts. If the users' authority was rotated, ask an admin for a new context, and replace the old one with it. Otherwise, check the address and the client's CA certificate.`,
+          error,
+        );
       default:
         return failure("unavailable", `error during connect: ${host}: ${error.message}`, error);
     }
