@@ -25,9 +25,18 @@ export default defineConfig({
           name: "unit",
           include: ["{src,tidy,conformance,bench,soak}/**/*.test.ts"],
           testTimeout: 60_000,
+          hookTimeout: 60_000,
         },
       },
-      { extends: true, test: { name: "sim", include: ["sim/**/*.sim.ts"], testTimeout: 180_000 } },
+      {
+        extends: true,
+        test: {
+          name: "sim",
+          include: ["sim/**/*.sim.ts"],
+          testTimeout: 180_000,
+          hookTimeout: 180_000,
+        },
+      },
       {
         extends: true,
         test: {

@@ -3,6 +3,7 @@
  * allocated twice.
  */
 
+import { isExclusive } from "../../src/model/exclusive.ts";
 import type { Network } from "../../src/model/network.ts";
 import { isSuspended, type Task } from "../../src/model/task.ts";
 import { isBefore, isTerminal } from "../../src/model/task-state.ts";
@@ -105,7 +106,7 @@ export class RowChecker {
     }
     if (isTerminal(after.status.state)) {
       const ended = before === null || !isTerminal(before.status.state);
-      const host = ended && after.status.state !== "orphaned" ? this.findRunningHost(id) : null;
+      const host = ended && !mayOutliveItsRow(after) ? this.findRunningHost(id) : null;
       if (host !== null) fail(`is ${after.status.state}, but its process runs on ${host}`);
     }
   }
@@ -119,6 +120,17 @@ export class RowChecker {
     }
     this.#vnis.set(network.vni, network.id);
   }
+}
+
+/**
+ * The managers end these tasks without their node. As in Docker, that includes a task whose node no
+ * longer meets its constraints, but only if nothing depends on its having stopped.
+ */
+function mayOutliveItsRow(task: Task): boolean {
+  if (task.status.state === "orphaned") return true;
+  const isEnforced = task.status.message === "task rejected by constraint enforcer";
+  const hasData = task.spec.container.mounts.some(({ kind }) => kind === "volume");
+  return isEnforced && !hasData && !isExclusive(task.serviceLabels);
 }
 
 /** Formats the fields of a changed row that are most useful for diagnosing a violation. */
