@@ -11,7 +11,10 @@ import { rehearse } from "./rehearse.ts";
 /** Each round of moves reads all tasks. This limits the product of the moves and the tasks. */
 const moveTasksMax = 2_000_000;
 
-/** Returns the first moves of these services, in the order in which they would start. */
+/**
+ * Returns the first moves that a request for these services causes, in the order in which they would
+ * start. The leader also moves the tasks of services with `shoal.rebalance=auto` on that occasion.
+ */
 export function* predictMoves(
   view: View,
   serviceIds: ReadonlySet<string>,
@@ -26,9 +29,9 @@ export function* predictMoves(
   const options = { now, random, untilTasks: movesMax };
   const { created, explanations } = yield* rehearse(view, [request], options);
   const findTask = (id = ""): Task | undefined => created.get(id) ?? view.table("tasks").get(id);
-  const moves = [...created.values()].flatMap(({ serviceId, replaces = "", nodeId: to }) => {
+  const moves = [...created.values()].flatMap(({ replaces = "", nodeId: to }) => {
     const [task, reason] = [findTask(replaces), explanations.get(replaces)];
-    if (!serviceIds.has(serviceId) || task?.nodeId == null || !to || !reason) return [];
+    if (task?.nodeId == null || !to || !reason) return [];
     return [{ task, from: task.nodeId, to, reason }];
   });
   return moves.slice(0, movesMax);

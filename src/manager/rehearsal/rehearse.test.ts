@@ -8,6 +8,7 @@ import { requestRebalance } from "../placement/rebalance.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testDescription, testService, testServiceSpec } from "../testing/rows.ts";
 import { rehearsedTasksMax } from "./limits.ts";
+import { predictMoves } from "./rebalance-preview.ts";
 import { rehearse } from "./rehearse.ts";
 
 const isLong = process.env["SHOAL_LONG_TESTS"] === "1";
@@ -99,4 +100,21 @@ test("an uneven service is rebalanced only while the leader would do so", async 
   expect([countMoves(false), countMoves(true)]).toEqual([0, 1]);
   cluster.proposer.commit(requestRebalance(cluster.store.view(), [swarm.service("st_web").id]));
   expect(countMoves(false)).toBe(1);
+});
+
+test("the moves of a rebalance include those of services that rebalance automatically", async () => {
+  const swarm = new StackFixture();
+  const { cluster } = swarm;
+  const setAvailability = (availability: "active" | "pause") =>
+    cluster.setNode("n3", { spec: { ...cluster.node("n3").spec, availability } });
+  setAvailability("pause");
+  await swarm.deploy(`services:
+    web: {image: a, deploy: {replicas: 3}}
+    auto: {image: a, deploy: {replicas: 3, labels: [shoal.rebalance=auto]}}`);
+  setAvailability("active");
+  const ids = ["st_web", "st_auto"].map((name) => swarm.service(name).id);
+  const [view, now] = [cluster.store.view(), cluster.clock.now()];
+  const named = new Set(ids.slice(0, 1));
+  const moves = runToCompletion(predictMoves(view, named, 10, createTestRandom(77), now));
+  expect(moves.map(({ task }) => task.serviceId).sort()).toEqual(ids.sort());
 });
