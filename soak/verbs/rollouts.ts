@@ -43,7 +43,9 @@ const promote: Verb = {
     const line = random.chance(400)
       ? `shoal stack promote ${stack}`
       : `shoal service promote ${Spec.Name}`;
-    if ((await operator.must(user, line, { unless: /canar/ })) === null) return;
+    // A stack is not promoted while the update of another of its services has failed.
+    const unless = /canar|a part of it has not succeeded/;
+    if ((await operator.must(user, line, { unless })) === null) return;
     await operator.expect(
       "exit-code",
       "a promoted update is still held",

@@ -177,8 +177,9 @@ const rebalance: Verb = {
     const moved = servers
       .flatMap((one) => state.runningTasks(one))
       .filter(({ ID }) => !running.has(ID));
-    const predicted = dryRun?.out.match(/^\S+\.\d+\S* /gm) ?? [];
-    if (moved.length === predicted.length) return;
+    // A slot that moves twice is listed twice.
+    const predicted = new Set(dryRun?.out.match(/^\S+\.\d+\S* /gm));
+    if (moved.length === predicted.size) return;
     const details = `${moved.length} tasks moved after:\n${dryRun?.out}`;
     throw new BrokenPromise("predictions", "rebalancing did not follow its dry run", details);
   },
