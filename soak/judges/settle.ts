@@ -20,6 +20,9 @@ import {
 } from "../state.ts";
 import { checkWriters } from "./rows.ts";
 
+/** An automatic rebalance pauses between two rounds of moves, and the API does not show that. */
+const rebalancePauseMs = 1_500;
+
 interface Verdict {
   readonly ID: string;
   readonly State: string;
@@ -55,12 +58,7 @@ export async function settle(operator: Operator): Promise<SwarmState> {
   operator.note("# The operator waits until all services are as specified.");
   await reviveNodes(operator);
   await new Recovery(operator).run();
-  const state = await operator.expect(
-    "recovery",
-    "the swarm does not come to rest",
-    findUnrest,
-    recoveryMs,
-  );
+  const state = await awaitRest(operator);
   await checkServing(operator, state.services);
   for (const book of operator.books) await checkData(operator, book, state);
   operator.requests.check(state);
@@ -88,6 +86,20 @@ async function reviveNodes(operator: Operator): Promise<void> {
     return null;
   };
   await operator.expect("recovery", "a healed node does not recover", findSickNode, recoveryMs);
+}
+
+function awaitRest(operator: Operator): Promise<SwarmState> {
+  let taskIds = "";
+  let changedAt = 0;
+  const findActivity = (state: SwarmState) => {
+    const ids = state.tasks.map(({ ID }) => ID).join();
+    if (ids !== taskIds) [taskIds, changedAt] = [ids, operator.site.now()];
+    const mayMove =
+      state.services.some(({ Spec }) => Spec.Labels?.["shoal.rebalance"] === "auto") &&
+      operator.site.now() - changedAt < rebalancePauseMs;
+    return findUnrest(state) ?? (mayMove ? "tasks keep being created" : null);
+  };
+  return operator.expect("recovery", "the swarm does not come to rest", findActivity, recoveryMs);
 }
 
 function findUnrest(state: SwarmState): string | null {
