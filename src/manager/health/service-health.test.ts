@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { after } from "../../lib/clock.ts";
 import { runToCompletion } from "../../lib/steps.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import { currentLevel } from "../../model/feature-level.ts";
@@ -181,3 +182,21 @@ test("the command that is advised for a paused rollback completes it", async () 
   expect(fixture.service(id).updateStatus?.state).toBe("rollback_completed");
   expect(fixture.running(id)).toHaveLength(2);
 });
+
+test.each([
+  [-60_000, "waiting"],
+  [-1_000, "starting"],
+  [300_000, "waiting"],
+])(
+  "a reason to wait that is dated %d ms from now gives the verdict %s",
+  async (offsetMs, state) => {
+    const { fixture, assess } = start({}, { ...healthyPlan, startMs: () => null });
+    await fixture.clock.advance(1_000);
+    const at = after(fixture.clock.now(), offsetMs);
+    for (const task of [...fixture.store.view().table("tasks").all()]) {
+      const status = { ...task.status, error: "waiting for a volume", at };
+      fixture.proposer.commit([updateRow("tasks", task, { status })]);
+    }
+    expect(assess().state).toBe(state);
+  },
+);

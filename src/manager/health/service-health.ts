@@ -137,7 +137,7 @@ function judgeService(
       };
     }
     const canary = survey.blockedCanary?.status;
-    if (canary !== undefined && now - canary.at >= waitToleranceMs) {
+    if (canary !== undefined && !isRecent(canary, now)) {
       return {
         state: "waiting",
         summary: `a canary does not become ready, ${count}`,
@@ -242,7 +242,7 @@ function findTrouble(
   }
   if (isUnready(blocked)) return judgeReadiness(name, survey, blocked, now);
   const isUnplaceable = blocked.status.error?.startsWith("no suitable node") === true;
-  if (!isUnplaceable && now - blocked.status.at < waitToleranceMs) return null;
+  if (!isUnplaceable && isRecent(blocked.status, now)) return null;
   return {
     state: "waiting",
     summary: `a task cannot ${blocked.status.state === "pending" ? "be placed" : "start"}, ${count}`,
@@ -262,7 +262,7 @@ function judgeReadiness(
 ): Verdict | null {
   const { unready, running } = survey;
   if (unready === 0) return null;
-  if (status.state !== "running" && now - status.at < waitToleranceMs) return null;
+  if (status.state !== "running" && isRecent(status, now)) return null;
   const subject = unready === 1 ? "a task runs but is" : `${unready} tasks run but are`;
   return {
     state: "not-ready",
@@ -270,6 +270,11 @@ function judgeReadiness(
     error: status.error,
     advice: `A task receives connections once its check shoal.ready passes. Read its output with "docker service logs ${name}".`,
   };
+}
+
+/** A status that a wrong clock has dated in the future must not hide a wait until that time. */
+function isRecent({ at }: Task["status"], now: InstantMs): boolean {
+  return Math.abs(now - at) < waitToleranceMs;
 }
 
 function describeFailures(survey: TaskSurvey, now: InstantMs): string {
