@@ -35,7 +35,9 @@ export class BackendChecker {
       }
       if (change.table !== "tasks") continue;
       const id = (before ?? after)?.id ?? "";
-      if (!isTerminal(change.after?.desired ?? "new")) this.#stoppingSince.delete(id);
+      // As in Docker, a task that the constraint enforcer has rejected stops at once.
+      const isRejected = change.after?.status.state === "rejected";
+      if (isRejected || !isTerminal(change.after?.desired ?? "new")) this.#stoppingSince.delete(id);
       else if (!this.#stoppingSince.has(id)) this.#stoppingSince.set(id, now);
     }
   }

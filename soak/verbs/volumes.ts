@@ -146,9 +146,11 @@ export async function removeVolume(turn: Turn): Promise<void> {
   const outcome = random.chance(500)
     ? await operator.must(user, `shoal volume rm --force ${book.volume}`, { unless })
     : await operator.must("root", `docker volume rm --force ${book.volume}`, { node, unless });
-  if (outcome === null || operator.isDisturbed) return;
+  if (outcome === null) return;
+  // If a deployment reaches the leader before the node's report does, the volume counts as missing.
+  book.isDataDestroyed = operator.isDisturbed;
+  if (operator.isDisturbed) return;
   book.beginLineage();
-  book.isDataDestroyed = false;
   const findRow = (state: Turn["state"]) => state.volume(book.volume)?.State ?? null;
   await operator.expect("exit-code", "a removed volume is still listed", findRow, 15_000);
 }
