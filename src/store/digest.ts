@@ -1,4 +1,5 @@
 /** A 64-bit hash of plain rows that does not depend on the order of their keys or of the rows. */
+import { createHash } from "node:crypto";
 import type { Stored } from "../model/stored.ts";
 
 /**
@@ -33,7 +34,10 @@ const hashCache = new WeakMap<Stored, RowHash>();
 function hashRow(table: string, row: Stored): RowHash {
   const cached = hashCache.get(row);
   if (cached !== undefined) return cached;
-  const hash = hashText(`${table}:${canonicalJson(row)}`);
+  const bytes = createHash("sha1")
+    .update(`${table}:${canonicalJson(row)}`)
+    .digest();
+  const hash = { high: bytes.readUInt32BE(0), low: bytes.readUInt32BE(4) };
   hashCache.set(row, hash);
   return hash;
 }
@@ -55,31 +59,4 @@ function canonicalJson(value: unknown): string {
     if (member !== undefined) text += `,${JSON.stringify(key)}:${canonicalJson(member)}`;
   }
   return `{${text.slice(1)}}`;
-}
-
-/**
- * Computes two 32-bit hashes of the text: FNV-1a, and a multiply-rotate hash with MurmurHash3's
- * constants.
- */
-function hashText(text: string): RowHash {
-  let low = 0x811c_9dc5;
-  let high = 0x9747_b28c;
-  for (let i = 0; i < text.length; i++) {
-    const unit = text.charCodeAt(i);
-    low = Math.imul(low ^ (unit & 0xff), 0x0100_0193);
-    low = Math.imul(low ^ (unit >>> 8), 0x0100_0193);
-    high = Math.imul(high ^ Math.imul(unit, 0xcc9e_2d51), 0x1b87_3593);
-    high = ((high << 13) | (high >>> 19)) >>> 0;
-  }
-  return { high: finalizeHash(high ^ text.length), low: finalizeHash(low) };
-}
-
-/**
- * Applies MurmurHash3's finalizer, which mixes all bits so that hashes do not cancel out in a sum.
- */
-function finalizeHash(hash: number): number {
-  let h = hash;
-  h = Math.imul(h ^ (h >>> 16), 0x85eb_ca6b);
-  h = Math.imul(h ^ (h >>> 13), 0xc2b2_ae35);
-  return (h ^ (h >>> 16)) >>> 0;
 }
