@@ -46,6 +46,8 @@ interface Job {
   done: Promise<void>;
   /** The last result, which is repeated in every new session. */
   report: AssignmentReport | null;
+  /** The monotonic time of the last result. */
+  reportedAt: number;
 }
 
 export class VolumeReconciler {
@@ -100,7 +102,13 @@ export class VolumeReconciler {
   }
 
   sessionStarted(): void {
-    for (const { report } of this.#jobs.values()) if (report !== null) this.#options.send(report);
+    const { send, clock } = this.#options;
+    for (const { report, reportedAt } of this.#jobs.values()) {
+      if (report === null) continue;
+      // A standby copy has aged while its report waited for a leader.
+      const waitedMs = Math.round(monotonic(clock).now() - reportedAt);
+      send(report.kind === "standby" ? { ...report, ageMs: report.ageMs + waitedMs } : report);
+    }
     this.#backups?.sessionStarted();
     this.#announce();
   }
@@ -184,10 +192,12 @@ export class VolumeReconciler {
   #startJob(key: string, assignment: VolumeAssignment): void {
     const abort = new AbortController();
     const previous = this.#ending.get(key) ?? Promise.resolve();
-    const job: Job = { text: JSON.stringify(assignment), abort, done: previous, report: null };
+    const text = JSON.stringify(assignment);
+    const job: Job = { text, abort, done: previous, report: null, reportedAt: 0 };
     const report = (result: AssignmentReport) => {
       if (abort.signal.aborted) return;
       job.report = result;
+      job.reportedAt = monotonic(this.#options.clock).now();
       this.#options.send(result);
     };
     job.done = previous
