@@ -1,11 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { isOwnVolumeName } from "../../access/control/names.ts";
-import type { InstantMs } from "../../lib/clock.ts";
+import { present } from "../../lib/assert.ts";
+import { after, type InstantMs } from "../../lib/clock.ts";
 import type { ClusterFixture } from "../../manager/testing/cluster-fixture.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { VolumeProbe } from "../../wire/volumes.ts";
-import { lineageOf } from "../model/managed-volume.ts";
+import { findSpareCopy, lineageOf } from "../model/managed-volume.ts";
 import { findOwnerConflict } from "../model/volume-owner.ts";
 import { volumeAssignments } from "./assignments.ts";
 import { fallbackRetentionMs } from "./fallback.ts";
@@ -94,6 +95,27 @@ describe("the copy that a move leaves behind", () => {
     });
     await run(500);
     expect(volume("db")).toMatchObject({ fallback, oldCopies: [] });
+  });
+
+  test("is displaced by that of the next move after the leader's clock was set back", async () => {
+    const { fixture, view, run, volume, random } = await startAndMove();
+    fixture.clock.jump(-300_000);
+    fixture.proposer.commit(moveVolume(view(), "db", "n3", fixture.clock.now(), random).group);
+    await run(3_000);
+    expect(volume("db")).toMatchObject({ nodeId: "n3", fallback: { nodeId: "n2" } });
+  });
+
+  test("is not preferred to a later standby copy after the leader's clock was set back", async () => {
+    const { fixture, view, volume, setVolume } = await startAndMove();
+    const spare = { nodeId: "n3", copyId: otherCopyId };
+    setVolume("db", {
+      standby: { complete: null, spare, runId: "run", startedAt: null, error: null },
+    });
+    const volumeId = volume("db").id;
+    const report = { kind: "standby", volumeId, runId: "run", ageMs: 0, error: null } as const;
+    const action = storeReport(report, "n3", view(), after(fixture.clock.now(), -300_000));
+    fixture.proposer.commit([present(action, "the stored report")]);
+    expect(findSpareCopy(volume("db"))).toMatchObject(spare);
   });
 
   test("is given up only by force", async () => {

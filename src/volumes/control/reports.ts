@@ -10,6 +10,7 @@ import {
   isInDoubt,
   type ManagedVolume,
   type Transfer,
+  withCopiesBefore,
 } from "../model/managed-volume.ts";
 import { storeBackupReport } from "./backups/jobs.ts";
 import { reportedErrorLengthMax } from "./limits.ts";
@@ -184,8 +185,11 @@ function storeStandby(
   const takenAt = (now - Math.min(now, toCount(report.ageMs) ?? 0)) as InstantMs;
   const previous = standby.complete;
   const spare = previous && { nodeId: previous.nodeId, copyId: previous.copyId };
+  const { fallback, oldCopies } = withCopiesBefore(volume, takenAt);
   return updateRow("volumes", volume, {
     standby: { ...ended, complete: { ...standby.spare, takenAt }, spare },
+    fallback,
+    oldCopies,
   });
 }
 

@@ -1,6 +1,7 @@
 /** Makes a move wait for the other tasks of its services, so that a replicated database loses one member at a time. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { taskVolumes } from "../../manager/common/task-volumes.ts";
+import { compareCreation } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { type DeadlineContext, hasElapsed } from "./deadlines.ts";
@@ -35,8 +36,7 @@ function findFailingSlots(tasks: readonly Task[]): ReadonlySet<number> {
   const lastEnded = new Map<number, Task>();
   for (const task of tasks.filter(({ desired }) => isTerminal(desired))) {
     const known = lastEnded.get(task.slot);
-    if (known === undefined || known.meta.createdAt < task.meta.createdAt)
-      lastEnded.set(task.slot, task);
+    if (known === undefined || compareCreation(known, task) < 0) lastEnded.set(task.slot, task);
   }
   const hasFailed = ({ status: { state } }: Task) =>
     state === "failed" || state === "rejected" || state === "complete";

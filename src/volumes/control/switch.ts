@@ -6,6 +6,7 @@ import {
   findSpareCopy,
   type ManagedVolume,
   type TransferredVolume,
+  withCopiesBefore,
 } from "../model/managed-volume.ts";
 import { nodeName } from "./lookup.ts";
 import { isDataAvailable } from "./status.ts";
@@ -33,11 +34,12 @@ export function withNewCopy(
   isMoved: boolean,
   view: View,
 ): Partial<ManagedVolume> & Pick<ManagedVolume, "oldCopies"> {
-  const { nodeId, copyId, generation, fallback } = volume;
+  const { nodeId, copyId, generation } = volume;
   const movedAt = volume.meta.updatedAt;
+  const { standby, fallback, oldCopies } = withCopiesBefore(volume, movedAt);
   const previous = nodeId === null ? [] : [{ nodeId, copyId, isMoved, movedAt }];
   // Unless the data is carried over, the source of an earlier move may have the newest writes.
-  const earlier = volume.oldCopies.map((copy) => ({
+  const earlier = oldCopies.map((copy) => ({
     ...copy,
     isMoved: copy.isMoved && (isMoved || copy.isExpired === true),
   }));
@@ -60,7 +62,7 @@ export function withNewCopy(
     failures: [],
     oldCopies: [...byId.values()],
     // A promotion of a spare copy of the previous data would undo the switch.
-    standby: isMoved ? volume.standby : null,
+    standby: isMoved ? standby : null,
     fallback: isMoved ? fallback : undefined,
   };
 }

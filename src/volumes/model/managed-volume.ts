@@ -222,6 +222,24 @@ export function isInDoubt({ state }: ManagedVolume): boolean {
   return state === "locating" || state === "ambiguous";
 }
 
+/**
+ * Dates the volume's spare copies before `at`, the time of a newer copy. A leader whose clock was
+ * ahead may have given them a later time, and an old copy must never count as the newest one.
+ */
+export function withCopiesBefore(volume: ManagedVolume, at: InstantMs): ManagedVolume {
+  const { standby, fallback, oldCopies } = volume;
+  const limit = (time: InstantMs) => Math.min(time, at - 1) as InstantMs;
+  const redate = (copy: DatedCopy) => ({ ...copy, takenAt: limit(copy.takenAt) });
+  return {
+    ...volume,
+    standby: standby && { ...standby, complete: standby.complete && redate(standby.complete) },
+    fallback: fallback && redate(fallback),
+    oldCopies: oldCopies.map((copy) =>
+      copy.movedAt === undefined ? copy : { ...copy, movedAt: limit(copy.movedAt) },
+    ),
+  };
+}
+
 /** Returns the newest complete copy that could replace a lost one, or null. */
 export function findSpareCopy({ standby, fallback }: ManagedVolume): DatedCopy | null {
   const complete = standby?.complete ?? null;
