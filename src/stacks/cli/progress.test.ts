@@ -7,9 +7,11 @@ const task = (Slot: number, Status: object = {}, DesiredState = "running") =>
 const both = [task(1), task(2)];
 const unready = task(2, { Err: "not ready: status 503" });
 const ended = task(1, { State: "failed" }, "shutdown");
+const endedInFuture = { ...ended, CreatedAt: "2099-01-01T00:00:00Z" };
 
 test.for<[string, "deploy" | "rollback", TaskJson[], TaskJson[], string]>([
   ["", "deploy", both, [], "done: 2 of 2 running"],
+  ["", "deploy", [...both, endedInFuture], [], "done: 2 of 2 running"],
   ["updating", "deploy", [], both, "open: 0 of 2 updated, 2 running the previous version"],
   ["completed", "deploy", [task(1), unready], [], "open: 1 of 2 running: not ready: status 503"],
   ["updating", "deploy", [...both, task(3)], [], "open: 2 of 2 running"],

@@ -94,9 +94,14 @@ function newestTasks(service: ServiceJson, tasks: readonly TaskJson[]): readonly
     const isGlobal = task.Slot === undefined && service.Spec.Mode.ReplicatedJob === undefined;
     const key = isGlobal ? (task.NodeID ?? "") : String(task.Slot ?? 0);
     const other = bySlot.get(key);
-    if (other === undefined || (other.CreatedAt ?? "") < (task.CreatedAt ?? "")) {
-      bySlot.set(key, task);
-    }
+    if (other === undefined || isNewer(task, other)) bySlot.set(key, task);
   }
   return [...bySlot.values()];
+}
+
+/** A task that was shut down is the older one, even if a leader's clock dated it in the future. */
+function isNewer(task: TaskJson, other: TaskJson): boolean {
+  const isWanted = ({ DesiredState: state }: TaskJson) => state === "running" || state === "ready";
+  if (isWanted(task) !== isWanted(other)) return isWanted(task);
+  return (other.CreatedAt ?? "") < (task.CreatedAt ?? "");
 }
