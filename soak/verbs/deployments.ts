@@ -182,7 +182,10 @@ const exportStack: Verb = {
     const line = `shoal stack plan --format json --resolve-image never -c - ${stack}`;
     const { out, err } = await operator.run(user, line, { input: exported.out });
     const plan = parsePlan(out);
-    const changed = plan?.Services.find(({ Changes }) => Changes.length > 0);
+    // An admin's deployment lifts the restriction on the mounts that a deployer has written.
+    const isLifted = ({ Field }: { Field: string }) =>
+      user === "root" && Field.endsWith(".shoal.volume.stacks");
+    const changed = plan?.Services.find(({ Changes }) => !Changes.every(isLifted));
     if (plan !== null && changed === undefined) return;
     const details = JSON.stringify(changed) ?? err;
     throw new BrokenPromise("predictions", "the plan of an export is not empty", details);

@@ -14,7 +14,7 @@ import { createStack } from "../files/stack.ts";
 import { readStack } from "../files/stack-file.ts";
 
 /** The fields that a deployment fills in. */
-const deployedField = /\.(ForceUpdate|Platforms|SecretID|ConfigID)$/;
+const deployedField = /\.(ForceUpdate|Platforms|SecretID|ConfigID|shoal\.volume\.stacks)$/;
 
 export function* exportStack(
   view: View,

@@ -8,6 +8,7 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { formatSlot, type Task } from "../../model/task.ts";
 import { insertRow } from "../../store/actions.ts";
 import { newManagedVolume } from "../../volumes/model/managed-volume.ts";
+import { withAllowedStacks } from "../../volumes/model/volume-owner.ts";
 import type { PlanJson } from "../model/stack-plan.ts";
 import { defineStack, noOptions, planOptions, StackFixture } from "./testing/stack-fixture.ts";
 
@@ -404,6 +405,15 @@ test("an export names the settings that a stack file cannot express", async () =
   ]);
   await swarm.update("st_web", withContainer({ groups: [] }));
   expect(await swarm.plan(web("environment: [A=1, B=1]"))).toMatchObject({ HasChanges: true });
+});
+
+test("an export does not warn about the label that restricts a deployer's mount", async () => {
+  const swarm = new StackFixture();
+  await swarm.deploy(web("volumes: [data:/data]", "volumes: {data: {}}"));
+  const { mounts } = swarm.service("st_web").spec.task.container;
+  const restricted = mounts.map((mount) => withAllowedStacks(mount, ["st"]));
+  await swarm.update("st_web", withContainer({ mounts: restricted }));
+  expect((await swarm.backend.stacks.file("st", true)).Warnings).toEqual([]);
 });
 
 test.for(["docker.io/library/busybox", "busybox", "docker.io/shop/web:1"])(
