@@ -86,7 +86,8 @@ export class RowChecker {
     const fail = (reason: string): void => this.#world.fail(`index ${index}: task ${id} ${reason}`);
     if (after === null) {
       this.tasks.delete(id);
-      const host = this.findRunningHost(id);
+      const isRejected = before?.status.state === "rejected" && mayOutliveItsRow(before);
+      const host = isRejected ? null : this.findRunningHost(id);
       if (host !== null) fail(`is deleted while it runs on ${host}`);
       return;
     }
@@ -143,6 +144,11 @@ function summarizeChange(change: Change): string {
   if (change.table === "services") {
     const { id, spec, specVersion, updateStatus } = change.after;
     return `${id} version ${specVersion} ${JSON.stringify(spec.mode)} ${updateStatus?.state ?? ""}`;
+  }
+  if (change.table === "volumes") {
+    const { id, name, state, nodeId, copyId, transfer, standby, fallback } = change.after;
+    const details = JSON.stringify({ transfer: transfer ?? undefined, standby, fallback });
+    return `${id} ${name} ${state} on ${nodeId} as ${copyId} ${details}`;
   }
   if (change.table !== "tasks") return change.after.id;
   const { id, serviceId, slot, nodeId, status, desired, stopReason, suspension, data } =
