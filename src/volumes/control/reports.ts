@@ -100,7 +100,9 @@ function storeHolder(volume: ManagedVolume, report: Report<"holder">): Action | 
 function storeRemoval(volume: ManagedVolume, view: View): Action | null {
   // The copy does not have the name yet, so the user has removed a volume that was in its way.
   if (volume.state === "activating" || volume.state === "creating") return null;
-  if (volume.transfer === null && servicesUsing(volume.name, view).length === 0) {
+  // A move ends with the data that it copies, but a restore or a promotion brings other data.
+  const expectsData = volume.transfer !== null && volume.transfer.kind !== "move";
+  if (!expectsData && servicesUsing(volume.name, view).length === 0) {
     return storeRemovedVolume(volume, view);
   }
   const problem = 'it was removed with "docker volume rm"';

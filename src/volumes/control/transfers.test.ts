@@ -35,6 +35,37 @@ async function hangIn(step: string, cluster: TransferCluster): Promise<void> {
 const lastFailure = (cluster: TransferCluster, name = "db") =>
   cluster.volume(name).failures.at(-1)?.reason;
 
+describe("a volume that a user removes on its node during a transfer", () => {
+  function remove(cluster: TransferCluster): void {
+    const { id: volumeId, copyId } = cluster.volume("db");
+    cluster.report("n1", { kind: "removed", volumeId, copyId });
+  }
+
+  test.for(["copying", "last-pass"])("is forgotten with its move in %s", async (step) => {
+    const cluster = await createDatabase();
+    await hangIn(step, cluster);
+    cluster.fixture.removeService("db");
+    remove(cluster);
+    expect(cluster.view.table("volumes").size).toBe(0);
+  });
+
+  test("is missing if a service mounts it", async () => {
+    const cluster = await createDatabase();
+    await hangIn("copying", cluster);
+    remove(cluster);
+    expect(cluster.volume("db").state).toBe("missing");
+  });
+
+  test.for(["restore", "promote"] as const)("still gets the data of a %s", (kind) => {
+    const cluster = new TransferCluster();
+    cluster.addVolumes(["db"]);
+    const transfer = newTransfer({ id: "t", kind, nodeId: "n2", copyId: "c" }, []);
+    cluster.setVolume("db", { transfer });
+    remove(cluster);
+    expect(cluster.volume("db").transfer).toMatchObject({ kind });
+  });
+});
+
 describe.for(closedSteps)("a move that hangs in %s", (step) => {
   test("ends at the downtime limit, also under a new leader", async () => {
     const cluster = await createDatabase();
