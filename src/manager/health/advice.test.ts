@@ -14,7 +14,12 @@ import {
   spec,
 } from "../../volumes/control/testing/volume-cluster.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
-import { adoptVolume, forgetVolume, promoteStandby } from "../../volumes/control/volumes.ts";
+import {
+  adoptVolume,
+  forgetVolume,
+  moveVolume,
+  promoteStandby,
+} from "../../volumes/control/volumes.ts";
 import type { ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { controlRollout } from "../control/rollouts.ts";
 import { updateService } from "../control/services.ts";
@@ -35,6 +40,7 @@ async function start(first: ServiceSpec) {
     }
     if (verb === "adopt") return adoptVolume(view, name, node, random).group;
     if (verb === "forget") return forgetVolume(view, name, random).group;
+    if (verb === "move") return moveVolume(view, name, node || null, now, random).group;
     if (verb === "promote") return promoteStandby(view, name, random).group;
     expect(verb).toBe("restore");
     const target = { name, nodeId: "n1", stack: undefined };
@@ -101,6 +107,24 @@ describe("a missing volume", () => {
     expect(volume("db").copyId).not.toBe(copyId);
     expect(fixture.running("db")).toMatchObject([{ nodeId: volume("db").nodeId }]);
     expect(swarm.explain().state).toBe("healthy");
+  });
+});
+
+describe("a pinned volume on a node that cannot run its task", () => {
+  const db = spec([testVolumeMount("db", { "shoal.volume": "pinned" })]);
+
+  test("moves to a node that can with the advised command", async () => {
+    const { fixture, ...swarm } = await start(db);
+    await swarm.update(constrained(db, "node.id==n3"));
+    expect(swarm.listCommands()).toEqual(["shoal volume move db"]);
+    await swarm.execute("shoal volume move db");
+    expect(fixture.running("db")).toMatchObject([{ nodeId: "n3" }]);
+  });
+
+  test("is not advised to move if no node can", async () => {
+    const swarm = await start(db);
+    await swarm.update(constrained(db, "node.labels.typo==a"));
+    expect([swarm.explain().state, swarm.listCommands()]).toEqual(["waiting", []]);
   });
 });
 
@@ -202,6 +226,26 @@ describe("a canary that fits on no node", () => {
     const { update, explain, listImages } = await startUpdate();
     await update(withCanary("v2"));
     expect([explain().state, listImages().sort()]).toEqual(["held", ["v1", "v2"]]);
+  });
+});
+
+describe("a task of an earlier spec that fits on no node while canaries are held", () => {
+  const commands = [
+    ["shoal service promote db", "v3"],
+    ["shoal service abort db", "v1"],
+  ] as const;
+
+  test.for(commands)("is replaced after %s", async ([command, image]) => {
+    const mode = { kind: "replicated", replicas: 2 } as const;
+    const first = withImage(spec([], { mode }), "v1");
+    const swarm = await start(first);
+    await swarm.update(constrained(withImage(first, "v2"), "node.labels.typo==a"));
+    await swarm.update({ ...withCanary("v3"), mode });
+    expect(swarm.explain()).toMatchObject({ state: "waiting", running: 1 });
+    expect(swarm.listCommands()).toContain(command);
+    await swarm.execute(command);
+    await swarm.run(30_000);
+    expect([swarm.explain().state, swarm.listImages()]).toEqual(["healthy", [image, image]]);
   });
 });
 

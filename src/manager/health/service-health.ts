@@ -16,12 +16,11 @@ import {
 } from "../../policy/control/refused-clients.ts";
 import { hasAllowFrom } from "../../policy/model/network-policy.ts";
 import type { View } from "../../store/types.ts";
-import { unavailableReason } from "../../volumes/control/status.ts";
-import { taskVolumes } from "../common/task-volumes.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
 import { adviseOnCondition, conditionAdvice } from "./condition-advice.ts";
 import { countSkippedRuns, withOverrun } from "./job-runs.ts";
 import { isUnready, surveyTasks, type TaskSurvey } from "./task-survey.ts";
+import { explainVolumeWait } from "./volume-advice.ts";
 
 /** How long a verdict is reused while the service and its tasks are unchanged. */
 const cacheMs = 1_000;
@@ -67,27 +66,24 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
     ? withOverrun(judgeJob(service, survey, nextRunAt, now), service, skippedRuns)
     : withPolicy(judgeService(service, survey, wanted, view, now), service, view);
   const counts = { running: survey.running, wanted, recentFailures: survey.failures };
-  const explained = { ...verdict, ...explainVolumeWait(verdict, survey, view) };
+  const blocked = verdict.state === "waiting" ? survey.blocked : null;
+  const explained = { ...verdict, ...(blocked && explainVolumeWait(blocked, view, now)) };
   if (verdict.advice === conditionAdvice) {
     explained.advice = adviseOnCondition(service, survey, view, now);
   }
-  const health = { error: null, advice: null, ...explained, ...counts, skippedRuns, nextRunAt };
+  const advised = withHoldAdvice(explained, service);
+  const health = { error: null, advice: null, ...advised, ...counts, skippedRuns, nextRunAt };
   verdicts.set(service, { stamp, at: now, health });
   return health;
 }
 
-/** A node reports only that a task's volume is not there. The managers know how to recover it. */
-function explainVolumeWait(
-  { state }: Verdict,
-  { blocked }: TaskSurvey,
-  view: View,
-): Partial<Verdict> {
-  if (state !== "waiting" || blocked === null) return {};
-  for (const volume of taskVolumes(blocked, view)) {
-    const error = volume.state === "missing" ? unavailableReason(volume, view) : null;
-    if (error !== null) return { error };
-  }
-  return {};
+/** A held update does not replace a task that fails or waits because of an earlier spec. */
+function withHoldAdvice(verdict: Verdict, { updateStatus: update }: Service): Verdict {
+  if (verdict.state === "held" || update?.state !== "updating") return verdict;
+  const [message = "", commands] = update.message.split("; run ");
+  if (!message.startsWith(heldMessagePrefix) || commands === undefined) return verdict;
+  const hold = `The update is held, and the tasks beside the canaries keep their spec until you run ${commands}.`;
+  return { ...verdict, advice: verdict.advice == null ? hold : `${verdict.advice} ${hold}` };
 }
 
 function judgeService(
