@@ -11,6 +11,7 @@ interface TaskSpec {
       readonly VolumeOptions?: { readonly Labels?: Readonly<Record<string, string>> };
     }[];
   };
+  readonly ForceUpdate?: number;
   readonly Placement?: { readonly Constraints?: readonly string[] };
   readonly Resources?: {
     readonly Limits?: { readonly MemoryBytes?: number };
@@ -159,6 +160,11 @@ export class SwarmState {
     const running = this.runningTasks(service);
     if (running.some(({ Spec }) => releaseOf(Spec) !== release)) {
       return `a task runs another release than ${release}`;
+    }
+    // A service has no update status between the change of its spec and the start of its update.
+    const { ForceUpdate: forced = 0 } = service.Spec.TaskTemplate;
+    if (running.some(({ Spec }) => (Spec.ForceUpdate ?? 0) !== forced)) {
+      return "a forced update has not replaced a task";
     }
     const wanted = replicasOf(service);
     return running.length === wanted ? null : `${running.length} of ${wanted} tasks are running`;

@@ -40,6 +40,14 @@ function aState(service: Service, ...taskIds: string[]): SwarmState {
   return new SwarmState({ services: [service], tasks, nodes: [], volumes: [] });
 }
 
+test("a service deviates from its spec until a forced update has replaced its tasks", () => {
+  const service = aService();
+  const TaskTemplate = { ...service.Spec.TaskTemplate, ForceUpdate: 1 };
+  const forced = { ...service, Spec: { ...service.Spec, TaskTemplate } };
+  expect(aState(service, "a").findDeviation(forced)).toContain("forced update");
+  expect(aState(forced, "a").findDeviation(forced)).toBeNull();
+});
+
 describe("rows", () => {
   function aLedger(): RowLedger {
     const ledger = new RowLedger("shop");
