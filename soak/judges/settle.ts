@@ -238,10 +238,7 @@ class Recovery {
         book.mayReplaceData();
         book.isDataDestroyed = false;
       }
-      await this.#operator.run(
-        "root",
-        remedy.replace(/^docker service (update|rollback|scale)/, "$& -d"),
-      );
+      await followAdvice(this.#operator, remedy);
     } else {
       actions.push("a correction");
       await correct(this.#operator, service, book, state);
@@ -262,6 +259,14 @@ class Recovery {
     const details = [state.findDeviation(service), out, state.describe(service)].join("\n");
     throw new BrokenPromise("recovery", summary, details);
   }
+}
+
+/** A restore that could mean several snapshots prints a command for each. The operator takes the first. */
+async function followAdvice(operator: Operator, remedy: string): Promise<void> {
+  const line = remedy.replace(/^docker service (update|rollback|scale)/, "$& -d");
+  const { code, err } = await operator.run("root", line);
+  const choice = /"(shoal volume restore \S+ --at \w+)"/.exec(err)?.[1];
+  if (code !== 0 && choice !== undefined) await operator.run("root", choice);
 }
 
 /** Returns the quoted commands of a verdict that have no placeholder. */
