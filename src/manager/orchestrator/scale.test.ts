@@ -32,7 +32,20 @@ test.each<[string, readonly Slot[], readonly number[]]>([
     [2, 3, 1],
   ],
   [
-    "what has no node, or two tasks, goes first of all",
+    "a task that is starting on an empty node goes before any running task",
+    [slot(1, "a"), slot(2, "a"), slot(3, "b", "starting")],
+    [1, 2, 3],
+  ],
+  [
+    "a slot that serves while its task is replaced stays longer than one that does not serve",
+    [
+      buildSlot("1", [task(1, "a", "running"), task(1, "b", "starting")]),
+      slot(2, "b", "preparing"),
+    ],
+    [1, 2],
+  ],
+  [
+    "a slot with two tasks goes before the other running slots",
     [
       slot(1, null, "new"),
       buildSlot("2", [task(2, "a", "running"), task(2, "b", "running")]),

@@ -6,9 +6,10 @@ import { mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import type { Slot } from "../common/slots.ts";
 
 /**
- * Sorts slots by how much they are worth keeping, so that the last are removed first. Slots are
- * ranked within each node, which keeps the remaining tasks balanced. Running slots and low numbers
- * come first. Slots without a node or with several tasks come last.
+ * Sorts slots by how much they are worth keeping, so that the last are removed first. All slots with
+ * a running task come before all others, so that the service keeps serving. Within both groups,
+ * slots are ranked within each node, which keeps the remaining tasks balanced. Low numbers come
+ * first, and slots without a node or with several tasks come last.
  */
 export function* sortByKeepPriority(slots: readonly Slot[]): Steps<readonly Slot[]> {
   const countByNode = new Map<string, number>();
@@ -20,7 +21,11 @@ export function* sortByKeepPriority(slots: readonly Slot[]): Steps<readonly Slot
     return { slot, copy: rank };
   });
   // The sort is stable, so slots with the same rank keep the order from above.
-  return (yield* sortInSteps(ranked, (a, b) => compare(a.copy, b.copy))).map(({ slot }) => slot);
+  const sorted = yield* sortInSteps(
+    ranked,
+    (a, b) => runningFirst(a.slot, b.slot) || compare(a.copy, b.copy),
+  );
+  return sorted.map(({ slot }) => slot);
 }
 
 /** Returns the lowest `count` slot numbers, starting at 1, that are not in `taken`. */
@@ -33,7 +38,11 @@ export function freeSlotNumbers(taken: ReadonlySet<number>, count: number): read
 }
 
 function runningThenNumber(a: Slot, b: Slot): number {
-  return Number(isRunning(b)) - Number(isRunning(a)) || a.number - b.number;
+  return runningFirst(a, b) || a.number - b.number;
+}
+
+function runningFirst(a: Slot, b: Slot): number {
+  return Number(isRunning(b)) - Number(isRunning(a));
 }
 
 function isRunning(slot: Slot): boolean {
