@@ -122,6 +122,19 @@ describe("plans", () => {
     expect(compare(aState(updated, "b", "c"))).not.toThrow();
   });
 
+  test("a task of an unchanged service may move only if the plan warns of it", () => {
+    const move = (Warnings: string[]) => () =>
+      comparePlan(
+        { ...plan, Services: [], Warnings },
+        "shop",
+        aState(aService(), "a", "b"),
+        aState(aService(), "b", "c"),
+      );
+    expect(move(["rebalancing would move 1 task of service shop_web"])).not.toThrow();
+    expect(move(["rebalancing would move 2 tasks of service shop_web"])).toThrow();
+    expect(move([])).toThrow(broken("predictions"));
+  });
+
   test.each([
     ["replaces another task", aState(updated, "a", "c")],
     ["starts an additional task", aState(updated, "b", "c", "d")],

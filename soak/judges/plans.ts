@@ -30,7 +30,17 @@ export function comparePlan(
       started: Tasks.filter((task) => task.Action !== "remove").length,
     };
     if (JSON.stringify(prediction) === JSON.stringify(outcome)) continue;
+    // For a service that does not change, the plan gives only the number of tasks that move.
+    const moves = countMoves(plan, name);
+    const isOnlyMoved = Action === "none" && outcome.action === "none";
+    if (isOnlyMoved && moves > 0 && outcome.stopped.length === moves && outcome.started === moves)
+      continue;
     const details = `${name}\nplanned:  ${JSON.stringify(prediction)}\nhappened: ${JSON.stringify(outcome)}`;
     throw new BrokenPromise("predictions", "a deployment did not follow its plan", details);
   }
+}
+
+function countMoves({ Warnings }: PlanJson, name: string): number {
+  const matches = Warnings.map((text) => /would move (\d+) tasks? of service (\S+)$/.exec(text));
+  return Number(matches.find((match) => match?.[2] === name)?.[1] ?? 0);
 }

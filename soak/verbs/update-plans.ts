@@ -13,7 +13,7 @@ function readPlan(name: string, text: string): PlanJson {
   );
   const action = text.includes(`~ service ${name}:`) ? "update" : "none";
   const service = { Name: name, Action: action, Tasks: tasks };
-  return { Services: [service] } as unknown as PlanJson;
+  return { Services: [service], Warnings: [] } as unknown as PlanJson;
 }
 
 const updateAsPredicted: Verb = {

@@ -198,7 +198,13 @@ function isRelevantChange(change: Change, view: View): boolean {
   if (change.table === "services") {
     const { before, after: row } = change;
     const isRequested = row?.isRebalancing === true && before?.isRebalancing !== true;
-    return isRequested || rebalanceMode(before?.spec) !== rebalanceMode(row?.spec);
+    const isAuto = ({ spec }: Service): boolean =>
+      (rebalanceMode(spec) ?? (isAutomatic(view) ? "auto" : "off")) === "auto";
+    // A service that stops being rebalanced is no reason to move the tasks of others.
+    const isEnabled =
+      row !== null &&
+      (before === null ? rebalanceMode(row.spec) === "auto" : !isAuto(before) && isAuto(row));
+    return isRequested || isEnabled;
   }
   if (change.table !== "nodes" || change.after === null) return false;
   const acceptsTasks = ({ state, spec }: NonNullable<typeof change.after>): boolean =>

@@ -46,6 +46,30 @@ export function* findEvictedTasks(before: View, { changed }: Rehearsal): Steps<r
   );
 }
 
+/**
+ * Returns a warning for each service whose tasks are moved by rebalancing, except for the `listed`
+ * services. A `user` learns nothing about the tasks of other stacks.
+ */
+export function* describeMoves(
+  before: View,
+  { created, explanations }: Rehearsal,
+  listed: ReadonlySet<string>,
+  user: UserSpec | null,
+): Steps<readonly string[]> {
+  const counts = new Map<string, number>();
+  yield* eachInSteps(created.values(), ({ replaces = "", serviceName }) => {
+    const task = before.table("tasks").get(replaces);
+    if (task === undefined || !explanations.has(task.id) || listed.has(serviceName)) return;
+    if (user !== null && !ownsLabels(user, getTaskLabels(before, task))) return;
+    counts.set(serviceName, (counts.get(serviceName) ?? 0) + 1);
+  });
+  const warnings = [...counts].map(
+    ([name, count]) =>
+      `rebalancing would move ${count} ${count === 1 ? "task" : "tasks"} of service ${name}`,
+  );
+  return warnings.sort();
+}
+
 /** Returns a warning for each evicted task. A `user` learns nothing about the tasks of other stacks. */
 export function* describeEvictions(
   before: View,

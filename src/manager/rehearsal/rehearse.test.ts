@@ -118,3 +118,23 @@ test("the moves of a rebalance include those of services that rebalance automati
   const moves = runToCompletion(predictMoves(view, named, 10, createTestRandom(77), now));
   expect(moves.map(({ task }) => task.serviceId).sort()).toEqual(ids.sort());
 });
+
+test("a plan warns of the moves that a new rebalance label causes in other services", async () => {
+  const swarm = new StackFixture();
+  const { cluster } = swarm;
+  const setAvailability = (availability: "active" | "pause") =>
+    cluster.setNode("n3", { spec: { ...cluster.node("n3").spec, availability } });
+  const file = (mode: string) => `services:
+    web: {image: a, deploy: {replicas: 0, labels: [${mode && `shoal.rebalance=${mode}`}]}}
+    auto: {image: a, deploy: {replicas: 3, labels: [shoal.rebalance=auto]}}
+    other: {image: a, deploy: {replicas: 0, labels: [shoal.rebalance=auto]}}`;
+  setAvailability("pause");
+  await swarm.deploy(file(""));
+  setAvailability("active");
+  expect((await swarm.plan(file("auto"))).Warnings).toEqual([
+    "rebalancing would move 1 task of service st_auto",
+  ]);
+  expect((await swarm.plan(file("off"))).Warnings).toEqual([]);
+  const withoutLabel = file("").replace("0, labels: [shoal.rebalance=auto]", "0");
+  expect((await swarm.plan(withoutLabel)).Warnings).toEqual([]);
+});

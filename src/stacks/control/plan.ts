@@ -5,7 +5,7 @@ import type { UserSpec } from "../../access/model/user.ts";
 import type { StackDefinition } from "../../backend/stacks.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { serviceLabelWarnings } from "../../manager/label-warnings.ts";
-import { describeEvictions } from "../../manager/rehearsal/outcomes.ts";
+import { describeEvictions, describeMoves } from "../../manager/rehearsal/outcomes.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
@@ -100,6 +100,7 @@ export function* computePlan(
     Warnings: [
       ...(yield* collectWarnings(view, written, rehearsed)),
       ...(yield* describeEvictions(view, outcome, context.user)),
+      ...(yield* describeMoves(view, outcome, affected, context.user)),
     ],
   };
 }
