@@ -91,15 +91,36 @@ async function reviveNodes(operator: Operator): Promise<void> {
 function awaitRest(operator: Operator): Promise<SwarmState> {
   let taskIds = "";
   let changedAt = 0;
-  const findActivity = (state: SwarmState) => {
+  const findActivity = async (state: SwarmState) => {
     const ids = state.tasks.map(({ ID }) => ID).join();
     if (ids !== taskIds) [taskIds, changedAt] = [ids, operator.site.now()];
     const mayMove =
       state.services.some(({ Spec }) => Spec.Labels?.["shoal.rebalance"] === "auto") &&
       operator.site.now() - changedAt < rebalancePauseMs;
-    return findUnrest(state) ?? (mayMove ? "tasks keep being created" : null);
+    const unrest = findUnrest(state) ?? (mayMove ? "tasks keep being created" : null);
+    return unrest ?? (await findOpenSwitch(operator, state));
   };
   return operator.expect("recovery", "the swarm does not come to rest", findActivity, recoveryMs);
+}
+
+/**
+ * A change after a blue-green switch resets the update status, and waits until the old tasks are
+ * removed. The old and the new tasks can add up to the new number of replicas meanwhile, and only
+ * the verdict tells them apart.
+ */
+async function findOpenSwitch({ site }: Operator, state: SwarmState): Promise<string | null> {
+  const candidates = state.services.filter(
+    ({ Spec, UpdateStatus }) =>
+      Spec.Labels?.["shoal.canary"] !== undefined && UpdateStatus === undefined,
+  );
+  if (candidates.length === 0) return null;
+  const verdicts = await site
+    .get<Verdict[]>(state.leader() ?? "", "/shoal/v1/services/health")
+    .catch(() => []);
+  const service = candidates.find(({ ID }) =>
+    verdicts.some((verdict) => verdict.ID === ID && verdict.State === "starting"),
+  );
+  return service === undefined ? null : state.describe(service);
 }
 
 function findUnrest(state: SwarmState): string | null {
