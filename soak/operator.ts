@@ -41,6 +41,8 @@ export class Operator {
   isDisturbed = false;
   /** True if no command has changed the swarm since it settled. */
   isSettled = false;
+  /** When the network of a node was last cut. */
+  cutAt: number = Number.NEGATIVE_INFINITY;
   commandCount = 0;
   onLine: (line: string) => void = () => {};
   #releaseCount = 0;

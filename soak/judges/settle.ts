@@ -22,6 +22,8 @@ import { checkWriters } from "./rows.ts";
 
 /** An automatic rebalance pauses between two rounds of moves, and the API does not show that. */
 const rebalancePauseMs = 1_500;
+/** A node whose session was cut is listed as ready until its heartbeats are overdue. */
+const silenceDetectionMs = 5_000;
 
 interface Verdict {
   readonly ID: string;
@@ -70,6 +72,8 @@ export async function settle(operator: Operator): Promise<SwarmState> {
 }
 
 async function reviveNodes(operator: Operator): Promise<void> {
+  const undetectedMs = operator.cutAt + silenceDetectionMs - operator.site.now();
+  if (undetectedMs > 0) await operator.site.sleep(undetectedMs);
   const findSickNode = async ({ nodes }: SwarmState) => {
     for (const { Description, Spec, Status, ManagerStatus } of nodes) {
       const name = Description.Hostname;

@@ -13,6 +13,7 @@ export async function injectFault(operator: Operator, node: string, fault: Fault
   );
   operator.faults.set(node, fault);
   await operator.site.inject(node, fault);
+  if (fault === "partition" || fault === "one-way") operator.cutAt = operator.site.now();
 }
 
 /** Prefers the nodes that matter: the leader, and the one with the stack's data. */
