@@ -21,6 +21,8 @@ export interface CanaryPolicy {
 
 /** The status message of an update that waits for an operator begins with this text. */
 export const heldMessagePrefix = "update held";
+/** The status message of an update that `shoal service pause` has stopped begins with this text. */
+export const pausedMessagePrefix: string = `${heldMessagePrefix} by a user`;
 
 /** Returns null if the service does not use canaries. */
 export function readCanaryPolicy({ labels, mode }: ServiceSpec): CanaryPolicy | null {

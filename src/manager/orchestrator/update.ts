@@ -7,7 +7,7 @@ import { findMissingRight } from "../../access/control/automatic-rollback.ts";
 import { findQuotaExcess } from "../../access/control/quotas.ts";
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
-import { heldMessagePrefix, readCanaryPolicy } from "../../model/canary.ts";
+import { pausedMessagePrefix, readCanaryPolicy } from "../../model/canary.ts";
 import { defaultUpdate } from "../../model/defaults.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import {
@@ -447,7 +447,7 @@ export function updateInProgress(
 function planPause(context: ReconcileContext): UpdatePlan | null {
   const { service } = context;
   const status = service.updateStatus;
-  const message = `${heldMessagePrefix} by a user; run "shoal service resume ${service.spec.name}"`;
+  const message = `${pausedMessagePrefix}; run "shoal service resume ${service.spec.name}"`;
   const isShownAsPaused = status?.message === message;
   if (service.isUpdatePaused !== true && !isShownAsPaused) return null;
   if (service.isUpdatePaused === true && isShownAsPaused) return emptyPlan;

@@ -8,6 +8,10 @@ const both = [task(1), task(2)];
 const unready = task(2, { Err: "not ready: status 503" });
 const ended = task(1, { State: "failed" }, "shutdown");
 const endedInFuture = { ...ended, CreatedAt: "2099-01-01T00:00:00Z" };
+const holds: Record<string, string> = {
+  held: "update held",
+  "held by a user": "update held by a user",
+};
 
 test.for<[string, "deploy" | "rollback", TaskJson[], TaskJson[], string]>([
   ["", "deploy", both, [], "done: 2 of 2 running"],
@@ -16,6 +20,8 @@ test.for<[string, "deploy" | "rollback", TaskJson[], TaskJson[], string]>([
   ["completed", "deploy", [task(1), unready], [], "open: 1 of 2 running: not ready: status 503"],
   ["updating", "deploy", [...both, task(3)], [], "open: 2 of 2 running"],
   ["held", "deploy", [task(3)], both, "done: update held"],
+  ["held by a user", "deploy", [task(1)], [task(2)], "failed: update held by a user"],
+  ["held by a user", "rollback", [task(1)], [task(2)], "failed: update held by a user"],
   ["rollback_completed", "deploy", both, [], "failed: rollback_completed"],
   ["held", "rollback", [task(3)], both, "open: update held"],
   ["rollback_started", "rollback", both, [], "open: 2 of 2 running"],
@@ -34,7 +40,7 @@ test.for<[string, "deploy" | "rollback", TaskJson[], TaskJson[], string]>([
     const service = {
       ID: "a",
       Spec: { Mode: { Replicated: { Replicas: 2 } }, TaskTemplate: {} },
-      UpdateStatus: State === "held" ? { State: "updating", Message: "update held" } : { State },
+      UpdateStatus: State in holds ? { State: "updating", Message: holds[State] } : { State },
     } as ServiceJson;
     const goal = { acceptsHold: kind === "deploy", acceptsRollback: kind === "rollback" };
     const { state, text } = computeProgress(service, tasks, outdated, goal);

@@ -1,5 +1,5 @@
 /** Computes the progress of a stack's services for `stack deploy --wait`. */
-import { heldMessagePrefix } from "../../model/canary.ts";
+import { heldMessagePrefix, pausedMessagePrefix } from "../../model/canary.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
 import { notReadyPrefix } from "../../model/task.ts";
 import type { ServiceJson, TaskJson } from "../../specs/engine-types.ts";
@@ -19,7 +19,7 @@ export interface ServiceProgress {
 export interface ProgressGoal {
   /** True if a rollback of the service is expected, and is therefore no failure. */
   readonly acceptsRollback: boolean;
-  /** True if an update that waits for an operator ends the wait. */
+  /** True if canaries that wait for an operator end the wait. */
   readonly acceptsHold: boolean;
 }
 
@@ -35,7 +35,8 @@ export function computeProgress(
 ): ServiceProgress {
   const name = service.Spec.Name ?? service.ID;
   const { State: updateState = "", Message: message = "" } = service.UpdateStatus ?? {};
-  if (updateState.endsWith("paused") || (updateState.startsWith("rollback_") && !acceptsRollback)) {
+  const isPaused = updateState.endsWith("paused") || message.startsWith(pausedMessagePrefix);
+  if (isPaused || (updateState.startsWith("rollback_") && !acceptsRollback)) {
     return { name, state: "failed", text: message || updateState };
   }
   if (message.startsWith(heldMessagePrefix)) {
