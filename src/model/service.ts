@@ -73,7 +73,10 @@ export interface UpdateStatus {
   readonly startedVersion?: number;
   readonly completedAt: InstantMs | null;
   readonly message: string;
-  /** True if the rollback restores a revision. Without rollback settings, it follows those of an update. */
+  /**
+   * True if the rollback restores a revision or completes an abort. Without rollback settings, it
+   * follows those of an update.
+   */
   readonly restoresRevision?: true;
 }
 

@@ -97,6 +97,31 @@ test.for(["abort", "rollback", "revert"])("%s touches no old task", async (way) 
   expect([serving(), fixture.service("web").spec.task.container.image]).toEqual(["v1 v1 v1", "v1"]);
 });
 
+test.for([
+  ["update", "v2 v2 v2"],
+  ["rollback", "v1 v1 v1"],
+])(
+  "an abort after an interrupted %s rolls all tasks back to the previous spec",
+  async ([kind, expected]) => {
+    const { serving, clock, control, rollBack, status, update } = await startUpdate(
+      {},
+      kind === "update" ? 30 : 60_000,
+    );
+    if (kind === "rollback") {
+      rollBack();
+      await clock.advance(30);
+    }
+    control("pause");
+    await clock.advance(60_000);
+    update(spec("v3", one));
+    await clock.advance(60_000);
+    expect(serving()).toMatch(/^v1 v[12] v2 v3\*$/);
+    control("abort");
+    await clock.advance(60_000);
+    expect([serving(), status()?.state]).toEqual([expected, "rollback_completed"]);
+  },
+);
+
 test("during the hold, new replicas have the old spec and an update replaces only the canary", async () => {
   const { serving, clock, update, fixture, control } = await startUpdate(one);
   fixture.setNode("n1", { state: "down" });

@@ -18,6 +18,7 @@ import type { Action } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, type Slot } from "../common/slots.ts";
+import { hasOutdatedTasks } from "../control/rollback-target.ts";
 import { withCurrentFileNames } from "../file-names.ts";
 import { decideHold, enterPhase } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
@@ -82,11 +83,13 @@ export function stepCanaries(context: ReconcileContext, slots: CanarySlots): Oth
 /** Starts the canaries if the update would replace a running task. */
 function begin(context: ReconcileContext, others: readonly Slot[]): OtherSlots {
   const { service, now, isDirty } = context;
-  const stable = others
-    .flatMap(({ live }) => live)
-    .find((task) => task.status.state === "running" && isDirty(task));
-  if (stable === undefined) return update;
   const previous = service.previousSpec ?? service.spec;
+  const running = others
+    .flatMap(({ live }) => live)
+    .filter((task) => task.status.state === "running" && isDirty(task));
+  // An interrupted update or rollback has left tasks with different specs.
+  const stable = running.find(({ spec }) => isSameTaskSpec(previous.task, spec)) ?? running[0];
+  if (stable === undefined) return update;
   const labels = isSameTaskSpec(previous.task, stable.spec)
     ? previous.labels
     : withTaskLabelsOf(stable.serviceLabels, previous.labels);
@@ -189,7 +192,10 @@ function adopt(context: ReconcileContext, canaries: readonly Slot[]): OtherSlots
   return write(context, { canary: null, updateStatus });
 }
 
-/** The spec is restored only after the canaries have left the load balancers. No other task is touched. */
+/**
+ * The spec is restored only after the canaries have left the load balancers. Other tasks are
+ * replaced only if an interrupted update has left them with a different spec.
+ */
 function finishAbort(
   context: ReconcileContext,
   { stableSpec, abortReason }: CanaryState,
@@ -214,14 +220,21 @@ function finishAbort(
   }
   const spec = { ...withCurrentFileNames(context.view, stableSpec), mode: service.spec.mode };
   const { changes, remark } = restoreSpec(context.view, service, spec);
+  const restored = { ...changes, specVersion: specVersionOfThisWrite };
+  const rollback: UpdateStatus = {
+    ...updateInProgress(context, message + remark),
+    state: "rollback_started",
+    restoresRevision: true,
+  };
   return write(context, {
-    ...changes,
+    ...restored,
     canary: null,
     isUpdatePaused: false,
-    specVersion: specVersionOfThisWrite,
     previousSpec: null,
     previousSpecVersion: null,
-    updateStatus: endUpdate(status, "rollback_completed", message + remark, now),
+    updateStatus: hasOutdatedTasks(context.view, { ...service, ...restored })
+      ? rollback
+      : endUpdate(status, "rollback_completed", message + remark, now),
   });
 }
 
