@@ -312,6 +312,32 @@ describe("the abort of a deployment", () => {
     expect(running()).toBe("v1 v1 | fix");
   });
 
+  test.for<[string, (spec: ServiceSpec) => ServiceSpec, string]>([
+    ["keeps a new image", withImage("fix"), "v1 v1 | fix"],
+    ["does not count a restart", restart, "v1 v1 | v1"],
+  ])("between two deployments that it undoes, %s", async ([, change, expected]) => {
+    const { deploy, abort, running, swarm } = start();
+    for (const version of ["v1", "v2"]) await deploy(version);
+    await swarm.update("st_db", change);
+    await deploy("v3");
+    await abort();
+    expect(running()).toBe(expected);
+  });
+
+  test("keeps the tasks of an update that was promoted after a partial rollback", async () => {
+    const { deploy, abort, promote, running, stacks, swarm, webTaskIds } = start();
+    for (const version of ["v1", "v2"]) await deploy(version);
+    await promote();
+    await stacks.rollBackService("st_db", 1);
+    await swarm.update("st_web", withImage("fix"));
+    await swarm.backend.services.controlRollout("st_web", "promote");
+    await swarm.settle();
+    const stable = webTaskIds();
+    await deploy("v3");
+    await abort();
+    expect([running(), webTaskIds()]).toEqual(["fix fix | v1", stable]);
+  });
+
   test("does not release canaries that were held before the deployment", async () => {
     const { deploy, abort, running, swarm } = start();
     await deploy("v1");

@@ -71,7 +71,7 @@ export function planStackRollback(
 
 /**
  * Undoes the deployments since the last one that succeeded. Unlike a rollback, it keeps the changes
- * that users made to single services before these deployments.
+ * that users made to single services before or between these deployments.
  */
 export function planStackAbort(view: View, stack: string, now: InstantMs): StackRollback {
   const { revisions, succeeded, getOutcome } = readHistory(view, stack, now);
@@ -111,12 +111,20 @@ function undoRevisions(
   now: InstantMs,
 ): readonly DeploymentStep[] | null {
   const undone = revisions.filter(({ number }) => number > (kept?.number ?? 0));
-  const since = undone[0]?.meta.createdVersion ?? undone[0]?.meta.version ?? 0;
+  const since = undone[0] === undefined ? 0 : getStartVersion(undone[0]);
   const specs = new Map((kept?.services ?? []).map((spec) => [spec.name, spec]));
   const added: Service[] = [];
   for (const service of listDeployedServices(view, stack, undone)) {
     const { name } = service.spec;
-    const earlier = findSpecBefore(view, service, since, now);
+    const afterEdit = isCreatedAfter(service, since)
+      ? null
+      : findRevisionAfterEdit(view, service, undone, now);
+    const earlier = findSpecBefore(
+      view,
+      service,
+      afterEdit ? getStartVersion(afterEdit) : since,
+      now,
+    );
     const recorded = specs.get(name);
     if (earlier !== null) specs.set(name, withScale(earlier, recorded ?? service.spec));
     else if (recorded === undefined && isCreatedAfter(service, since)) added.push(service);
@@ -133,6 +141,35 @@ function undoRevisions(
     ...added.map(toRemoval),
     ...restored.map((one) => toRestoration(view, one, kept?.number ?? null)),
   ];
+}
+
+/** Returns the revision that follows the last successful edit of a service between `revisions`, or null. */
+function findRevisionAfterEdit(
+  view: View,
+  service: Service,
+  revisions: readonly StackRevision[],
+  now: InstantMs,
+): StackRevision | null {
+  const history = listServiceRevisions(view, service.id);
+  const edits = history.filter(({ spec }, index) => {
+    const previous = history[index - 1];
+    const outcome = history[index + 1]?.previousOutcome ?? computeOutcome(view, service, spec, now);
+    return previous !== undefined && isEdit(previous.spec, spec) && outcome === "deployed";
+  });
+  const followsEdit = (revision: StackRevision, index: number) => {
+    const previous = revisions[index - 1];
+    // An incomplete revision has not recorded where its own writes end.
+    if (previous === undefined || previous.state === "incomplete") return false;
+    return edits.some(
+      ({ meta }) =>
+        meta.version > previous.meta.version && meta.version < getStartVersion(revision),
+    );
+  };
+  return revisions.findLast(followsEdit) ?? null;
+}
+
+function getStartVersion({ meta }: StackRevision): number {
+  return meta.createdVersion ?? meta.version;
 }
 
 /** Returns the spec of the tasks that run beside a service's canaries, or null if it has no canaries. */
@@ -183,11 +220,13 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
 export function wasEdited(view: View, { stack, services }: StackRevision): boolean {
   return (services ?? []).some((archived) => {
     const service = findStackService(view, stack, archived.name);
-    if (service === undefined) return true;
-    const { task, ...rest } = archiveSpec(view, service.spec);
-    const { forceUpdate } = archived.task;
-    return !differsOnlyInScale({ ...rest, task: { ...task, forceUpdate } }, archived);
+    return service === undefined || isEdit(archived, archiveSpec(view, service.spec));
   });
+}
+
+function isEdit(before: ArchivedSpec, { task, ...rest }: ArchivedSpec): boolean {
+  const { forceUpdate } = before.task;
+  return !differsOnlyInScale({ ...rest, task: { ...task, forceUpdate } }, before);
 }
 
 function hasSameServices({ services: a }: StackRevision, { services: b }: StackRevision): boolean {
