@@ -1,6 +1,7 @@
 /** What the operator remembers of one stack. */
 import { RowLedger, type Snapshot } from "./judges/rows.ts";
 import { type StackFile, type Team, volumeOf } from "./stack-file.ts";
+import { nameRelease, type SwarmState } from "./state.ts";
 
 export class StackBook {
   readonly team: Team;
@@ -10,6 +11,8 @@ export class StackBook {
   file: StackFile | null = null;
   /** The releases that were aborted, as `SERVICE:RELEASE`. */
   readonly rejected: Set<string> = new Set();
+  /** The releases that ran on all tasks of their service before any abort, as `SERVICE:RELEASE`. */
+  readonly succeeded: Set<string> = new Set();
   /** The quota of tasks, or null if there is none. It is infinite if the operator cannot know it. */
   tasksMax: number | null = null;
   /** True if the stack was removed since the swarm last settled, so that its network may linger. */
@@ -30,6 +33,15 @@ export class StackBook {
     this.team = team;
     this.volume = volumeOf(team.stack);
     this.ledger = new RowLedger(team.stack);
+  }
+
+  /** Records the releases of the services that are as specified. */
+  recordReleases(state: SwarmState): void {
+    for (const service of state.servicesOf(this.team.stack)) {
+      const release = nameRelease(service);
+      if (this.rejected.has(release) || state.runningTasks(service).length === 0) continue;
+      if (state.findDeviation(service) === null) this.succeeded.add(release);
+    }
   }
 
   /** Records a command that may replace the volume's data, and keeps the rows before `lossAfter`. */

@@ -143,6 +143,7 @@ export class Episode {
     const verb = verbs.find(({ name }) => name === step.verb);
     const book = operator.books.find(({ team }) => team.stack === step.stack);
     if (verb === undefined || book === undefined) return;
+    book.recordReleases(state);
     const situation = { operator, book, state };
     if (weigh(verb, situation) === 0) return;
     this.#taken.push(step);

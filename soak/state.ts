@@ -87,6 +87,8 @@ export const isHeld = (service: Service): boolean =>
   hasOpenUpdate(service) && /held at/.test(service.UpdateStatus?.Message ?? "");
 export const hasEnded = ({ Status }: Task): boolean => endedStates.has(Status.State);
 export const releaseOf = (spec: TaskSpec): string => readVariable(spec, "RELEASE") ?? "";
+export const nameRelease = ({ Spec }: Service): string =>
+  `${Spec.Name}:${releaseOf(Spec.TaskTemplate)}`;
 
 export function readVariable({ ContainerSpec }: TaskSpec, name: string): string | undefined {
   return ContainerSpec.Env?.find((entry) => entry.startsWith(`${name}=`))?.slice(name.length + 1);

@@ -8,6 +8,7 @@ import {
   hasOpenUpdate,
   isHeld,
   isJob,
+  nameRelease,
   releaseOf,
   type Service,
   type SwarmState,
@@ -15,7 +16,6 @@ import {
 import { expectServing, parsePlan } from "./deployments.ts";
 import { isDeployed, pickOne, type Situation, type Turn, type Verb, when } from "./verb.ts";
 
-const nameRelease = ({ Spec }: Service) => `${Spec.Name}:${releaseOf(Spec.TaskTemplate)}`;
 const listServers = ({ state, book }: Situation) =>
   state.servicesOf(book.team.stack).filter((service) => !isJob(service));
 const hasCanaries = (service: Service) =>
@@ -115,8 +115,11 @@ function isPaused({ UpdateStatus }: Service): boolean {
 
 /** A rollback without a revision goes to one that succeeded, so not to an aborted or a flawed one. */
 function findBadRelease({ book, stack }: Turn, state: SwarmState): string | null {
+  // An abort of a second deployment of a release does not reject the revision in which it succeeded.
+  const isRejected = (release: string) =>
+    book.rejected.has(release) && !book.succeeded.has(release);
   const isBad = (service: Service) =>
-    book.rejected.has(nameRelease(service)) || findFlaw(service) !== null;
+    isRejected(nameRelease(service)) || findFlaw(service) !== null;
   const service = state.servicesOf(stack).find(isBad);
   return service === undefined ? null : state.describe(service);
 }
