@@ -7,6 +7,7 @@ import {
   type LabelTarget,
   readLabel,
 } from "./labels.ts";
+import { imageLabel } from "./spec-comparison.ts";
 import type { Labels } from "./stored.ts";
 import type { TaskSpec } from "./task.ts";
 
@@ -20,9 +21,11 @@ export interface UsedLabel {
 }
 
 const replacingLabels = allLabels.filter(({ change }) => change === "replaces-task");
-const taskBoundKeys: ReadonlySet<string> = new Set(
-  allLabels.flatMap(({ change, spellings }) => (change === "live" ? [] : spellings)),
-);
+const taskBoundKeys: ReadonlySet<string> = new Set([
+  ...allLabels.flatMap(({ change, spellings }) => (change === "live" ? [] : spellings)),
+  // A deployment keeps the service's image if this label already names the one of the file.
+  imageLabel,
+]);
 
 /** Returns the values that a task must share with its service. Any difference replaces the task. */
 export function replacingValues(labels: Labels): readonly unknown[] {

@@ -8,7 +8,7 @@ import { isJob, type ServiceSpec } from "./service.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "./task.ts";
 
 /** The label in which a stack deployment records the image as the stack file names it. */
-const imageLabel = "com.docker.stack.image";
+export const imageLabel = "com.docker.stack.image";
 
 /** Returns the spec with its defaults filled in, its unordered lists sorted and no credentials. */
 export function normalizeSpec(spec: ServiceSpec): ServiceSpec {

@@ -4,6 +4,7 @@ import { ShoalError } from "../../lib/errors.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { currentLevel } from "../../model/feature-level.ts";
 import type { RolloutOperation, ServiceSpec } from "../../model/service.ts";
+import { imageLabel } from "../../model/spec-comparison.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { Task } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
@@ -121,6 +122,22 @@ test.for([
     expect([serving(), status()?.state]).toEqual([expected, "rollback_completed"]);
   },
 );
+
+test("an abort restores the stack's image label together with the image", async () => {
+  const { fixture, clock, control, update } = await startUpdate({}, 60_000);
+  const deployed = (image: string, labels: Labels) =>
+    spec(image, { ...labels, [imageLabel]: image });
+  update(deployed("v3", {}));
+  await clock.advance(60_000);
+  // No task runs this release, which becomes the previous spec.
+  update(deployed("v4", {}));
+  update(deployed("v5", one));
+  await clock.advance(60_000);
+  control("abort");
+  await clock.advance(60_000);
+  const { labels, task } = fixture.service("web").spec;
+  expect([task.container.image, labels[imageLabel]]).toEqual(["v3", "v3"]);
+});
 
 test("during the hold, new replicas have the old spec and an update replaces only the canary", async () => {
   const { serving, clock, update, fixture, control } = await startUpdate(one);
