@@ -7,6 +7,7 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { instant } from "../../model/testing/rows.ts";
 import { createStore } from "../../store/store.ts";
 import type { ActionGroup } from "../../store/types.ts";
+import { restoreSpec } from "../orchestrator/restored-spec.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { createFile, updateFile } from "./secrets.ts";
@@ -107,4 +108,19 @@ test("without the label the content cannot change, and the error names the label
   expect(() =>
     updateFile(store.view(), "configs", "site", version, aSpec("two", {}), random, instant(0)),
   ).toThrow("only updates to Labels are allowed; with the label shoal.renew=auto");
+});
+
+test("both kinds of rollback use the current name of a config that only the previous spec has", () => {
+  const { store, write, service, renew, content, rollBack } = setUp();
+  const { id, meta, spec } = service();
+  write(updateService(store.view(), id, meta.version, testServiceSpec(), instant(0)).group);
+  renew("two");
+  const [restored] = restoreSpec(store.view(), service(), spec).changes.spec.task.container.configs;
+  const row = store
+    .view()
+    .table("configs")
+    .get(restored?.id ?? "");
+  expect(restored?.name).toBe(row?.spec.name);
+  rollBack();
+  expect(content()).toBe("one");
 });

@@ -25,6 +25,7 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { checkVolumeDeclarations } from "../../volumes/control/volumes.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { lookUp } from "../common/lookup.ts";
+import { withCurrentFileNames } from "../file-names.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
 import { rpcError } from "./commit.ts";
 import { checkJobLabels } from "./job-labels.ts";
@@ -216,17 +217,18 @@ export function rollBackService(
   if (service.previousSpec === null) {
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
-  checkServiceLabels(view, service.previousSpec, service.spec);
-  checkServicePolicy(view, service.previousSpec, service);
-  const fileChecks = checkFiles(view, service.previousSpec);
-  const { checks } = resolveNetworks(view, service.previousSpec, service.spec);
+  const spec = withCurrentFileNames(view, service.previousSpec);
+  checkServiceLabels(view, spec, service.spec);
+  checkServicePolicy(view, spec, service);
+  const fileChecks = checkFiles(view, spec);
+  const { checks } = resolveNetworks(view, spec, service.spec);
   const changes = {
-    spec: service.previousSpec,
-    endpoint: planEndpoint(view, { ...service, spec: service.previousSpec }),
+    spec,
+    endpoint: planEndpoint(view, { ...service, spec }),
     specVersion: specVersionOfThisWrite,
     ...beginRollback(view, service, now, { message: "manually requested rollback" }),
     renewedAt: null,
-    ...nextJobStatus(service.previousSpec, service, now),
+    ...nextJobStatus(spec, service, now),
   };
   return { service, group: [updateRow("services", service, changes), ...checks, ...fileChecks] };
 }

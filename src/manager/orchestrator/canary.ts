@@ -19,7 +19,6 @@ import { isSameTaskSpec } from "../common/dirty.ts";
 import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, type Slot } from "../common/slots.ts";
 import { hasOutdatedTasks } from "../control/rollback-target.ts";
-import { withCurrentFileNames } from "../file-names.ts";
 import { decideHold, enterPhase } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
@@ -218,7 +217,7 @@ function finishAbort(
     const updateStatus = { ...status, state: "paused", message: `${message}; ${blocker}` } as const;
     return write(context, { canary: null, updateStatus });
   }
-  const spec = { ...withCurrentFileNames(context.view, stableSpec), mode: service.spec.mode };
+  const spec = { ...stableSpec, mode: service.spec.mode };
   const { changes, remark } = restoreSpec(context.view, service, spec);
   const restored = { ...changes, specVersion: specVersionOfThisWrite };
   const rollback: UpdateStatus = {

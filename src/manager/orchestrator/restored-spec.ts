@@ -5,6 +5,7 @@ import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 import { isDeepEqual } from "../common/dirty.ts";
 import { planEndpoint } from "../control/service-ports.ts";
+import { withCurrentFileNames } from "../file-names.ts";
 
 export const keptPortsRemark =
   "; the service keeps its new ports, because the earlier ones are not available";
@@ -19,7 +20,8 @@ export interface RestoredSpec {
  * If another service has taken one of the earlier ports, the service keeps its current ones. It
  * would otherwise wait for that port, and get no new tasks meanwhile.
  */
-export function restoreSpec(view: View, service: Service, spec: ServiceSpec): RestoredSpec {
+export function restoreSpec(view: View, service: Service, earlier: ServiceSpec): RestoredSpec {
+  const spec = withCurrentFileNames(view, earlier);
   const { endpoint, spec: current } = service;
   if (isDeepEqual(spec.ports, current.ports)) return { changes: { spec, endpoint }, remark: "" };
   try {
