@@ -38,6 +38,11 @@ export class RequestJudge {
     this.#covered.clear();
   }
 
+  /** Ends the promise for a port that its service is asked to give up, even if that is undone later. */
+  uncover(port: number): void {
+    this.#covered.delete(port);
+  }
+
   /** Judges the failures since the last call. It excuses a service that was asked to stop answering. */
   check(state: SwarmState): void {
     for (const [port, id] of this.#covered) {

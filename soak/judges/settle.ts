@@ -86,6 +86,10 @@ async function reviveNodes(operator: Operator): Promise<void> {
         return `${name}: ${JSON.stringify(Status)}`;
       }
       if (isManager && ManagerStatus?.Reachability !== "reachable") return `${name} is unreachable`;
+      // The other managers may not have noticed yet that its daemon is restarting.
+      const isSilent =
+        isManager && (await operator.site.get(name, "/nodes").catch(() => null)) === null;
+      if (isSilent) return `the API of ${name} does not respond`;
     }
     return null;
   };

@@ -25,6 +25,12 @@ function writeDraft(turn: Turn): Draft {
   const file = repairStackFile(edited, release, (server, name) =>
     book.rejected.has(`${stack}_${name}:${server.release}`),
   );
+  for (const name of ["web", "api"] as const) {
+    const service = state.service(`${stack}_${name}`);
+    const [port, wanted] = [service && portOf(service), file[name]?.port];
+    if (port !== undefined && wanted !== undefined && port !== book.team.basePort + wanted)
+      operator.requests.uncover(port);
+  }
   // Only an admin can add the labels for backups.
   const addsBackup =
     file.database?.volumeLabels["shoal.backup"] !== undefined &&
