@@ -63,7 +63,7 @@ export default defineConfig({
       },
       {
         extends: true,
-        test: { name: "arm64", include: ["cluster-tests/*.arm64.ts"], testTimeout: 1_200_000 },
+        test: { name: "arm64", include: ["cluster-tests/**/*.arm64.ts"], testTimeout: 1_200_000 },
       },
       {
         extends: true,

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { packTar } from "modern-tar";
-import { busyboxRoot } from "../busybox-image.ts";
+import { busyboxRoot } from "../lib/busybox-image.ts";
 import { checkout, must } from "../lib/command.ts";
 import { once, stepMs, storage } from "./guest.ts";
 

@@ -5,7 +5,7 @@
  */
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { kernelRows } from "../../cluster-tests/options/rows.ts";
+import { kernelRows } from "../../cluster-tests/containers/options/rows.ts";
 import { hasEngineApi, skipReasonSuffix } from "../../src/api/testing/shared.ts";
 import type { Group } from "./classes.ts";
 import { containerOperations } from "./containers.ts";

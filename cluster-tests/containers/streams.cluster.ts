@@ -1,0 +1,141 @@
+/**
+ * Verifies that exec, attach and log streams close when dockerd's do, and lose no data. Uses one
+ * node, the Docker CLI and raw requests.
+ */
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import { connect } from "node:net";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { LoneNode } from "../lib/lone-node.ts";
+
+let node: LoneNode;
+const isolated = ["--network", "none"];
+
+beforeAll(async () => {
+  node = await LoneNode.create("streams");
+  await node.start();
+  await node.loadBusybox();
+  await node.docker("run", "-d", ...isolated, "--name", "box", "busybox", "sleep", "1d");
+});
+afterAll(async () => {
+  await node?.destroy();
+});
+
+test("an exec with empty input exits", async () => {
+  for (let round = 0; round < 5; round++) {
+    expect(await node.docker("exec", "-i", "box", "sh", "-c", "cat; echo end")).toBe("end");
+  }
+});
+
+test("the exit code is recorded when an attached stream ends", async () => {
+  for (let round = 0; round < 5; round++) {
+    const id = await node.docker("create", "busybox", "sh", "-c", "exit 7");
+    const socket = connect(node.socket);
+    const path = `/containers/${id}/attach?stream=1&stdout=1&stderr=1`;
+    socket.write(`POST ${path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`);
+    await once(socket, "data");
+    const started = node.call("POST", `/containers/${id}/start`);
+    await once(socket.resume(), "end");
+    expect(await node.get(`/containers/${id}/json`)).toMatchObject({
+      State: { Status: "exited", ExitCode: 7 },
+    });
+    await started;
+  }
+});
+
+test("other clients can attach to a container after one client's input ends", async () => {
+  await node.docker("run", "-di", ...isolated, "--name", "shared", "busybox", "cat");
+  const socket = connect({ path: node.socket, allowHalfOpen: true });
+  const path = "/containers/shared/attach?stream=1&stdin=1&stdout=1";
+  socket.end(`POST ${path} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`);
+  await once(socket.resume(), "end");
+  expect(await node.docker("inspect", "-f", "{{.State.Status}}", "shared")).toBe("running");
+});
+
+test("logs -f follows to the last line when the only file is replaced", async () => {
+  const script = "for i in $(seq 40); do echo line $i; usleep 20000; done";
+  const limit = ["--log-opt", "max-size=1k"];
+  const id = await node.docker("run", "-d", ...isolated, ...limit, "busybox", "sh", "-c", script);
+  expect(await node.docker("logs", "-f", id)).toMatch(/line 39\nline 40$/);
+});
+
+test("logs -f of a container that never ran returns immediately", async () => {
+  expect(await node.docker("logs", "-f", await node.docker("create", "busybox", "true"))).toBe("");
+});
+
+test("tag, labels and env are written to each line of the log file", async () => {
+  const options = ["tag={{.Name}}", "labels=stage", "env=A"].flatMap((one) => ["--log-opt", one]);
+  const named = ["--name", "tagged", "--label", "stage=prod", "-e", 'A=a"<b'];
+  await node.docker("run", ...isolated, ...named, ...options, "busybox", "echo", "hi");
+  const path = await node.docker("inspect", "-f", "{{.LogPath}}", "tagged");
+  expect(JSON.parse(await readFile(path, "utf8"))).toMatchObject({
+    log: "hi\n",
+    attrs: { A: 'a"<b', stage: "prod", tag: "tagged" },
+  });
+});
+
+test("an attach without an upgrade takes over the connection", async () => {
+  await node.docker("run", "-di", ...isolated, "--name", "plain", "busybox", "cat");
+  const socket = connect({ path: node.socket, allowHalfOpen: true });
+  socket.write(
+    "POST /containers/plain/attach?stream=1&stdin=1&stdout=1 HTTP/1.1\r\nHost: x\r\n\r\n",
+  );
+  expect(String((await once(socket, "data"))[0])).toMatch(/^HTTP\/1.1 200 OK\r\n/);
+  socket.write("hello\n");
+  expect(String((await once(socket, "data"))[0])).toMatch(/hello\n$/);
+  socket.destroy();
+});
+
+test("inspect returns what the client sent, so that a declarative client sees no drift", async () => {
+  const Config = {
+    Image: "docker.io/library/busybox:latest",
+    Cmd: ["sleep", "1d"],
+    Env: ["B=1", "A=2"],
+    WorkingDir: "/srv",
+    Shell: ["/bin/sh", "-ec"],
+    StopSignal: "9",
+    Volumes: { "/anon:rw": {}, "/covered": {} },
+  };
+  const HostConfig = {
+    PortBindings: {
+      "80/tcp": [{ HostIp: "0.0.0.0", HostPort: "8091" }],
+      "81/udp": [{ HostIp: "", HostPort: "0" }],
+    },
+    Binds: ["covered:/covered:rw"],
+    Mounts: [
+      {
+        Type: "bind",
+        Source: "/usr/share",
+        Target: "/host/",
+        ReadOnly: true,
+        BindOptions: { Propagation: "rprivate", ReadOnlyForceRecursive: true },
+      },
+    ],
+    Tmpfs: { "/scratch/": "size=1m,rw" },
+    ExtraHosts: ["a=192.0.2.1", "b:[2001:DB8::1]"],
+    Dns: ["192.0.2.53"],
+    CapAdd: ["net_admin", "CAP_CHOWN"],
+    CapDrop: ["mknod"],
+    Devices: [{ PathOnHost: "/dev/null", PathInContainer: "/dev/n", CgroupPermissions: "" }],
+    SecurityOpt: ["no-new-privileges:true"],
+    Ulimits: [{ Name: "nofile", Soft: 100, Hard: 200 }],
+    ContainerIDFile: "/tmp/id",
+  };
+  for (const NetworkMode of ["bridge", "host"]) {
+    const request = { ...Config, HostConfig: { ...HostConfig, NetworkMode } };
+    const created = await node.call("POST", `/containers/create?name=${NetworkMode}ed`, request);
+    expect(created.status, created.text).toBe(201);
+    expect(await node.get(`/containers/${NetworkMode}ed/json`)).toMatchObject({
+      Config: { ...Config, Env: expect.arrayContaining(Config.Env) },
+      HostConfig: request.HostConfig,
+      Mounts: expect.arrayContaining([expect.objectContaining({ Destination: "/anon:rw" })]),
+    });
+  }
+});
+
+test("a commit change may have several lines", async () => {
+  const image = await node.docker("commit", "-c", 'CMD ["true"]\nLABEL a=b', "box");
+  expect(await node.docker("inspect", "-f", "{{.Config.Cmd}} {{.Config.Labels}}", image)).toBe(
+    "[true] map[a:b]",
+  );
+});

@@ -1,0 +1,75 @@
+/**
+ * Verifies that `shoal doctor` finds real host problems and that its suggested commands fix them.
+ * Runs on one node, before and after its daemon starts.
+ */
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { programs } from "../lib/command.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+
+interface Check {
+  readonly Check: string;
+  readonly Status: string;
+  readonly Message: string;
+  readonly Commands: readonly string[];
+}
+
+let node: LoneNode;
+const shoal = join(programs, "shoal");
+
+beforeAll(async () => {
+  node = await LoneNode.create("doctor");
+}, 60_000);
+afterAll(async () => {
+  await node?.destroy();
+});
+
+async function doctor(...flags: string[]) {
+  const { code, out } = await node.tryInside(shoal, "doctor", "--format", "json", ...flags);
+  const checks = JSON.parse(out) as readonly Check[];
+  expect(code).toBe(checks.some(({ Status }) => Status === "failed") ? 1 : 0);
+  return (name: string) => checks.find(({ Check }) => Check === name);
+}
+
+test("reports a firewall and an address clash without a daemon, and recognizes the daemon later", async () => {
+  await node.inside(
+    "nft",
+    "table inet host { chain routed { type filter hook forward priority 0; policy drop; }; }",
+  );
+  const rules = await node.inside("nft", "list", "ruleset");
+  const before = await doctor("--data-root", node.dataRoot);
+  expect(before("firewall forward")?.Status).toBe("failed");
+  expect(before("tcp 2377")?.Message).toBe("The address is free.");
+  expect(before("swarm address pool")?.Commands.join()).toContain("--default-addr-pool");
+  expect(await node.inside("nft", "list", "ruleset")).toBe(rules);
+  expect(await node.inside("ls", "-A", node.dataRoot)).toBe("");
+
+  await node.inside("sh", "-ec", before("firewall forward")?.Commands.join("\n") ?? "");
+  await node.start();
+  await node.init();
+  const after = await doctor();
+  expect(after("firewall forward")?.Status).toBe("ok");
+  expect(after("tcp 2377")?.Message).toBe("Shoal listens here.");
+  expect(after(node.socket)?.Message).toBe("Shoal listens here.");
+  expect(after("data root")?.Message).toContain(node.dataRoot);
+}, 60_000);
+
+test("warns about an old restic, and accepts the host's own programs", async () => {
+  const installed = await doctor();
+  for (const name of ["rsync", "restic", "util-linux"]) expect(installed(name)?.Status).toBe("ok");
+  const script = "#!/bin/sh\necho restic 0.12.1 compiled with go1.18.1\n";
+  await writeFile(join(node.folder, "restic"), script, { mode: 0o755 });
+  const path = `PATH=${node.folder}:${process.env["PATH"]}`;
+  const { out } = await node.tryInside("env", path, shoal, "doctor");
+  expect(out).toContain("restic 0.12.1 is older than 0.14.");
+});
+
+test.each([
+  [["doctor", "--format", "yaml"], "the only supported format is json"],
+  [["-H", "unix:///nonexistent.sock", "doctor"], "checks only the host on which it runs"],
+])("refuses %j", async (words, message) => {
+  const { code, err } = await node.tryInside(shoal, ...words);
+  expect(code).toBe(1);
+  expect(err).toContain(message);
+});

@@ -1,0 +1,127 @@
+/** Tests stored registry logins with Debian's docker-registry, one manager and two workers. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { hashSync } from "bcryptjs";
+import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { programs, run, until } from "../lib/command.ts";
+import { busyboxTar, Swarm } from "../lib/swarm.ts";
+
+const swarm = new Swarm("logins", 1, 2);
+const [manager = "", , newcomer = ""] = swarm.machines;
+/** The registry listens on the host's address in the machines' subnet. */
+const host = swarm.subnet.replace("0/24", "254:5917");
+const image = `${host}/team/app:1`;
+const path = (name: string) => join(swarm.storage, name);
+let registry: ChildProcess | undefined;
+
+const docker = (...args: string[]) => swarm.docker(manager, ...args);
+const shoal = (input: string, ...args: string[]) =>
+  run(join(programs, "shoal"), args, { env: swarm.dockerEnvironment(manager), input });
+const login = (password: string, ...flags: string[]) =>
+  shoal(`${password}\n`, "registry", "login", host, "-u", "ci", "--password-stdin", ...flags);
+const setPassword = (password: string) =>
+  writeFile(path("htpasswd"), `ci:${hashSync(password, 4)}\n`);
+const createService = (name: string, ...flags: string[]) =>
+  swarm.dockerRun(manager, [
+    ...["service", "create", "-d", "--name", name, "--stop-grace-period", "0s"],
+    ...["--label", "com.docker.stack.namespace=shop", ...flags, image, "sleep", "1d"],
+  ]);
+
+beforeAll(async () => {
+  await mkdir(path("bin"), { recursive: true });
+  // The daemons inherit the PATH of `shoal machine`.
+  process.env["PATH"] = `${process.env["PATH"]}:${path("bin")}`;
+  await swarm.make("--engine-opt", `insecure-registry=${host}`);
+  await swarm.addresses();
+  await setPassword("first-password");
+  const config = {
+    version: "0.1",
+    storage: { filesystem: { rootdirectory: path("registry") } },
+    http: { addr: host },
+    auth: { htpasswd: { realm: "test", path: path("htpasswd") } },
+  };
+  await writeFile(path("registry.yml"), JSON.stringify(config));
+  registry = spawn("docker-registry", ["serve", path("registry.yml")], { stdio: "ignore" });
+  await until(
+    "the registry",
+    async () => (await fetch(`http://${host}/v2/`)).status === 401 || null,
+  );
+  await docker("import", await busyboxTar(swarm.storage), image);
+  await docker("login", "-u", "ci", "-p", "first-password", host);
+  await docker("push", image);
+  await docker("logout", host);
+  await docker("rmi", image);
+  await swarm.docker(newcomer, "swarm", "leave");
+});
+// Each test starts without logins, services or pulled images, and with the first password.
+afterEach(async () => {
+  await setPassword("first-password");
+  for (const scope of [[], ["--stack", "shop"]])
+    await shoal("", "registry", "logout", host, ...scope);
+  for (const id of (await docker("service", "ls", "-q")).split("\n").filter(Boolean)) {
+    await docker("service", "rm", id);
+  }
+  await until(
+    "the manager's containers to be gone",
+    async () => (await docker("ps", "-aq")) === "" || null,
+  );
+  for (const id of (await docker("images", "-aq")).split("\n").filter(Boolean))
+    await docker("rmi", "-f", id);
+});
+afterAll(async () => {
+  registry?.kill("SIGKILL");
+  await swarm.destroy();
+});
+
+test("a node that joins after a password change pulls with the new login, and no task restarts", async () => {
+  expect(await login("first-password")).toMatchObject({ code: 0, err: "" });
+  const global = ["--mode", "global", "--constraint", "node.role==worker"];
+  expect(await createService("app", ...global)).toMatchObject({ code: 0, err: "" });
+  const format = "{{.Spec.TaskTemplate.ContainerSpec.Image}}";
+  expect(await docker("service", "inspect", "-f", format, "app")).toContain("@sha256:");
+  const [original] = await swarm.converged(manager, "app", 1);
+
+  expect((await login("second-password")).err).toContain("could not log in");
+  await setPassword("second-password");
+  // Nodes fetch images only from managers, so the registry is the only source for the new node.
+  expect(await docker("images", "-aq")).toBe("");
+  const token = await docker("swarm", "join-token", "-q", "worker");
+  await swarm.docker(
+    newcomer,
+    "swarm",
+    "join",
+    "--token",
+    token,
+    await swarm.machine("ip", manager),
+  );
+  const tasks = await swarm.converged(manager, "app", 2);
+  expect(tasks.map(({ Status }) => Status)).toContainEqual(original?.Status);
+
+  const visible = await Promise.all([shoal("", "registry", "ls"), shoal("", "audit")]);
+  expect(visible[0].out).toMatch(new RegExp(`${host} +ci `));
+  expect(JSON.stringify(visible)).not.toContain("-password");
+  const found = await run("grep", ["-rlaE", "(first|second)-password", path("machines")]);
+  expect(found.out).toBe("");
+});
+
+test("a refused login of the stack is followed by the swarm's credential helper", async () => {
+  await login("outdated", "--stack", "shop");
+  await shoal("", "registry", "login", host, "--program", "test");
+  const onManager = ["--constraint", "node.role==manager", "--restart-delay", "200ms"];
+  await createService("helped", "--no-resolve-image", ...onManager);
+  const error = await until("the task to be rejected", async () => {
+    const tasks = await swarm.tasks(manager, "helped");
+    return tasks.find(({ Status }) => Status.State === "rejected")?.Status.Err ?? null;
+  });
+  expect(error).toContain("the registry refused the login of stack shop");
+  expect(error).toContain("docker-credential-test is not installed");
+  const output = JSON.stringify({ Username: "ci", Secret: "first-password" });
+  const script = `#!/bin/sh\n[ "$1 $(cat)" = "get ${host}" ] && echo '${output}'\n`;
+  await writeFile(path("bin/docker-credential-test"), script, { mode: 0o755 });
+  await swarm.converged(manager, "helped", 1);
+
+  expect((await shoal("", "registry", "logout", host)).code).toBe(0);
+  expect((await shoal("", "registry", "logout", host)).err).toContain("the swarm has no login");
+  expect((await shoal("", "registry", "ls", "--format", "{{.Stack}}")).out).toBe("shop\n");
+});

@@ -1,0 +1,63 @@
+/**
+ * Verifies that a swarm that has lost its only manager can be restored from a backup on another
+ * node. Uses three real daemons and the commands in docs/guides/back-up-and-restore.md.
+ */
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { must, programs, until } from "../lib/command.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+
+const nodes: LoneNode[] = [];
+afterAll(async () => {
+  for (const node of nodes.toReversed()) await node.destroy();
+});
+
+async function started(name: string): Promise<LoneNode> {
+  const node = await LoneNode.create(name, nodes.length + 1, nodes[0]);
+  nodes.push(node);
+  await node.start();
+  return node;
+}
+
+const shoal = (node: LoneNode, ...args: string[]) =>
+  must(join(programs, "shoal"), ["-H", `unix://${node.socket}`, "swarm", ...args]);
+
+test("restores services, secrets, networks and labels, and the old worker rejoins", async () => {
+  const [lost, worker, spare] = [
+    await started("lost"),
+    await started("w1"),
+    await started("spare"),
+  ];
+  await lost.init();
+  const token = await lost.docker("swarm", "join-token", "-q", "worker");
+  const joinAt = ({ address }: LoneNode) =>
+    worker.docker("swarm", "join", "--token", token, `${address}:2377`);
+  await joinAt(lost);
+  await worker.loadBusybox();
+  await lost.docker("node", "update", "--label-add", "rack=a", "w1");
+  await lost.docker("network", "create", "-d", "overlay", "--subnet", "10.44.0.0/24", "back");
+  await lost.docker("secret", "create", "word", "/proc/sys/kernel/ostype");
+  await lost.docker(
+    ...["service", "create", "-d", "--no-resolve-image", "--name", "web", "--secret", "word"],
+    ...["--network", "back", "--constraint", "node.labels.rack==a", "busybox", "sleep", "1d"],
+  );
+  await lost.converged("web", 1);
+  const file = join(spare.folder, "swarm.shoal");
+  await shoal(lost, "backup", file);
+  await lost.stop("KILL");
+
+  await shoal(spare, "restore", "--advertise-addr", spare.address, file);
+  await until("the worker to take the new address", () => joinAt(spare));
+  await spare.nodesReady(2);
+  await spare.docker("service", "scale", "-d", "web=2");
+  await spare.converged("web", 2);
+  const newest = await worker.docker("ps", "-q", "--latest");
+  const seen = await worker.docker(
+    "exec",
+    newest,
+    "sh",
+    "-c",
+    "cat /run/secrets/word; hostname -i",
+  );
+  expect(seen).toMatch(/^Linux\n10\.44\.0\./);
+});
