@@ -13,7 +13,7 @@ import { runSimulatedEpisode, simulatedSteps } from "./simulator/episode.ts";
 const usage = `Usage:  script/soak [--minutes N] [--seed S]
         script/soak --simulator [--seeds N] [--seed S]
 
-A generated operator works on a swarm under faults, and docs/guarantees.md is the judge.
+A generated operator works on a swarm under faults, and docs/concepts/guarantees.md is the judge.
 
   --minutes N         How long to work on real nodes (default 10)
   --simulator         Work on simulated nodes

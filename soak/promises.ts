@@ -1,4 +1,4 @@
-/** The promises that the soak judges. docs/guarantees.md states them in the same words. */
+/** The promises that the soak judges. docs/concepts/guarantees.md states them in the same words. */
 
 export const promises = {
   writes: "An acknowledged write is never lost, except by a command that said so.",

@@ -1,4 +1,4 @@
-/** Checks that the performance table in the README repeats the figures of docs/measurements.md. */
+/** Checks that the performance table in the README repeats the figures of docs/reference/measurements.md. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
@@ -13,5 +13,5 @@ function readTimes(file: string): Record<string, string[]> {
 test("the figures in the README match the measurements", () => {
   const readme = readTimes("README.md");
   expect(readme).not.toEqual({});
-  expect(readTimes("docs/measurements.md")).toMatchObject(readme);
+  expect(readTimes("docs/reference/measurements.md")).toMatchObject(readme);
 });

@@ -1,9 +1,9 @@
-/** Checks that the table of flags in docs/daemon.md matches `shoald --help` and the configuration keys. */
+/** Checks that the table of flags in docs/reference/daemon.md matches `shoald --help` and the configuration keys. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { flagHelp, readArguments } from "../src/daemon/config/settings.ts";
 
-const rows = readFileSync("docs/daemon.md", "utf8")
+const rows = readFileSync("docs/reference/daemon.md", "utf8")
   .split("\n")
   .filter((line) => line.startsWith("| `--") && line.split("|").length === 6)
   .map((line) => {

@@ -1,4 +1,4 @@
-/** Goal: every number in the tables of docs/limits.md equals its constant. How: both are read as text. */
+/** Goal: every number in the tables of docs/reference/limits.md equals its constant. How: both are read as text. */
 import { readFileSync } from "node:fs";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
@@ -152,7 +152,9 @@ const factors: Readonly<Record<string, number>> = {
 };
 
 function documented(): Record<string, number> {
-  const rows = readFileSync("docs/limits.md", "utf8").matchAll(/^\| ([^|]+) \| ([^|]+) \|/gm);
+  const rows = readFileSync("docs/reference/limits.md", "utf8").matchAll(
+    /^\| ([^|]+) \| ([^|]+) \|/gm,
+  );
   return Object.fromEntries(
     [...rows]
       .filter(([, name]) => name !== "Limit")

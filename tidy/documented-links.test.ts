@@ -51,6 +51,9 @@ test("every relative link resolves to a file and a heading", () => {
   expect(links.filter(({ file, link }) => !resolves(file, link))).toEqual([]);
 });
 
-test.each(["missing.md", "docs/swarm.md#missing", "#missing"])("%s is a broken link", (link) => {
-  expect(resolves("README.md", link)).toBe(false);
-});
+test.each(["missing.md", "docs/operate/nodes.md#missing", "#missing"])(
+  "%s is a broken link",
+  (link) => {
+    expect(resolves("README.md", link)).toBe(false);
+  },
+);

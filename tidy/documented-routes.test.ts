@@ -1,4 +1,4 @@
-/** Checks that docs/api.md lists exactly the `/shoal/v1` routes that the API server registers. */
+/** Checks that docs/reference/api.md lists exactly the `/shoal/v1` routes that the API server registers. */
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { readFileSync } from "node:fs";
 import type { FastifyInstance } from "fastify";
@@ -24,9 +24,9 @@ async function listRegisteredRoutes(): Promise<string[]> {
   return [...routes];
 }
 
-test("docs/api.md lists exactly the routes under /shoal/v1", async () => {
+test("docs/reference/api.md lists exactly the routes under /shoal/v1", async () => {
   const registered = (await listRegisteredRoutes()).filter((route) => route.includes(" /shoal/"));
-  const rows = readFileSync("docs/api.md", "utf8").matchAll(/^\| `([A-Z]+ \/\S+)` \|/gm);
+  const rows = readFileSync("docs/reference/api.md", "utf8").matchAll(/^\| `([A-Z]+ \/\S+)` \|/gm);
   expect(registered.length).toBeGreaterThan(0);
   expect([...rows].map(([, route]) => route).sort()).toEqual(registered.sort());
 });

@@ -208,7 +208,7 @@ withPrometheus(
       const missing = figures.filter((name) => !known.has(name) && !seldom.test(name));
       expect(missing, expression).toEqual([]);
     }
-    const manual = await readFile(join(checkout, "docs/metrics.md"), "utf8");
+    const manual = await readFile(join(checkout, "docs/reference/metrics.md"), "utf8");
     const own = [...known]
       .filter((name) => /^(shoal|swarm|container|machine|engine)_/.test(name))
       .map((name) => name.replace(/_(bucket|sum|count)$/, ""));

@@ -1,6 +1,6 @@
 /**
  * Verifies that Traefik discovers services by their labels and loses no requests while they change.
- * The host's Traefik binary runs as a service with docker.sock, as described in docs/traefik.md.
+ * The host's Traefik binary runs as a service with docker.sock, as described in docs/operate/traefik.md.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { run, until } from "../lib/command.ts";

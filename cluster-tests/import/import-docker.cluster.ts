@@ -1,5 +1,5 @@
 /**
- * Moves a running swarm of Debian's dockerd to Shoal, as docs/guides/migrate-from-docker.md does,
+ * Moves a running swarm of Debian's dockerd to Shoal, as docs/start/migrate-from-docker.md does,
  * while pgbench writes to PostgreSQL. The long form has three nodes, and kills each command at
  * every step.
  */

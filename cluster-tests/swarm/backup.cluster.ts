@@ -1,6 +1,6 @@
 /**
  * Verifies that a swarm that has lost its only manager can be restored from a backup on another
- * node. Uses three real daemons and the commands in docs/guides/back-up-and-restore.md.
+ * node. Uses three real daemons and the commands in docs/operate/swarm-backups.md.
  */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";

@@ -120,8 +120,8 @@ test("a command that fails on one engine only ends the comparison", () => {
   });
 });
 
-test("the table in docs/dockerd.md has exactly the intended differences", () => {
-  const [, section = ""] = readFileSync("docs/dockerd.md", "utf8").split(
+test("the table in docs/reference/docker-compatibility.md has exactly the intended differences", () => {
+  const [, section = ""] = readFileSync("docs/reference/docker-compatibility.md", "utf8").split(
     "## Compared with dockerd 20.10\n",
   );
   const rows = (section.split("\n## ")[0] ?? "")

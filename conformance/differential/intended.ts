@@ -1,5 +1,5 @@
 /**
- * The authoritative list of intended differences between Shoal and dockerd 20.10. docs/dockerd.md
+ * The authoritative list of intended differences between Shoal and dockerd 20.10. docs/reference/docker-compatibility.md
  * shows it as a table.
  */
 import { absent, type Difference, type Rule } from "./rules.ts";

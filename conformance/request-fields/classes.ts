@@ -6,7 +6,7 @@ export type Group = { readonly fields: Fields; readonly context?: Fields } & (
   | { readonly class: "carried out" }
   /** The error must contain `words`. */
   | { readonly class: "refused"; readonly words: string }
-  /** The table in docs/dockerd.md must list the field under `name`, by default the last part of its path. */
+  /** The table in docs/reference/docker-compatibility.md must list the field under `name`, by default the last part of its path. */
   | { readonly class: "without effect"; readonly name?: string }
 );
 

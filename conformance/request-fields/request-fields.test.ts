@@ -1,6 +1,6 @@
 /**
  * Verifies that no request field is silently ignored. Each field in the Engine API specification is
- * implemented, rejected with an error that names it, or listed in docs/dockerd.md as having no
+ * implemented, rejected with an error that names it, or listed in docs/reference/docker-compatibility.md as having no
  * effect. A request verifies the class of each field.
  */
 import { readFileSync } from "node:fs";
@@ -23,9 +23,9 @@ const operations = {
 };
 const pathsOf = (groups: readonly Group[]) => groups.flatMap(({ fields }) => Object.keys(fields));
 
-/** The names in the table in docs/dockerd.md that have a reason. */
+/** The names in the table in docs/reference/docker-compatibility.md that have a reason. */
 const documented = (
-  readFileSync("docs/dockerd.md", "utf8")
+  readFileSync("docs/reference/docker-compatibility.md", "utf8")
     .split(/^## /m)
     .find((section) => section.startsWith("Request fields without effect")) ?? ""
 )

@@ -1,4 +1,4 @@
-/** The differences from the Docker CLI that are intended. docs/dockerd.md lists them for users. */
+/** The differences from the Docker CLI that are intended. docs/reference/docker-compatibility.md lists them for users. */
 import { isDeepStrictEqual } from "node:util";
 import type { MountJson, PortConfig } from "../../src/specs/engine-types.ts";
 import type { Comparison, Difference } from "./compare.ts";

@@ -16,7 +16,7 @@ const racesShareMax = 0.02;
 /**
  * Predictions that no tried timing reproduces, as `seed/command`. They are still counted as wrong.
  * In 402/5, the outcome depends on whether the leader creates canaries and a job's tasks in one
- * write or in two (see "When timing decides" in docs/predictions.md).
+ * write or in two (see "When timing decides" in docs/reference/predictions.md).
  */
 const knownMismatches = new Set(["402/5"]);
 

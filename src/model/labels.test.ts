@@ -9,8 +9,8 @@ const changeNames = {
   live: "immediate",
 };
 
-test("docs/labels.md lists every label with its targets, values, default and effects", () => {
-  const page = readFileSync(new URL("../../docs/labels.md", import.meta.url), "utf8");
+test("docs/reference/labels.md lists every label with its targets, values, default and effects", () => {
+  const page = readFileSync(new URL("../../docs/reference/labels.md", import.meta.url), "utf8");
   const rows = page
     .split("\n")
     .filter((line) => line.startsWith("| `shoal."))

@@ -1,5 +1,5 @@
 /**
- * The table of all `shoal.*` labels. To add a label, add a row here and a row to docs/labels.md,
+ * The table of all `shoal.*` labels. To add a label, add a row here and a row to docs/reference/labels.md,
  * and read it with `readLabel`. The row alone decides whether a change replaces tasks, and which
  * managers and nodes can apply the label. In every key, `_` and `-` are interchangeable.
  */

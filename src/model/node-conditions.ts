@@ -1,6 +1,6 @@
 /**
  * The conditions of a node that is alive but cannot work well. A node reports them in its
- * description. See docs/node-conditions.md.
+ * description. See docs/reference/node-conditions.md.
  */
 import type { ConditionEffect, Node, NodeCondition } from "./node.ts";
 import type { Task } from "./task.ts";

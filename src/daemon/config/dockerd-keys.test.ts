@@ -114,7 +114,7 @@ test('"iptables": false is accepted with a log message about published ports', (
   });
 });
 
-const manual = readFileSync(new URL("../../../docs/daemon.md", import.meta.url), "utf8");
+const manual = readFileSync(new URL("../../../docs/reference/daemon.md", import.meta.url), "utf8");
 
 test("the manual lists every key", () => {
   expect(settingKeys.filter((key) => !manual.includes(`\`${key}\``))).toEqual([]);

@@ -98,7 +98,7 @@ test("the documented command removes one lineage of one swarm", async () => {
   for (const owner of [anOwner(), anOwner({ lineage: "second" }), anOwner({ recoveryId: "r" })]) {
     await store.backup({ ...request, ...live, owner }, signal);
   }
-  const manual = readFileSync("docs/backups.md", "utf8");
+  const manual = readFileSync("docs/operate/backups.md", "utf8");
   const command = /^restic snapshots .*\n.*\n.*xargs restic forget$/m.exec(manual)?.[0] ?? "false";
   const values = {
     shop_db: "db",

@@ -1,4 +1,4 @@
-//! Network policy (see docs/network-policy.md). Each protected container has a packet filter in its
+//! Network policy (see docs/operate/network-policy.md). Each protected container has a packet filter in its
 //! own network namespace, which therefore covers all of its interfaces. That filter trusts source
 //! addresses, so the sandboxes and the host drop packets that could forge one.
 
