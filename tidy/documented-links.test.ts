@@ -57,3 +57,14 @@ test.each(["missing.md", "docs/operate/nodes.md#missing", "#missing"])(
     expect(resolves("README.md", link)).toBe(false);
   },
 );
+
+test("the manual's first page links to every page of the manual", () => {
+  const linked = listRelativeLinks("docs/README.md").map((link) =>
+    join("docs", link.replace(/#.*/, "")),
+  );
+  const pages = ["start", "concepts", "operate", "reference"].flatMap((part) =>
+    listMarkdownFiles(join("docs", part)),
+  );
+  expect(pages.length).toBeGreaterThan(0);
+  expect(pages.filter((page) => !linked.includes(page))).toEqual([]);
+});

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { compare } from "./compare.ts";
 import { factsOf, normalize } from "./facts.ts";
-import { intended } from "./intended.ts";
+import { asDocker28, intended } from "./intended.ts";
 import { type Format, step, withFormat } from "./scenario.ts";
 
 /** Returns the keys of the unlisted differences between two outputs of `command`. */
@@ -128,6 +128,8 @@ test("the table in docs/reference/docker-compatibility.md has exactly the intend
     .split("\n")
     .filter((line) => line.startsWith("| "));
   expect(rows.slice(1)).toEqual(
-    intended.map(({ difference, reason }) => `| ${difference} | ${reason} |`),
+    intended
+      .filter(({ reason }) => reason !== asDocker28)
+      .map(({ difference, reason }) => `| ${difference} | ${reason} |`),
   );
 });

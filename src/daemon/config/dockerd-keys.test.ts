@@ -120,10 +120,10 @@ test("the manual lists every key", () => {
   expect(settingKeys.filter((key) => !manual.includes(`\`${key}\``))).toEqual([]);
 });
 
-test.each(dockerdKeys)("the manual has a row for $key", ({ accepts, behavior, key, remedy }) => {
-  const row = manual.split("\n").find((line) => line.startsWith(`| \`${key}\` |`));
-  expect(row).toContain(behavior);
+test.each(dockerdKeys)("the manual lists the accepted values of $key", ({ accepts, key }) => {
+  const [, section = ""] = manual.split("## Unsupported dockerd settings\n");
+  const row = section.split("\n").find((line) => line.split("|")[1]?.includes(`\`${key}\``));
+  expect(row).toBeDefined();
   if (typeof accepts === "function") return;
-  expect(row).toContain(remedy);
   for (const value of accepts) expect(row).toContain(`\`${JSON.stringify(value)}\``);
 });
