@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { compare } from "./compare.ts";
 import { factsOf, normalize } from "./facts.ts";
-import { asDocker28, intended } from "./intended.ts";
+import { intended } from "./intended.ts";
 import { type Format, step, withFormat } from "./scenario.ts";
 
 /** Returns the keys of the unlisted differences between two outputs of `command`. */
@@ -120,16 +120,14 @@ test("a command that fails on one engine only ends the comparison", () => {
   });
 });
 
-test("the table in docs/reference/docker-compatibility.md has exactly the intended differences", () => {
-  const [, section = ""] = readFileSync("docs/reference/docker-compatibility.md", "utf8").split(
+test("the table in docs/dockerd.md has exactly the intended differences", () => {
+  const [, section = ""] = readFileSync("docs/dockerd.md", "utf8").split(
     "## Compared with dockerd 20.10\n",
   );
   const rows = (section.split("\n## ")[0] ?? "")
     .split("\n")
     .filter((line) => line.startsWith("| "));
   expect(rows.slice(1)).toEqual(
-    intended
-      .filter(({ reason }) => reason !== asDocker28)
-      .map(({ difference, reason }) => `| ${difference} | ${reason} |`),
+    intended.map(({ difference, reason }) => `| ${difference} | ${reason} |`),
   );
 });

@@ -1,6 +1,6 @@
 /**
- * The authoritative list of intended differences between Shoal and dockerd 20.10. docs/reference/docker-compatibility.md
- * shows those that are not simply the behavior of Docker 28.
+ * The authoritative list of intended differences between Shoal and dockerd 20.10. docs/dockerd.md
+ * shows it as a table.
  */
 import { absent, type Difference, type Rule } from "./rules.ts";
 
@@ -10,7 +10,7 @@ export interface Intended {
   readonly rules: readonly Rule[];
 }
 
-export const asDocker28 = "Docker 28 does the same.";
+const asDocker28 = "Docker 28 does the same.";
 const onInternal = /network create .*--internal/;
 const inService = /docker service create/;
 const endpoint = (field: string): RegExp =>
@@ -444,7 +444,7 @@ const ownNetworks: readonly Intended[] = [
   },
   {
     difference: "Inspect shows a `Gateway` for overlay networks, although no route uses it.",
-    reason: "The network's gateway address is reserved, and Shoal 0.1.0 reported it.",
+    reason: "The network's gateway address is reserved, and earlier releases reported it.",
     rules: [{ key: /^NetworkSettings\.Networks\.(mesh|ingress)\.Gateway$/, dockerd: '""' }],
   },
 ];
