@@ -104,7 +104,7 @@ function readImports(file: string): { local: string[]; packages: string[] } {
   const targets = [...read(file).matchAll(pattern)].map(([, target = ""]) => target);
   return {
     local: targets
-      .filter((target) => target.startsWith("."))
+      .filter((target) => target.startsWith(".") && !target.endsWith(".json"))
       .map((target) => join(dirname(file), target)),
     packages: targets.filter((target) => !target.startsWith(".")),
   };

@@ -24,6 +24,8 @@ const CRATES = "native/crates";
  */
 export function copyNative(root: string, folder: string): void {
   mirror(join(root, "native"), join(folder, "native"));
+  // The build reads the version from this file.
+  mirrorFile(join(root, "package.json"), join(folder, "package.json"));
 }
 
 /** Mirrors a directory, except for Cargo's `target` directories. */
@@ -37,9 +39,12 @@ function mirror(from: string, to: string): void {
   for (const entry of names) {
     const [source, copy] = [join(from, entry.name), join(to, entry.name)];
     if (entry.isDirectory()) mirror(source, copy);
-    else if (!existsSync(copy) || !readFileSync(source).equals(readFileSync(copy)))
-      cpSync(source, copy);
+    else mirrorFile(source, copy);
   }
+}
+
+function mirrorFile(source: string, copy: string): void {
+  if (!existsSync(copy) || !readFileSync(source).equals(readFileSync(copy))) cpSync(source, copy);
 }
 
 /**

@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import { silentLog } from "../lib/log.ts";
+import { shoalVersion } from "../lib/version.ts";
 import { createApiServer } from "./server.ts";
 import { fakeBackend } from "./testing/fake-backend.ts";
 import { aFakeState, ids, now } from "./testing/fake-state.ts";
@@ -40,7 +41,7 @@ test("HEAD /_ping returns the version, OS and swarm headers without a body", asy
     "docker-experimental": "false",
     "builder-version": "2",
     swarm: "active/manager",
-    server: "Shoal/0.1.0 (linux)",
+    server: `Shoal/${shoalVersion} (linux)`,
     "cache-control": "no-cache, no-store, must-revalidate",
     pragma: "no-cache",
     "content-length": "0",

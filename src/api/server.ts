@@ -13,6 +13,7 @@ import type { Caller } from "../backend/requests.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
+import { shoalVersion } from "../lib/version.ts";
 import { serviceRevisionRoutes, stackRoutes } from "../stacks/api/stacks.ts";
 import { managedVolumeRoutes } from "../volumes/api/managed-volumes.ts";
 import { volumeBackupRoutes } from "../volumes/api/volume-backups.ts";
@@ -57,7 +58,7 @@ import { taskRoutes } from "./routes/tasks.ts";
 import { unsupportedRoutes } from "./routes/unsupported.ts";
 import { volumeRoutes } from "./routes/volumes.ts";
 import type { AcceptWebSocket } from "./upgrades.ts";
-import { apiVersion, parseApiVersion, productVersion, withoutVersion } from "./version.ts";
+import { apiVersion, parseApiVersion, withoutVersion } from "./version.ts";
 
 const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[] = [
   systemRoutes,
@@ -256,7 +257,7 @@ function createApplication(log: Log): FastifyInstance {
       .header("api-version", apiVersion)
       .header("docker-experimental", "false")
       .header("ostype", "linux")
-      .header("server", `Shoal/${productVersion} (linux)`);
+      .header("server", `Shoal/${shoalVersion} (linux)`);
     // Fastify refuses a malformed type. Like Go's, the handlers check the original where it matters.
     if ((request.raw.headers["content-type"] ?? jsonType) !== jsonType) {
       request.headers = { "content-type": "application/octet-stream" };

@@ -6,7 +6,6 @@ import { failure } from "../lib/errors.ts";
 
 export const apiVersion = "1.52";
 export const minApiVersion = "1.24";
-export const productVersion = "0.1.0";
 /** The first Docker release with this API version. */
 const dockerRelease = "29.0.0";
 

@@ -6,9 +6,9 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, it, onTestFinished } from "vitest";
+import { shoalVersion } from "../lib/version.ts";
 import { noProxy } from "./commands/machine-connect.ts";
 import { resolveEndpoint } from "./host.ts";
-import { shoalVersion } from "./shoal-version.ts";
 import { FixtureEngine, runCli } from "./testing/fixture-engine.ts";
 import { leaderNode, swarmRoutes, webService } from "./testing/swarm-fixture.ts";
 

@@ -30,6 +30,7 @@ import type { Clock } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import { shoalVersion } from "../lib/version.ts";
 import { AutoJoin } from "../membership/auto-join.ts";
 import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
@@ -49,7 +50,7 @@ import { systemInfo } from "./backend/system-info.ts";
 import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
 import { createLocalNetworks } from "./common/local-networks.ts";
 import { openConditions } from "./conditions/open-conditions.ts";
-import { type Config, version } from "./config/config.ts";
+import type { Config } from "./config/config.ts";
 import { NodeShutdown } from "./host-shutdown.ts";
 import { saveDaemonPaths } from "./host-shutdown-command.ts";
 import { Housekeeping } from "./housekeeping/housekeeping.ts";
@@ -126,7 +127,7 @@ export async function startDaemon(
     log,
   });
   const removePidFile = await writePidFile(config.pidFile);
-  log.info({ hosts: config.hosts, version }, "API listening");
+  log.info({ hosts: config.hosts, version: shoalVersion }, "API listening");
   void autoJoin?.run();
   return {
     async stop() {

@@ -2,9 +2,10 @@
 import { containFault } from "../io/faults/fault-scope.ts";
 import { createLog } from "../io/host/pino-log.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
+import { shoalVersion } from "../lib/version.ts";
 import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
 import { takeReadyNotifier } from "./adapters/init-system/systemd-notify.ts";
-import { hostShutdownConfig, parseConfig, usage, version } from "./config/config.ts";
+import { hostShutdownConfig, parseConfig, usage } from "./config/config.ts";
 import { startDaemon } from "./daemon.ts";
 import { shutDownHost } from "./host-shutdown-command.ts";
 
@@ -20,7 +21,7 @@ async function main(): Promise<void> {
     return;
   }
   if (config === "version") {
-    process.stdout.write(`Shoal version ${version}\n`);
+    process.stdout.write(`Shoal version ${shoalVersion}\n`);
     return;
   }
   await checkDefaultLogPatterns(config.logDriver);

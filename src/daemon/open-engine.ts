@@ -30,6 +30,7 @@ import type { Clock } from "../lib/clock.ts";
 import { ShoalError } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import { shoalVersion } from "../lib/version.ts";
 import type { NodeNetworkContext } from "../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { defaultAppArmorProfile } from "../model/apparmor.ts";
@@ -45,7 +46,7 @@ import type { LocalNetwork } from "../overlay-net/plan/local-network.ts";
 import type { NativeCore } from "../wire/native-core.ts";
 import { findApiSocket } from "./api-sockets.ts";
 import { createAttachmentClient } from "./attachment-managers.ts";
-import { type Config, version } from "./config/config.ts";
+import type { Config } from "./config/config.ts";
 import { scanDataRoot } from "./data-root-warnings.ts";
 import { createDiskMeter } from "./housekeeping/disk-usage.ts";
 import { createLargestDiskUse } from "./housekeeping/largest-disk-use.ts";
@@ -279,7 +280,7 @@ export async function describeNode(
     architecture: host.architecture,
     resources: { nanoCpus: host.cpus * nsPerSecond, memoryBytes: host.memoryBytes },
     genericResources: config.genericResources,
-    engineVersion: version,
+    engineVersion: shoalVersion,
     engineLabels: Object.fromEntries(config.labels.map(splitLabel)),
     dataPathAddress,
     ...(isExternal && { externalDataPath: true }),

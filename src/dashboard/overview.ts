@@ -6,6 +6,7 @@
 import type { ManagedVolumeView } from "../backend/managed-volumes.ts";
 import type { ManagerStatus } from "../backend/nodes.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
+import { describedLevel } from "../model/feature-level.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
@@ -158,6 +159,7 @@ function nodeRow(node: Node, manager: ManagerStatus | undefined): NodeRow {
     })),
     address: node.address,
     engineVersion: description?.engineVersion ?? "",
+    featureLevel: description === null ? null : describedLevel(description),
     platform: description === null ? "" : `${description.os}/${description.architecture}`,
     nanoCpus: description?.resources.nanoCpus ?? 0,
     memoryBytes: description?.resources.memoryBytes ?? 0,

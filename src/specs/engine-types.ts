@@ -194,6 +194,8 @@ export interface NodeJson {
     readonly Resources?: { readonly NanoCPUs?: number; readonly MemoryBytes?: number };
     readonly Engine?: {
       readonly EngineVersion?: string;
+      /** An extension of Shoal. */
+      readonly FeatureLevel?: number;
       readonly Labels?: Readonly<Record<string, string>>;
       readonly Plugins?: readonly { readonly Type: string; readonly Name: string }[] | null;
     };

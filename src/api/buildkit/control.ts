@@ -5,11 +5,11 @@
 
 import type { CachedStep } from "../../backend/builds.ts";
 import { nsPerMs } from "../../lib/clock.ts";
+import { shoalVersion } from "../../lib/version.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
 import { prunableSteps, stepFilter } from "../build-cache-filters.ts";
 import type { CallerContext } from "../context.ts";
 import { goArchitecture } from "../convert/system.ts";
-import { productVersion } from "../version.ts";
 import { type Call, type Methods, readFirstMessage, tunnelConnection, unary } from "./grpc.ts";
 import { toTimestamp } from "./progress.ts";
 import { decode, type Encodable, encode } from "./protobuf.ts";
@@ -56,7 +56,7 @@ export function buildkitMethods(
   const version = {
     package: "github.com/moby/buildkit",
     version: buildkitVersion,
-    revision: `shoal-${productVersion}`,
+    revision: `shoal-${shoalVersion}`,
   };
   const listWorkers = async (): Promise<readonly Encodable<"Worker">[]> => {
     const { id, hostname, architecture, hostGatewayIps = [] } = await system.info();

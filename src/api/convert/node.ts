@@ -3,6 +3,7 @@
 import type { ManagerStatus } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
+import { describedLevel } from "../../model/feature-level.ts";
 import { logDrivers } from "../../model/log-options.ts";
 import type { Availability, Node, NodeDescription, NodeRole, NodeSpec } from "../../model/node.ts";
 import { currentConditions, describeCondition } from "../../model/node-conditions.ts";
@@ -103,6 +104,7 @@ function writeDescription(description: NodeDescription | null, cluster: Cluster 
     },
     Engine: {
       EngineVersion: description.engineVersion,
+      FeatureLevel: describedLevel(description),
       ...omitEmpty({ Labels: description.engineLabels }),
       Plugins: [
         ...plugins,

@@ -5,6 +5,7 @@
 
 import { join, resolve } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { shoalVersion } from "../../lib/version.ts";
 import { forEachConcurrently } from "../../machine/cluster.ts";
 import { copyDelta } from "../../machine/delta.ts";
 import { concurrentStartsMax } from "../../machine/limits.ts";
@@ -25,7 +26,6 @@ import {
   runningMachine as running,
 } from "../machines.ts";
 import { inspectAll } from "../output/inspect.ts";
-import { shoalVersion } from "../shoal-version.ts";
 import { connectCommands, storageFlag } from "./machine-connect.ts";
 import { create, machineFlags } from "./machine-create.ts";
 import { activeUrl, ls } from "./machine-list.ts";

@@ -312,7 +312,9 @@ function layout(
   isTable: boolean,
   nodes: readonly NodeJson[],
 ): ListLayout<NodeJson> {
-  // The output is the same as Docker's while all nodes are well.
+  const level = (node: NodeJson) => String(node.Description?.Engine?.FeatureLevel ?? "");
+  // dockerd and Shoal 0.1.0 report no levels.
+  const hasLevels = nodes.some((node) => level(node) !== "");
   const hasConditions = nodes.some(({ Status }) => Status.Conditions !== undefined);
   return {
     columns: {
@@ -340,6 +342,7 @@ function layout(
         header: "ENGINE VERSION",
         value: (node) => node.Description?.Engine?.EngineVersion ?? "",
       },
+      ...(hasLevels && { FeatureLevel: { header: "FEATURE LEVEL", value: level } }),
     },
     table: [
       "ID",
@@ -348,6 +351,7 @@ function layout(
       "Availability",
       "ManagerStatus",
       "EngineVersion",
+      ...(hasLevels ? ["FeatureLevel"] : []),
       ...(hasConditions ? ["Conditions"] : []),
     ],
     quiet: "ID",

@@ -1,6 +1,7 @@
 /** `shoal version`, `shoal info` and `shoal events`. */
 
 import { errorMessage } from "../../lib/errors.ts";
+import { shoalVersion } from "../../lib/version.ts";
 import type { InfoJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseTimestamp } from "../../specs/values.ts";
 import { printLine, printLines, warn } from "../cli.ts";
@@ -12,7 +13,6 @@ import { infoText } from "../output/info.ts";
 import { readJsonLines } from "../output/json-lines.ts";
 import { renderColumns } from "../output/table.ts";
 import { goJson, parseTemplate } from "../output/template.ts";
-import { shoalVersion } from "../shoal-version.ts";
 
 interface VersionJson {
   readonly Platform?: { readonly Name?: string };

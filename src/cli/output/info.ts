@@ -1,6 +1,7 @@
 /** Formats the output of `shoal info` with the same order and labels as `docker info`. */
+
+import { shoalVersion } from "../../lib/version.ts";
 import type { InfoJson, SwarmInfoJson } from "../../specs/engine-types.ts";
-import { shoalVersion } from "../shoal-version.ts";
 import { bytesSize, humanDuration } from "./units.ts";
 
 export function infoText(info: InfoJson): string {

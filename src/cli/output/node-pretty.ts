@@ -50,6 +50,8 @@ export function nodePretty(rawNode: NodeJson): string {
     }
   }
   lines.push(`Engine Version:\t\t${description.Engine?.EngineVersion ?? ""}`);
+  const level = description.Engine?.FeatureLevel;
+  if (level !== undefined) lines.push(`Feature Level:\t\t${level}`);
   const engineLabels = Object.entries(description.Engine?.Labels ?? {});
   if (engineLabels.length > 0) lines.push("Engine Labels:", ...sortedEntries(engineLabels, " - "));
   const tls = description.TLSInfo;

@@ -5,6 +5,7 @@ import { acceptsTls } from "../../io/cluster/client.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
+import { shoalVersion } from "../../lib/version.ts";
 import { otherManagers } from "../../manager/control/one-manager.ts";
 import type { Manager } from "../../manager/manager.ts";
 import {
@@ -13,7 +14,6 @@ import {
   decodeBackup,
   encodeBackup,
 } from "../../membership/recovery/backup-content.ts";
-import { version } from "../config/config.ts";
 
 /**
  * Builds the preview from this manager's local store, which is the best information available
@@ -68,7 +68,7 @@ export async function takeBackup(
   }
   const { term } = raft.status();
   return await runInSlices(
-    encodeBackup({ store, term, nodeId, release: version, takenAtMs: now, isCurrent }),
+    encodeBackup({ store, term, nodeId, release: shoalVersion, takenAtMs: now, isCurrent }),
   );
 }
 

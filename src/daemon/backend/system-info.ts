@@ -5,7 +5,8 @@ import type { SystemInfo } from "../../backend/system.ts";
 import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
 import { formatHostPort } from "../../lib/ipv6.ts";
-import { type Config, version } from "../config/config.ts";
+import { shoalVersion } from "../../lib/version.ts";
+import type { Config } from "../config/config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
 export interface SystemInfoSources {
@@ -37,7 +38,7 @@ export function systemInfo({
   return {
     id: engineId,
     hostname: config.nodeName ?? hostname(),
-    version,
+    version: shoalVersion,
     gitCommit: "",
     builtAt: "",
     kernelVersion: host.kernelVersion,

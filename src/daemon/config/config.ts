@@ -151,12 +151,6 @@ ${flagHelp()}
 `;
 
 /**
- * The release version of `shoald` and the native core, as shown by `shoald --version` and `docker
- * version`.
- */
-export const version = "0.1.0";
-
-/**
  * Parses the arguments and the configuration file. Returns "help" or "version" if that flag was
  * passed. Throws ShoalError("invalid") with the name of an invalid flag or key.
  */

@@ -84,7 +84,7 @@ export function nodesView(state: ClusterState, overview: Overview): ComponentChi
           String(state.byNode.get(node.id)?.length ?? 0),
           formatUsage(String(node.nanoCpus / 1e9), overview.loads[node.id]?.cpu),
           formatUsage(gibibytes(node.memoryBytes), overview.loads[node.id]?.memory),
-          node.engineVersion,
+          node.featureLevel === null ? "" : `${node.engineVersion} (level ${node.featureLevel})`,
         ],
       };
     });

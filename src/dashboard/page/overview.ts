@@ -28,6 +28,7 @@ export interface NodeRow {
   }[];
   readonly address: string;
   readonly engineVersion: string;
+  readonly featureLevel: number | null;
   readonly platform: string;
   readonly nanoCpus: number;
   readonly memoryBytes: number;

@@ -30,7 +30,7 @@ use std::process::ExitCode;
 const USAGE: &str = "usage:
   shoal-core serve --root DIR --socket PATH [--cgroup-parent PATH] [--pool N]
   shoal-core init [--keep] [--restart] -- COMMAND [ARG...]
-  shoal-core backup-files mark-changed|clone|inspect|sync DIR [ARG]
+  shoal-core backup-files mark-changed|clone|inspect|sync|confine DIR [ARG]
   shoal-core hold-lookups [NETNS...]
   shoal-core check-paths resolve|nofollow PATH...
   shoal-core check-storage DIR
@@ -38,7 +38,7 @@ const USAGE: &str = "usage:
   shoal-core volume measure|flush|send|receive DIR [MODE]
   shoal-core --help";
 /// The name and version that `--version` and `hello` report.
-const BINARY: &str = concat!("shoal-core ", env!("CARGO_PKG_VERSION"));
+const BINARY: &str = concat!("shoal-core ", env!("SHOAL_VERSION"));
 /// The maximum value of `--pool`. Older versions used it as the number of prewarmed sandboxes; it
 /// now has no effect.
 const POOL_MAX: usize = 256;

@@ -277,7 +277,7 @@ fn every_response_matches_the_shape_of_the_shared_fixture() {
             "{request}: missing {missing:?}, unknown {unknown:?} in {value}"
         );
         if id == 1 {
-            let version = concat!("shoal-core ", env!("CARGO_PKG_VERSION"));
+            let version = concat!("shoal-core ", env!("SHOAL_VERSION"));
             assert_eq!(
                 (&value["binary"], value["cgroup"].is_string()),
                 (&json!(version), true)

@@ -48,7 +48,7 @@ pub fn command(name: &str, command: &Command) -> String {
 pub fn version(name: &str) -> String {
     format!(
         "{name} version {}\ncommit: {}\nspec: {SPEC_VERSION}\n+SECCOMP +APPARMOR +SELINUX +CAP +EBPF +JSON\n",
-        env!("CARGO_PKG_VERSION"),
+        env!("SHOAL_VERSION"),
         COMMIT.unwrap_or("unknown"),
     )
 }

@@ -51,7 +51,7 @@ fn features() -> Value {
         },
         "annotations": {
             "io.shoal.commit": help::COMMIT.unwrap_or("unknown"),
-            "io.shoal.version": env!("CARGO_PKG_VERSION"),
+            "io.shoal.version": env!("SHOAL_VERSION"),
             // Callers of runc and crun check these annotations before they offer checkpointing.
             "org.opencontainers.runc.checkpoint.enabled": "false",
             "run.oci.crun.checkpoint.enabled": "false",

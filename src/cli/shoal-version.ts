@@ -1,2 +1,0 @@
-/** The Shoal version. A test checks that it matches package.json. */
-export const shoalVersion = "0.1.0";
