@@ -15,6 +15,7 @@ import {
   readCgroups,
   readClock,
   readKernel,
+  readOsRelease,
   readPrograms,
   readStorage,
 } from "../doctor/adapters/system.ts";
@@ -76,6 +77,7 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
   const kernel = readKernel();
   return {
     isRoot,
+    osRelease: readOsRelease(),
     daemonPid,
     inSwarm,
     inDockerSwarm,

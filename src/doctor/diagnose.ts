@@ -1,5 +1,6 @@
 /** Derives all findings of `shoal doctor` from the facts about a host. */
 import { addressFindings } from "./addresses.ts";
+import { distributionFinding } from "./distribution.ts";
 import { dockerSwarmFindings } from "./docker-swarm.ts";
 import { firewallFindings } from "./firewall.ts";
 import { kernelFindings } from "./kernel.ts";
@@ -16,6 +17,7 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
   const { storage } = facts;
   return [
     configurationFinding(facts),
+    distributionFinding(facts.osRelease),
     ...kernelFindings(facts.kernel),
     cgroupFinding(facts),
     ...("unavailable" in storage

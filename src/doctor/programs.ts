@@ -1,24 +1,49 @@
-/** Checks the programs that moves and backups of managed volumes need. */
+/** Checks the versions of the outside programs that the daemon runs. */
 import { type Finding, type ProgramFacts, skipped } from "./types.ts";
 
-const moves = "Managed volumes cannot move to or from this node, or have a standby copy on it.";
 const backups = "Volumes on this node cannot be backed up or restored.";
 
 const requirements = [
-  { program: "rsync", name: "rsync", minimum: "3.1.3", effect: moves },
-  { program: "restic", name: "restic", minimum: "0.14", effect: backups },
-  // Earlier releases of `mount` do not know the option nosymfollow.
-  { program: "mount", name: "util-linux", minimum: "2.38", effect: backups },
+  {
+    program: "rsync",
+    name: "rsync",
+    minimum: "3.1.3",
+    effect: "Managed volumes cannot move between this node and one that runs Shoal 0.1.0.",
+    advice: "Install rsync 3.1.3 or later, unless all nodes run Shoal 0.2.0 or later.",
+  },
+  {
+    program: "restic",
+    name: "restic",
+    minimum: "0.14",
+    effect: backups,
+    advice:
+      "Install restic 0.14 or later. The Red Hat family has it in EPEL. If your distribution has no such version, put the program from https://restic.net in /usr/local/bin.",
+  },
+  {
+    program: "iptables",
+    name: "iptables",
+    minimum: "1.8",
+    effect: "The firewall may drop the traffic of containers.",
+    advice: "Install iptables 1.8 or later.",
+  },
+  // Version 2.33 added `setpriv --pdeathsig`.
+  {
+    program: "mount",
+    name: "util-linux",
+    minimum: "2.33",
+    effect: backups,
+    advice: "Upgrade to a distribution with util-linux 2.33 or later, such as Debian 12.",
+  },
 ] as const;
 
 /** A problem is only a warning, because a node can run containers without these programs. */
 export function programFindings(versions: ProgramFacts): readonly Finding[] {
-  return requirements.map(({ program, name: check, minimum, effect }): Finding => {
+  // The firewall's checks report that iptables is missing.
+  const checked = requirements.filter(
+    ({ program }) => program !== "iptables" || versions.iptables !== null,
+  );
+  return checked.map(({ program, name: check, minimum, effect, advice }): Finding => {
     const output = versions[program];
-    const advice =
-      program === "mount"
-        ? `Upgrade to a distribution with util-linux ${minimum} or later, such as Debian 12.`
-        : `Install ${check} ${minimum} or later.`;
     if (output === null) {
       const message = `${program} is not installed or does not run. ${effect}`;
       return { check, status: "warning", message, advice };

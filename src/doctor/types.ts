@@ -100,10 +100,14 @@ export interface Settings {
 }
 
 /** What each program prints as its version, or null if it is not installed or fails. */
-export type ProgramFacts = Readonly<Record<"rsync" | "restic" | "mount", string | null>>;
+export type ProgramFacts = Readonly<
+  Record<"rsync" | "restic" | "iptables" | "mount", string | null>
+>;
 
 export interface HostFacts {
   readonly isRoot: boolean;
+  /** The contents of /etc/os-release, or null if it is unreadable. */
+  readonly osRelease: string | null;
   /** The process ID of shoald, or null if it is not running. */
   readonly daemonPid: number | null;
   /** Null if the node's swarm state is unreadable. */

@@ -23,6 +23,10 @@ export function readKernel(): KernelFacts {
   };
 }
 
+export function readOsRelease(): string | null {
+  return readText("/etc/os-release");
+}
+
 export function readCgroups(): HostFacts["cgroups"] {
   return tryRead(cgroupSupport) ?? { unavailable: "The cgroup file system is not readable." };
 }
@@ -76,10 +80,11 @@ export async function readClock(): Promise<HostFacts["clock"]> {
 }
 
 export async function readPrograms(): Promise<ProgramFacts> {
-  const [rsync, restic, mount] = await Promise.all([
+  const [rsync, restic, iptables, mount] = await Promise.all([
     toolOutput("rsync", "--version"),
     toolOutput("restic", "version"),
+    toolOutput("iptables", "--version"),
     toolOutput("mount", "--version"),
   ]);
-  return { rsync, restic, mount };
+  return { rsync, restic, iptables, mount };
 }

@@ -5,6 +5,7 @@ mod clone;
 mod walk;
 
 use rustix::fs::{self, AtFlags, FileType, Stat, Timespec, Timestamps, UTIME_OMIT};
+use rustix::mount::{MountFlags, mount_remount};
 use rustix::time::{ClockId, clock_gettime};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,6 +24,8 @@ pub enum Command {
     Inspect(PathBuf),
     /// Writes the changes of a directory's file system to its disk.
     Sync(PathBuf),
+    /// Keeps a bind mount from following symbolic links. It is read-only if the flag is set.
+    Confine(PathBuf, bool),
 }
 
 pub fn parse(args: &[String]) -> Option<Command> {
@@ -34,6 +37,9 @@ pub fn parse(args: &[String]) -> Option<Command> {
         ["clone", source, target] => Some(Command::Clone(source.into(), target.into())),
         ["inspect", root] => Some(Command::Inspect(root.into())),
         ["sync", root] => Some(Command::Sync(root.into())),
+        ["confine", root, access @ ("ro" | "rw")] => {
+            Some(Command::Confine(root.into(), access == "ro"))
+        }
         _ => None,
     }
 }
@@ -44,6 +50,7 @@ pub fn run(command: &Command) -> ExitCode {
         Command::Clone(source, target) => clone::clone_tree(source, target),
         Command::Inspect(root) => inspect(root),
         Command::Sync(root) => walk::open_root(root).and_then(|root| Ok(fs::syncfs(root)?)),
+        Command::Confine(root, is_read_only) => confine(root, *is_read_only),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -52,6 +59,14 @@ pub fn run(command: &Command) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// mount(8) cannot do this before util-linux 2.38, which Ubuntu 22.04 and RHEL 9 do not have.
+fn confine(root: &Path, is_read_only: bool) -> io::Result<()> {
+    let mut flags =
+        MountFlags::BIND | MountFlags::NOSYMFOLLOW | MountFlags::NODEV | MountFlags::NOEXEC;
+    flags.set(MountFlags::RDONLY, is_read_only);
+    Ok(mount_remount(root, flags, "")?)
 }
 
 /// Fails unless every such file has a new ctime afterwards.

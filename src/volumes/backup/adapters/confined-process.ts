@@ -20,7 +20,7 @@ export const interruptGraceMs = 5_000;
 /** The amount of error output that is kept, counted from its end. */
 const errorOutputLengthMax = 8_192;
 
-/** The arguments are the directory or an empty string, `ro` or `rw`, and the command. */
+/** The arguments are the directory or an empty string, `ro` or `rw`, the core, and the command. */
 const setupScript = `set -e
 echo 0 >/proc/self/oom_score_adj
 mkdir -p ${confinedRoot}
@@ -29,9 +29,9 @@ cd ${confinedRoot}
 if [ -n "$1" ]; then
   mkdir ${dataName}
   mount -n --bind -- "$1" ${dataName}
-  mount -n -o "remount,bind,$2,nosymfollow,nodev,noexec" ${confinedRoot}/${dataName}
+  "$3" backup-files confine ${confinedRoot}/${dataName} "$2"
   grep -q ' ${confinedRoot}/${dataName} [^ ]*nosymfollow' /proc/self/mountinfo ||
-    { echo "the mount option nosymfollow needs Linux 5.10 and util-linux 2.38" >&2; exit 1; }
+    { echo "the mount option nosymfollow needs Linux 5.10" >&2; exit 1; }
 fi
 if [ -n "$SSH_KNOWN_HOSTS" ]; then
   printf '%s\\n' "$SSH_KNOWN_HOSTS" >known_hosts
@@ -40,14 +40,18 @@ if [ -n "$SSH_KNOWN_HOSTS" ]; then
 fi
 [ -z "$CA_CERTIFICATE" ] || printf '%s\\n' "$CA_CERTIFICATE" >ca.pem
 unset SSH_KNOWN_HOSTS SSH_PRIVATE_KEY CA_CERTIFICATE
-shift 2
+shift 3
 exec "$@"`;
 
 export interface ConfinedCommand {
   readonly argv: readonly string[];
   /** SSH_PRIVATE_KEY, SSH_KNOWN_HOSTS and CA_CERTIFICATE become `identity`, `known_hosts` and `ca.pem`. */
   readonly env?: Readonly<Record<string, string>>;
-  readonly mount?: { readonly directory: string; readonly access: "ro" | "rw" };
+  readonly mount?: {
+    readonly directory: string;
+    readonly access: "ro" | "rw";
+    readonly corePath: string;
+  };
   /** Interrupts the program. The result then has the exit code 1, and the reason as its output. */
   readonly signal: AbortSignal;
   readonly timeoutMs?: number;
@@ -113,7 +117,9 @@ function spawnConfined({
 }: ConfinedCommand): ChildProcessWithoutNullStreams {
   const args = [
     ...["--pdeathsig", "INT", "unshare", "--mount", "--propagation", "slave"],
-    ...["sh", "-c", setupScript, "sh", mount?.directory ?? "", mount?.access ?? "", ...argv],
+    ...["sh", "-c", setupScript, "sh"],
+    ...(mount === undefined ? ["", "", ""] : [mount.directory, mount.access, mount.corePath]),
+    ...argv,
   ];
   const child = spawn("setpriv", args, { cwd: "/", env: { PATH: process.env["PATH"], ...env } });
   // A program that exits without reading its input reports its own error.

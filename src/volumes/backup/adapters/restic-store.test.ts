@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { findProgramPaths } from "../../../daemon/program-paths.ts";
 import type { VolumeFreeze } from "../../../engine/volumes/freeze.ts";
 import { instant } from "../../../model/testing/rows.ts";
 import { relateSnapshots } from "../../model/backup-history.ts";
@@ -141,9 +142,15 @@ test("a backup fails with a reason, and succeeds after the advised restic init",
 test("a program cannot follow a symlink out of the volume", async () => {
   const { root, shell } = setUpStore();
   shell("mkdir outside; echo private >outside/file; ln -s $PWD/outside db/directory");
-  const mount = { directory: join(root, "db"), access: "ro" } as const;
+  const mount = {
+    directory: join(root, "db"),
+    access: "ro",
+    corePath: findProgramPaths().core,
+  } as const;
   const result = await runConfined({ argv: ["cat", "data/directory/file"], mount, signal });
   expect(result.errorOutput).toContain("Too many levels of symbolic links");
+  const write = await runConfined({ argv: ["touch", "data/new"], mount, signal });
+  expect(write.errorOutput).toContain("Read-only file system");
 });
 
 test("a symbolic link that is not UTF-8 is restored exactly, or else the backup warns", async () => {

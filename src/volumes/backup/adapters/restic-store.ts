@@ -43,7 +43,7 @@ export function createResticStore(options: ResticStoreOptions): BackupStore {
     timeouts = backupTimeouts,
   } = options;
   const open = (repository: BackupRepository, onActivity: OnActivity = () => {}) =>
-    new Restic({ repository, workDirectory, program, proxies, timeouts, onActivity });
+    new Restic({ repository, workDirectory, program, corePath, proxies, timeouts, onActivity });
   const openFiles = (onActivity: OnActivity = () => {}) =>
     new BackupFiles(corePath, {
       stallMs: timeouts.stallMs,

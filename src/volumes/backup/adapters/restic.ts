@@ -35,6 +35,7 @@ export interface ResticOptions {
   /** The directory for restic's cache and temporary files, which are encrypted. */
   readonly workDirectory: string;
   readonly program: string;
+  readonly corePath: string;
   readonly proxies: Proxies;
   readonly timeouts: BackupTimeouts;
   readonly onActivity: OnActivity;
@@ -151,7 +152,7 @@ export class Restic {
     };
     const vanished = new VanishedFiles();
     const onErrorLine = (line: string) => vanished.note(line);
-    const mount = { directory, access: "ro" } as const;
+    const mount = { directory, access: "ro", corePath: this.#options.corePath } as const;
     const { sharedLockMs, exclusiveLockMs } = this.#options.timeouts;
     const waitMs = isUrgent ? sharedLockMs : exclusiveLockMs;
     try {
@@ -226,7 +227,7 @@ export class Restic {
       if (line.includes("no space left on device")) abort.abort(line);
     };
     const limited = AbortSignal.any([signal, abort.signal]);
-    const mount = { directory, access: "rw" } as const;
+    const mount = { directory, access: "rw", corePath: this.#options.corePath } as const;
     try {
       await this.#run(args, { signal: limited, onSpawn, onErrorLine, mount });
     } finally {
