@@ -14,7 +14,7 @@ const removalMsMax = 60_000;
 export async function setUp(operator: Operator, random: SimRandom): Promise<void> {
   const { site } = operator;
   const input = await site.prepare();
-  await operator.must("root", `docker secret create ${backupSecret} -`, { input });
+  await operator.must("root", `shoal secret create ${backupSecret} -`, { input });
   const policy = random.chance(500) ? " --label shoal.policy=stack" : "";
   await operator.must("root", `shoal network create --driver overlay --label keep${policy} proxy`);
   for (const { user, stack, basePort } of deployers) {
@@ -109,7 +109,7 @@ async function removeObjects(operator: Operator): Promise<string | null> {
   for (const kind of ["secret", "config"]) {
     found.push(
       await remove(
-        `docker ${kind} rm`,
+        kind === "secret" ? "shoal secret rm" : "docker config rm",
         (await list(`/${kind}s`)).map(({ Spec }) => Spec?.Name ?? ""),
       ),
     );

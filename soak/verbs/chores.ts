@@ -45,6 +45,7 @@ const inspectHosts: Verb = {
       "docker secret ls",
       "shoal info",
       "shoal ps",
+      "shoal secret ls",
       "shoal version",
       "shoal events --since 5m --until 0s",
     ];

@@ -7,8 +7,10 @@ import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from
 import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
 import type { Readable } from "node:stream";
 import { type ErrorCode, failure, ShoalError } from "../lib/errors.ts";
+import { shoalVersion } from "../lib/version.ts";
 import type { Endpoint } from "./host.ts";
 import { escapeLine } from "./output/escape.ts";
+import { createSshAgent } from "./ssh-agent.ts";
 
 /** The newest API version that this client supports, which is the same as in Docker 28.2.2. */
 const apiVersion = "1.50";
@@ -44,6 +46,7 @@ export class EngineClient {
     const tls = endpoint.kind === "tcp" ? endpoint.tls : null;
     this.#agent =
       agent ??
+      (endpoint.kind === "ssh" ? createSshAgent(endpoint) : null) ??
       (tls === null
         ? new HttpAgent({ keepAlive: true })
         : new HttpsAgent({
@@ -61,8 +64,12 @@ export class EngineClient {
   }
 
   /** Returns the API version that both sides support. It is negotiated once, with HEAD /_ping. */
-  async version(): Promise<string> {
-    this.#version ??= this.#negotiate();
+  async version(signal?: AbortSignal): Promise<string> {
+    this.#version ??= this.#negotiate(signal).catch((error: unknown) => {
+      // A daemon that is still starting is asked again by the next request.
+      this.#version = null;
+      throw error;
+    });
     return await this.#version;
   }
 
@@ -101,7 +108,7 @@ export class EngineClient {
     path: string,
     options: RequestOptions = {},
   ): Promise<IncomingMessage> {
-    const version = await this.version();
+    const version = await this.version(options.signal);
     return await this.#checkStatus(await this.#send(method, `/v${version}${path}`, options));
   }
 
@@ -111,8 +118,8 @@ export class EngineClient {
     throw new DaemonError(status, await errorMessage(response, status));
   }
 
-  async #negotiate(): Promise<string> {
-    const response = await this.#send("HEAD", "/_ping", {});
+  async #negotiate(signal?: AbortSignal): Promise<string> {
+    const response = await this.#send("HEAD", "/_ping", signal === undefined ? {} : { signal });
     response.resume();
     const serverVersion = response.headers["api-version"];
     return typeof serverVersion === "string" && compareVersions(serverVersion, apiVersion) < 0
@@ -129,8 +136,8 @@ export class EngineClient {
     query.sort();
     const text = options.body === undefined ? null : `${JSON.stringify(options.body)}\n`;
     const headers: Record<string, string> = {
-      "user-agent": "Shoal-Client/0.1.0 (linux)",
-      ...(endpoint.kind === "unix" ? { host: "api.moby.localhost" } : {}),
+      "user-agent": `Shoal-Client/${shoalVersion} (${process.platform})`,
+      ...(endpoint.kind !== "tcp" ? { host: "api.moby.localhost" } : {}),
       ...(text === null
         ? method === "POST" && options.stream === undefined
           ? { "content-length": "0" }
@@ -142,7 +149,7 @@ export class EngineClient {
       ...options.headers,
     };
     const target =
-      endpoint.kind === "unix"
+      endpoint.kind !== "tcp"
         ? // Without an explicit server name, Node derives one with a regular expression that takes 10 ms to compile.
           { socketPath: endpoint.path, servername: "" }
         : { host: endpoint.address, port: endpoint.port };

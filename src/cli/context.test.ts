@@ -50,7 +50,7 @@ beforeAll(async () => {
   addContext("elsewhere", "current", { Host: hostOf("other") });
   write("stale/config.json", '{"currentContext": "removed"}');
   write("broken/config.json", '{"currentContext": "current", "auths": {"secret"');
-  addContext(".docker", "ssh", { Host: "ssh://root@192.0.2.1" });
+  addContext(".docker", "pipe", { Host: "npipe:////./pipe/docker_engine" });
   addContext(".docker", "empty", {});
 });
 afterAll(async () => {
@@ -107,7 +107,7 @@ it.for([
   [{}, { DOCKER_CONTEXT: "absent" }, /context "absent": context not found/],
   [{}, { DOCKER_CONFIG: join(root, "stale") }, /context "removed": context not found/],
   [{}, { DOCKER_CONFIG: join(root, "broken") }, /config.json is not valid JSON. Repair the file/],
-  [{ context: "ssh" }, {}, /cannot connect to ssh:.*only unix:\/\/ and tcp:\/\//],
+  [{ context: "pipe" }, {}, /cannot connect to npipe:.*only unix:.*ssh:/],
   [{ context: "empty" }, {}, /has no daemon address/],
   [{ context: "flag", tlsVerify: true }, {}, /has its own TLS settings/],
   [{ context: "flag", host: "unix:///a" }, {}, /cannot specify both --host and --context/],

@@ -29,7 +29,9 @@ export interface DockerContext {
   readonly key: string | null;
 }
 
-interface ContextMetadata {
+export interface ContextMetadata {
+  readonly Name?: unknown;
+  readonly Metadata?: { readonly Description?: unknown; readonly ShoalSwarmID?: unknown };
   readonly Endpoints?: { readonly docker?: { Host?: unknown; SkipTLSVerify?: unknown } };
 }
 
@@ -41,9 +43,7 @@ export function readDockerConfig(env: Environment): DockerConfig {
 
 /** Throws `invalid` if the context does not exist or has no daemon address. */
 export function readDockerContext(env: Environment, name: string): DockerContext {
-  const id = createHash("sha256").update(name).digest("hex");
-  const directory = join(configDirectory(env), "contexts");
-  const path = join(directory, "meta", id, "meta.json");
+  const path = join(contextDirectory(env, "meta", name), "meta.json");
   if (!existsSync(path)) {
     throw failure("invalid", `context not found: open ${path}: no such file or directory`);
   }
@@ -54,7 +54,9 @@ export function readDockerContext(env: Environment, name: string): DockerContext
   // Only a missing file is skipped. An unreadable one must not turn TLS off.
   const readTlsFile = (file: string): string | null => {
     try {
-      return readUserFile(join(directory, "tls", id, "docker", file)).toString("utf8");
+      return readUserFile(join(contextDirectory(env, "tls", name), "docker", file)).toString(
+        "utf8",
+      );
     } catch (error) {
       if (((error as Error).cause as NodeJS.ErrnoException).code === "ENOENT") return null;
       throw failure("invalid", errorMessage(error), error);
@@ -69,11 +71,16 @@ export function readDockerContext(env: Environment, name: string): DockerContext
   };
 }
 
-function configDirectory(env: Environment): string {
+export function contextDirectory(env: Environment, kind: "meta" | "tls", name: string): string {
+  const id = createHash("sha256").update(name).digest("hex");
+  return join(configDirectory(env), "contexts", kind, id);
+}
+
+export function configDirectory(env: Environment): string {
   return env["DOCKER_CONFIG"] || join(env["HOME"] || homedir(), ".docker");
 }
 
-function readJson<T extends object>(path: string): Partial<T> {
+export function readJson<T extends object>(path: string): Partial<T> {
   const text = readUserFile(path).toString("utf8").trim();
   try {
     return (JSON.parse(text || "{}") as T | null) ?? {};

@@ -4,6 +4,11 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { errorMessage, failure } from "../lib/errors.ts";
 import {
+  defaultSocketPath,
+  parseSshDestination,
+  type SshDestination,
+} from "../machine/ssh-destination.ts";
+import {
   type DockerContext,
   type Environment,
   readDockerConfig,
@@ -11,7 +16,7 @@ import {
 } from "./docker-config.ts";
 
 /** The socket of the local daemon. */
-const defaultHost = "unix:///run/shoal/shoal.sock";
+const defaultHost = `unix://${defaultSocketPath}`;
 /** The context that stands for --host, DOCKER_HOST, SHOAL_HOST or the local socket. */
 const defaultContext = "default";
 const defaultPort = 2375;
@@ -24,7 +29,17 @@ export interface TlsMaterial {
   /** Whether to verify the daemon's certificate. The connection is encrypted in either case. */
   readonly verify: boolean;
 }
+export interface SshEndpoint {
+  readonly kind: "ssh";
+  readonly host: string;
+  readonly destination: SshDestination;
+  /** The daemon's socket on the server. */
+  readonly path: string;
+  /** Options of ssh, each as `NAME=VALUE`. */
+  readonly options: readonly string[];
+}
 export type Endpoint =
+  | SshEndpoint
   | { readonly kind: "unix"; readonly host: string; readonly path: string }
   | {
       readonly kind: "tcp";
@@ -51,12 +66,17 @@ export interface HostOptions {
 export function resolveEndpoint(options: HostOptions, env: Environment): Endpoint {
   const context = selectedContext(options, env);
   if (context !== null) return contextEndpoint(context, options, env);
-  const host = options.host || env["DOCKER_HOST"] || env["SHOAL_HOST"] || defaultHost;
+  const host = options.host || defaultEndpointHost(env);
   const verify = options.tlsVerify || Boolean(env["DOCKER_TLS_VERIFY"]);
   const withTls = verify || options.tls || Boolean(env["DOCKER_TLS"]);
   const endpoint = parseHost(host, withTls ? () => readTls(options, verify, env) : null);
   if (endpoint === null) throw endpointError(`invalid bind address format: ${host}`);
   return endpoint;
+}
+
+/** Returns the address of the context "default". */
+export function defaultEndpointHost(env: Environment): string {
+  return env["DOCKER_HOST"] || env["SHOAL_HOST"] || defaultHost;
 }
 
 /**
@@ -107,7 +127,9 @@ function contextEndpoint(name: string, options: HostOptions, env: Environment): 
   const tls = { ca: ca ?? "", cert, key, verify: !skipsTlsVerify };
   const endpoint = parseHost(host, withTls ? () => tls : null);
   if (endpoint !== null) return endpoint;
-  throw contextError(`cannot connect to ${host}: only unix:// and tcp:// addresses are supported`);
+  throw contextError(
+    `cannot connect to ${host}: only unix://, tcp:// and ssh:// addresses are supported`,
+  );
 }
 
 /** Returns null if the address is malformed. `loadTls` is called only for a TCP address. */
@@ -115,6 +137,18 @@ function parseHost(host: string, loadTls: (() => TlsMaterial) | null): Endpoint 
   if (host.startsWith("unix://")) {
     const path = host.slice("unix://".length);
     return path === "" ? null : { kind: "unix", host, path };
+  }
+  if (host.startsWith("ssh://")) {
+    const [, login = "", path = "/"] = /^(ssh:\/\/[^/]*)(\/.*)?$/.exec(host) ?? [];
+    const destination = parseSshDestination(login);
+    if (destination === null) return null;
+    return {
+      kind: "ssh",
+      host,
+      destination,
+      path: path === "/" ? defaultSocketPath : path,
+      options: [],
+    };
   }
   const match = /^(?:tcp:\/\/|https?:\/\/)?(\[[0-9a-fA-F:]+\]|[^:/]*)(?::(\d+))?\/?$/.exec(host);
   if (match === null || (host.includes("://") && !/^(tcp|https?):\/\//.test(host))) return null;

@@ -39,7 +39,7 @@ export function packageFile(
   log("Building Shoal's package from this checkout...");
   mkdirSync(directory, { recursive: true });
   const build = spawnSync(script, [directory], {
-    env: { ...process.env, SHOAL_CORE: core },
+    env: { ...process.env, SHOAL_CORE: core, SHOAL_ANY_NODE: "1" },
     stdio: ["ignore", "pipe", "pipe"],
     encoding: "utf8",
     timeout: buildTimeoutMs,

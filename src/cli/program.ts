@@ -5,6 +5,7 @@ import { Command, CommanderError } from "commander";
 import { audit } from "../access/cli/audit.ts";
 import { quotaCommands } from "../access/cli/quota.ts";
 import { userCommands, whoami } from "../access/cli/user.ts";
+import { shoalVersion } from "../lib/version.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { type Cli, createOutputs, type Terminal } from "./cli.ts";
 import { EngineClient } from "./client.ts";
@@ -34,7 +35,6 @@ import { type FlagSpec, Flags } from "./flag.ts";
 import { flagHelp } from "./help.ts";
 import { type HostOptions, hasHostFlag, resolveEndpoint, selectedContext } from "./host.ts";
 import { quorumHint } from "./quorum.ts";
-import { shoalVersion } from "./shoal-version.ts";
 import { commandHint, errorHint } from "./suggestions.ts";
 
 /**
@@ -73,6 +73,16 @@ const raftGroup: LazyGroup = {
   summary: `Check and repair the Raft log of a stopped manager (under ${defaultDataRoot})`,
   load: async () => (await import("./commands/raft.ts")).raftCommands,
 };
+const contextGroup: LazyGroup = {
+  name: "context",
+  summary: "Manage contexts",
+  load: async () => (await import("./commands/context.ts")).contextCommands,
+};
+const secretGroup: LazyGroup = {
+  name: "secret",
+  summary: "Manage Swarm secrets",
+  load: async () => (await import("./commands/secret.ts")).secretCommands,
+};
 const stackGroup: LazyGroup = {
   name: "stack",
   summary: "Manage Swarm stacks",
@@ -90,6 +100,7 @@ const importGroup: LazyGroup = {
   load: async () => [(await import("./commands/import-docker.ts")).importDockerGroup],
 };
 const groups: readonly (GroupSpec | LazyGroup)[] = [
+  contextGroup,
   imageGroup,
   machineGroup,
   networkGroup,
@@ -101,6 +112,7 @@ const groups: readonly (GroupSpec | LazyGroup)[] = [
     summary: "Manage the registry logins of the swarm",
     commands: registryCommands,
   },
+  secretGroup,
   serviceGroup,
   stackGroup,
   swarmGroup,

@@ -7,7 +7,9 @@ import { escapeLine } from "./output/escape.ts";
 /** Commands that the daemon supports but only the Docker CLI provides, keyed by parent command. */
 const dockerCommands: Readonly<Record<string, string>> = {
   shoal:
-    "attach build buildx commit compose config container cp create diff exec export history kill login logout pause port pull push rename restart rm run save search secret start stats stop unpause update wait",
+    "attach build buildx commit compose config container cp create diff exec export history kill login logout pause port pull push rename restart rm run save search start stats stop unpause update wait",
+  "shoal context": "create export import inspect show update",
+  "shoal secret": "inspect",
   "shoal image": "build history prune pull push save",
   "shoal network": "connect disconnect prune",
   "shoal volume": "create prune rm",

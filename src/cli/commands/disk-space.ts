@@ -1,4 +1,5 @@
 /** `shoal node df` and `shoal system prune` show and free the disk space of the swarm's nodes. */
+
 import { failure } from "../../lib/errors.ts";
 import { type DiskUseKind, diskUseKinds, type NamedDiskUse } from "../../model/disk-usage.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
@@ -8,6 +9,7 @@ import type { FlagSpec, Flags } from "../flag.ts";
 import { renderTable } from "../output/table.ts";
 import { goJson } from "../output/template.ts";
 import { humanSize, naturalOrder } from "../output/units.ts";
+import { dialStdio } from "./dial-stdio.ts";
 
 interface NodeResultJson {
   readonly Hostname: string;
@@ -103,7 +105,7 @@ const prune: CommandSpec = {
 export const systemGroup: GroupSpec = {
   name: "system",
   summary: "Manage Shoal",
-  commands: [prune],
+  commands: [dialStdio, prune],
 };
 
 function wantsJson(flags: Flags): boolean {

@@ -8,6 +8,7 @@ import { readExternalCa } from "../external-ca.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import { readSecret } from "../read-secret.ts";
 import { ca } from "./swarm-ca.ts";
+import { create } from "./swarm-create.ts";
 import { backup, recover, restore } from "./swarm-recovery.ts";
 import { tokenCommands } from "./swarm-tokens.ts";
 
@@ -326,7 +327,20 @@ const unlock: CommandSpec = {
 export const swarmGroup: GroupSpec = {
   name: "swarm",
   summary: "Manage Swarm",
-  commands: [backup, ca, init, join, joinToken, leave, recover, restore, unlock, unlockKey, update],
+  commands: [
+    backup,
+    ca,
+    create,
+    init,
+    join,
+    joinToken,
+    leave,
+    recover,
+    restore,
+    unlock,
+    unlockKey,
+    update,
+  ],
 };
 
 function parseAvailability(flags: Flags): string {

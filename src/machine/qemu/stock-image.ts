@@ -18,7 +18,16 @@ const releases: Readonly<Record<StockSystem, Release>> = {
 
 const packages = [
   ...["systemd-sysv", "udev", "dbus", "apparmor", "linux-image-cloud-amd64", "busybox-static"],
-  ...["openssh-server", "cloud-init", "ca-certificates", "curl", "iproute2", "kmod", "procps"],
+  ...[
+    "openssh-server",
+    "sudo",
+    "cloud-init",
+    "ca-certificates",
+    "curl",
+    "iproute2",
+    "kmod",
+    "procps",
+  ],
   // Guests cannot download packages, so the image includes the firewalls. All of them are disabled.
   ...["nftables", "ufw"],
   // The dependencies of Shoal's package.

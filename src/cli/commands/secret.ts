@@ -1,0 +1,99 @@
+/** The `shoal secret` commands, for a computer without the Docker CLI. */
+import { failure } from "../../lib/errors.ts";
+import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
+import { type Cli, printLine } from "../cli.ts";
+import { filterQuery } from "../client.ts";
+import type { CommandSpec } from "../command.ts";
+import { filterFlag, listFormatFlag, quietFlag } from "../common-flags.ts";
+import { forEach } from "../each.ts";
+import { type ListLayout, renderList } from "../output/list.ts";
+import { humanDuration, naturalOrder } from "../output/units.ts";
+import { readUserFile } from "../user-file.ts";
+
+/** Input beyond this size is not read. The daemon's own limit is lower. */
+const inputBytesMax: number = 2 * 1024 * 1024;
+
+interface SecretJson {
+  readonly ID: string;
+  readonly CreatedAt: string;
+  readonly UpdatedAt: string;
+  readonly Spec: { readonly Name: string };
+}
+
+const create: CommandSpec = {
+  name: "create",
+  usage: "[OPTIONS] SECRET FILE|-",
+  summary: "Create a secret from a file or STDIN as content",
+  arguments: [2, 2],
+  flags: [{ name: "label", short: "l", kind: "list", help: "Secret labels" }],
+  run: async ({ cli, args: [name, file = ""], flags }) => {
+    const data = file === "-" ? await readInput(cli) : readUserFile(file);
+    if (data.length === 0) {
+      throw failure(
+        "invalid",
+        `error reading from ${file === "-" ? "STDIN" : file}: data is empty`,
+      );
+    }
+    const Labels = parseKeyValuePairs(flags.list("label"));
+    const body = { Name: name, Labels, Data: data.toString("base64") };
+    const { ID } = await cli.engine().json<{ ID: string }>("POST", "/secrets/create", { body });
+    printLine(cli, ID);
+    return 0;
+  },
+};
+
+const ls: CommandSpec = {
+  name: "ls",
+  aliases: ["list"],
+  usage: "[OPTIONS]",
+  summary: "List secrets",
+  arguments: [0, 0],
+  flags: [filterFlag, listFormatFlag, quietFlag("Only display IDs")],
+  run: async ({ cli, flags }) => {
+    const query = { filters: filterQuery(parseFilterFlags(flags.list("filter"))) };
+    const secrets = await cli.engine().json<SecretJson[]>("GET", "/secrets", { query });
+    secrets.sort((a, b) => naturalOrder(a.Spec.Name, b.Spec.Name));
+    const ago = (time: string) => `${humanDuration(cli.now() - Date.parse(time))} ago`;
+    const layout: ListLayout<SecretJson> = {
+      columns: {
+        CreatedAt: { header: "CREATED", value: ({ CreatedAt }) => ago(CreatedAt) },
+        ID: { header: "ID", value: ({ ID }) => ID },
+        Name: { header: "NAME", value: ({ Spec }) => Spec.Name },
+        UpdatedAt: { header: "UPDATED", value: ({ UpdatedAt }) => ago(UpdatedAt) },
+      },
+      table: ["ID", "Name", "CreatedAt", "UpdatedAt"],
+      quiet: "ID",
+    };
+    const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
+    cli.out.write(renderList(layout, secrets, format));
+    return 0;
+  },
+};
+
+const rm: CommandSpec = {
+  name: "rm",
+  aliases: ["remove"],
+  usage: "SECRET [SECRET...]",
+  summary: "Remove one or more secrets",
+  arguments: [1, null],
+  run: async ({ cli, args }) =>
+    await forEach(cli, args, async (name) => {
+      await cli.engine().json("DELETE", `/secrets/${encodeURIComponent(name)}`);
+      printLine(cli, name);
+    }),
+};
+
+export const secretCommands: readonly CommandSpec[] = [create, ls, rm];
+
+async function readInput(cli: Cli): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of cli.input()) {
+    chunks.push(Buffer.from(chunk));
+    bytes += chunk.length;
+    if (bytes > inputBytesMax) {
+      throw failure("invalid", `error reading from STDIN: it exceeds ${inputBytesMax} bytes`);
+    }
+  }
+  return Buffer.concat(chunks);
+}

@@ -1,0 +1,60 @@
+/** `shoal swarm create`: turns empty servers into a swarm over SSH, or adds servers to one. */
+import { failure } from "../../lib/errors.ts";
+import { parseCidr } from "../../lib/ipv4.ts";
+import type { CommandSpec } from "../command.ts";
+
+export const create: CommandSpec = {
+  name: "create",
+  usage: "[OPTIONS] [USER@]HOST[:PORT] [[USER@]HOST[:PORT]...]",
+  summary:
+    "Install Shoal on servers over SSH and join them into a swarm; run it again to add servers",
+  arguments: [1, null],
+  flags: [
+    {
+      name: "accept-host-keys",
+      kind: "bool",
+      help: "Trust the SSH host keys of servers that this computer does not know yet",
+    },
+    {
+      name: "advertise-addr",
+      kind: "list",
+      help: 'Network between the nodes (format: "<interface|subnet|host=ip>"); the default is a private network that all servers have',
+    },
+    {
+      name: "default-addr-pool",
+      kind: "list",
+      help: "Address pool of overlay networks in CIDR format; the default avoids the servers' networks",
+      check: (text) => {
+        if (text.split(",").some((pool) => parseCidr(pool) === null)) {
+          throw failure("invalid", "use the form 10.200.0.0/16");
+        }
+      },
+    },
+    {
+      name: "dry-run",
+      kind: "bool",
+      help: "Check the servers and show the plan, but change nothing",
+    },
+    {
+      name: "from",
+      kind: "string",
+      help: "URL of a release, directory of packages, or package to install (SHOAL_PACKAGE); the default is the release of this command",
+    },
+    {
+      name: "install-only",
+      kind: "bool",
+      help: "Check the servers and install Shoal, but join no swarm",
+    },
+    {
+      name: "managers",
+      kind: "uint",
+      help: "Number of managers; the first servers become managers (default 3, or 1 with fewer servers)",
+      check: (text) => {
+        if (Number(text) === 0) throw failure("invalid", "a swarm needs at least one manager");
+      },
+    },
+    { name: "name", kind: "string", help: "Name of the context for the swarm", default: "shoal" },
+  ],
+  // The implementation is loaded here, so that other commands start without it.
+  run: async (context) => await (await import("./swarm-create-run.ts")).createSwarm(context),
+};

@@ -1,0 +1,68 @@
+/** Carries the connections of an `ssh://` endpoint, each through its own ssh process. */
+import { spawn } from "node:child_process";
+import { Agent } from "node:http";
+import { Duplex } from "node:stream";
+import { failure } from "../lib/errors.ts";
+import {
+  dialScript,
+  explainSshFailure,
+  remoteCommand,
+  sshArguments,
+} from "../machine/ssh-destination.ts";
+import type { SshEndpoint } from "./host.ts";
+
+/** By default, sshd drops logins when ten are in progress. */
+const connectionsMax = 8;
+const errorOutputLengthMax = 4_096;
+
+export function createSshAgent(endpoint: SshEndpoint): Agent {
+  const agent = new Agent({ keepAlive: true, maxSockets: connectionsMax });
+  return Object.assign(agent, { createConnection: () => connect(endpoint) });
+}
+
+function connect({ destination, path, options }: SshEndpoint): Duplex {
+  const command = remoteCommand(["sh", "-c", dialScript(path)]);
+  const child = spawn("ssh", [...sshArguments(destination, options), "--", command]);
+  const connection = new Duplex({
+    read: () => void child.stdout.resume(),
+    // The exit of ssh reports why a write has failed.
+    write: (chunk, _encoding, done) => void child.stdin.write(chunk, () => done()),
+    final: (done) => void child.stdin.end(() => done()),
+    destroy: (error, done) => {
+      child.kill();
+      // A master of multiplexed connections may hold the pipes for longer.
+      for (const stream of [child.stdin, child.stdout, child.stderr]) stream.destroy();
+      done(error);
+    },
+  });
+  let errorOutput = "";
+  child.stdin.on("error", () => {});
+  child.stdout.on("data", (chunk) => connection.push(chunk) || child.stdout.pause());
+  child.stderr.setEncoding("utf8").on("data", (text: string) => {
+    errorOutput = `${errorOutput}${text}`.slice(-errorOutputLengthMax);
+  });
+  child.once("error", (error) =>
+    connection.destroy(failure("unavailable", `running ssh: ${error.message}`)),
+  );
+  child.once("close", (code) => {
+    if (code === 0) return void connection.push(null);
+    const reason = explainSshFailure(destination, code, errorOutput) ?? explain(code, errorOutput);
+    connection.destroy(failure("unavailable", reason));
+  });
+  // The agent calls these methods of a socket. ssh has its own timeouts.
+  const ignore = () => connection;
+  return Object.assign(connection, {
+    setKeepAlive: ignore,
+    setNoDelay: ignore,
+    setTimeout: ignore,
+    ref: ignore,
+    unref: ignore,
+  });
+}
+
+function explain(exitCode: number | null, errorOutput: string): string {
+  if (/unknown command: shoal system|docker: (command )?not found/.test(errorOutput)) {
+    return "Shoal 0.2.0 or later is not installed on the server.";
+  }
+  return errorOutput.trim() || `ssh ended with exit code ${exitCode}`;
+}
