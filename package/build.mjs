@@ -82,10 +82,16 @@ async function bundlePage(input, dir) {
     .flatMap((id) => /.*node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(id)?.[1] ?? []);
 }
 
-function licenses(packages) {
-  const texts = [...new Set(packages)].sort().map((one) => {
+function describePackages(names) {
+  return [...new Set(names)].sort().map((name) => {
+    const { version, license } = JSON.parse(readFileSync(join(root, "node_modules", name, "package.json"), "utf8"));
+    return { name, version, license };
+  });
+}
+
+function licenses(components) {
+  const texts = components.map(({ name: one, version: its, license: kind }) => {
     const folder = join(root, "node_modules", one);
-    const { version: its, license: kind } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
     const file = readdirSync(folder).find((entry) => /^licen[cs]e/i.test(entry));
     return `${one} ${its} (${kind})\n\n${file === undefined ? "" : readFileSync(join(folder, file), "utf8")}`;
   });
@@ -117,6 +123,8 @@ copyAddons(process.arch);
 const manifest = {
    name, version, description, license, engines, os, cpu: [arch],
   type: "commonjs",
+  // `shoal swarm create` installs the packages of this address by default.
+  releaseUrl: process.env.SHOAL_RELEASE_URL || undefined,
   bin: Object.fromEntries(readdirSync(bin).map((program) => [program, `bin/${program}`])),
   directories: { man: "share/man" },
 };
@@ -140,7 +148,9 @@ const page = join(share, "dashboard");
 cpSync(join(root, "src/dashboard/page"), page, { recursive: true, filter: (path) => !path.endsWith(".ts") });
 packages.push(...(await bundlePage("src/dashboard/page/main.ts", page)));
 cpSync(join(root, "node_modules/@xterm/xterm/css/xterm.css"), join(page, "xterm.css"));
-writeFileSync(join(target, "LICENSES-npm"), licenses(packages));
+const components = describePackages(packages);
+writeFileSync(join(target, "LICENSES-npm"), licenses(components));
+writeFileSync(join(target, "components.json"), `${JSON.stringify(components, null, 2)}\n`);
 for (const file of ["LICENSE", "README.md"]) cpSync(join(root, file), join(target, file));
 
 const helper = join(target, "help/help.cjs");

@@ -28,22 +28,3 @@ cross_compile_core() {
     cargo build --release --locked --quiet -p shoal-core --target "$rust_target" --target-dir target) >&2 || die "cargo build for $arch failed"
   SHOAL_CORE=$ROOT/native/target/$rust_target/release/shoal-core
 }
-
-# Prints the Depends field for these ELF files. dpkg-shlibdeps would need the other architecture's packages to be installed.
-cross_dependencies() {
-  local file library glibc packages=()
-  glibc=$(readelf --version-info "$@" | sed -n 's/.*Name: GLIBC_\([0-9.]*\) .*/\1/p' | sort -V | tail -n 1)
-  for file in "$@"; do
-    for library in $(readelf --dynamic "$file" | sed -n 's/.*(NEEDED).*\[\(.*\)\]$/\1/p'); do
-      case $library in
-        ld-linux-* | libc.so.6 | libm.so.6 | libdl.so.2 | libpthread.so.0 | librt.so.1) packages+=("libc6 (>= $glibc)") ;;
-        libstdc++.so.6) packages+=(libstdc++6) ;;
-        libgcc_s.so.1) packages+=(libgcc-s1) ;;
-        libatomic.so.1) packages+=(libatomic1) ;;
-        libnode.so.*) packages+=("libnode${library##*.} (>= $node_min)") ;;
-        *) die "$file needs $library, whose Debian package is not known: set SHOAL_NODE to an official Node.js binary" ;;
-      esac
-    done
-  done
-  printf '%s\n' "${packages[@]}" | sort -u | paste -sd, | sed 's/,/, /g'
-}

@@ -7,12 +7,15 @@ die() { printf 'shoal: %s\n' "$*" >&2; exit 1; }
 
 # Holds a Docker CLI that script/setup installed because the one on PATH is too old.
 docker_cache=$ROOT/node_modules/.cache/docker-cli
-PATH=$docker_cache/path:$PATH
+# Holds the Node.js of the packages, if script/setup installed it because the one on PATH is another release.
+node_pinned=$(cat .node-version)
+node_cache=$ROOT/node_modules/.cache/node-$node_pinned
+PATH=$node_cache/path:$docker_cache/path:$PATH
 
 # Compiles the native core unless it is newer than its sources.
 build_core() {
   local core=native/target/release/shoal-core newest
-  newest=$(find native -path native/target -prune -o -type f \( -name '*.rs' -o -name 'Cargo.*' \) -newer $core -print -quit 2>/dev/null || echo missing)
+  newest=$(find native package.json -path native/target -prune -o -type f \( -name '*.rs' -o -name 'Cargo.*' -o -name package.json \) -newer $core -print -quit 2>/dev/null || echo missing)
   if [ -x $core ] && [ -z "$newest" ]; then return; fi
   say "setup: building the native core"
   (cd native && cargo build --release --locked --quiet -p shoal-core) >&2 || die "cargo build failed"
@@ -30,4 +33,24 @@ build_earlier() {
   git archive "$commit" | tar -x -C "$earlier"
   "$earlier/script/setup"
   touch "$earlier/.built"
+}
+
+# Installs the Debian packages of the missing programs. Each argument is PROGRAM:PACKAGE.
+require_programs() {
+  local pair missing=()
+  for pair in "$@"; do command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}"); done
+  [ ${#missing[@]} -gt 0 ] || return 0
+  say "installing ${missing[*]}"
+  { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"; } >/dev/null ||
+    die "apt-get could not install these packages: ${missing[*]}"
+}
+
+# The programs that build and sign a release.
+release_programs=(gpg:gpg gpg-agent:gpg-agent rpmbuild:rpm createrepo_c:createrepo-c apt-ftparchive:apt-utils)
+
+# Checks the signing KEY and the URL of a release.
+check_release_settings() {
+  [[ $2 =~ ^https?://[A-Za-z0-9._~:/-]+$ ]] || die "invalid --url $2: use the form https://HOST/PATH"
+  require_programs "${release_programs[@]}"
+  gpg --list-secret-keys "$1" >/dev/null 2>&1 || die "GnuPG has no secret key $1: see gpg --list-secret-keys, or RELEASES.md to create one"
 }

@@ -180,7 +180,7 @@ if (wants("native")) {
 const finishChecks = startChecks(checks);
 if (wants("unit")) vitest("unit");
 if (wants("sim")) vitest("sim");
-if (wants("cluster")) vitest("cluster");
+if (wants("cluster")) vitest("cluster", process.argv.slice(3).map((folder) => `cluster-tests/${folder}/`));
 await finishChecks();
 if (wants("native")) cargoTests();
 // Minutes on a box whose kernel runs guests, and many more where processors are emulated: only when it is asked for.
