@@ -6,30 +6,44 @@ import { join } from "node:path";
 import { packTar } from "modern-tar";
 import { busyboxRoot } from "../lib/busybox-image.ts";
 import { checkout, must } from "../lib/command.ts";
+import { packageSettings } from "../lib/release.ts";
 import { once, stepMs, storage } from "./guest.ts";
 
 /** The last release before the package included Node.js and maintainer scripts. */
 export const previousRelease = "1740eea";
 
+/** PATH without the Node.js that script/setup installed, whose libraries earlier releases do not package. */
+export const hostPath: string = (process.env["PATH"] ?? "").replace(
+  /[^:]*\.cache\/node-[^:]*:/g,
+  "",
+);
+
 /** Returns the .deb of this checkout. */
 export const currentPackage: () => Promise<string> = once(() => buildPackage(checkout, "current"));
 
-/** Returns the .deb of the previous release, which is built once and cached. */
-export const previousPackage: () => Promise<string> = once(async () => {
-  const file = join(storage, "cache", `shoal-${previousRelease}.deb`);
+/** Returns the .deb of the previous release. */
+export const previousPackage: () => Promise<string> = once(() => earlierPackage(previousRelease));
+
+/** Returns the .deb of an earlier commit, which is built once and cached. */
+export async function earlierPackage(commit: string): Promise<string> {
+  const file = join(storage, "cache", `shoal-${commit}.deb`);
   if (existsSync(file)) return file;
   const script = '. script/lib.sh; build_earlier "$1" >&2; echo "$earlier"';
-  const earlier = await must("bash", ["-c", `cd "$0"; ${script}`, checkout, previousRelease], {
+  const earlier = await must("bash", ["-c", `cd "$0"; ${script}`, checkout, commit], {
     timeoutMs: 3 * stepMs,
   });
-  await rename(await buildPackage(earlier, previousRelease), file);
+  await rename(await buildPackage(earlier, commit, { PATH: hostPath }), file);
   return file;
-});
+}
 
-async function buildPackage(source: string, name: string): Promise<string> {
+async function buildPackage(
+  source: string,
+  name: string,
+  env: Readonly<Record<string, string>> = packageSettings,
+): Promise<string> {
   const folder = join(storage, "cache", `package-${name}`);
   await rm(folder, { recursive: true, force: true });
-  await must(join(source, "script/package"), [folder], { timeoutMs: stepMs });
+  await must(join(source, "script/package"), [folder], { env, timeoutMs: stepMs });
   return join(folder, (await readdir(folder)).find((file) => file.endsWith(".deb")) ?? "");
 }
 

@@ -8,7 +8,7 @@ import { eventually, type Guest } from "./guest.ts";
 export const webPort = 8080;
 const agentPort = 8081;
 
-/** The ufw commands from docs/servers.md. As with Docker, published ports need no rule. */
+/** The ufw commands of the manual. As with Docker, published ports need no rule. */
 export const ufwCommands: readonly string[] = [
   "ufw allow 22/tcp",
   "ufw allow 2377/tcp",

@@ -1,6 +1,7 @@
 /** Upgrades a swarm of two stock Debian servers with ufw from the package of the previous release. */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { currentPackage, previousPackage, previousRelease } from "./artifacts.ts";
+import { must } from "../lib/command.ts";
+import { currentPackage, hostPath, previousPackage, previousRelease } from "./artifacts.ts";
 import { eventually, Guest, removeGuests } from "./guest.ts";
 import {
   deployStack,
@@ -21,7 +22,8 @@ async function previousServer(name: string): Promise<Guest> {
   const [guest, file] = await Promise.all([Guest.boot(name), previousPackage()]);
   const forwarding = ["ufw route allow in on shoal+", "ufw route allow out on shoal+"];
   await guest.sh([...forwarding, ...ufwCommands].join("; "));
-  await guest.pipe(process.execPath, "cat > /usr/local/bin/node; chmod 755 /usr/local/bin/node");
+  const node = await must("sh", ["-c", "command -v node"], { env: { PATH: hostPath } });
+  await guest.pipe(node, "cat > /usr/local/bin/node; chmod 755 /usr/local/bin/node");
   await installDockerCommand(guest);
   await installPackage(guest, file);
   await guest.sh("systemctl enable --now shoal; ln -s /run/shoal/shoal.sock /var/run/docker.sock");

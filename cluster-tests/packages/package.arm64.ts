@@ -25,7 +25,7 @@ beforeAll(async () => {
   const node = process.env["SHOAL_NODE"];
   const debianNode = join(root, "usr/bin/node");
   await extractRoot(root, node ? [] : ["nodejs"]);
-  const env = { SHOAL_NODE: node || debianNode };
+  const env = { SHOAL_NODE: node || debianNode, SHOAL_ANY_NODE: node ? "" : "1" };
   const script = join(checkout, "script/package");
   await must(script, ["--arch", "arm64", folder], { env, timeoutMs: stepMs });
   await rm(debianNode, { force: true });

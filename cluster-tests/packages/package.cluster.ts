@@ -9,6 +9,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { checkout, isLong, must, programs, run, until } from "../lib/command.ts";
 import { DebianHost, enabledLink } from "../lib/debian-host.ts";
 import { LoneNode } from "../lib/lone-node.ts";
+import { packageSettings } from "../lib/release.ts";
 import { busyboxTar } from "../lib/swarm.ts";
 
 /** The installation timeout is long, because npm builds packages from a git URL. */
@@ -21,7 +22,10 @@ let files: readonly string[];
 
 beforeAll(async () => {
   packages = await mkdtemp("/var/tmp/shoal-packages-");
-  await must(join(checkout, "script/package"), [packages], { timeoutMs: installMsMax });
+  await must(join(checkout, "script/package"), [packages], {
+    env: packageSettings,
+    timeoutMs: installMsMax,
+  });
   files = await readdir(packages);
 }, installMsMax);
 afterAll(async () => {
@@ -32,10 +36,11 @@ function fileOf(end: string): string {
   return join(packages, files.find((name) => name.endsWith(end)) ?? `no ${end}`);
 }
 
-const foreign = process.arch === "arm64" ? "amd64" : "arm64";
+const [native, foreign] = process.arch === "arm64" ? ["arm64", "amd64"] : ["amd64", "arm64"];
 test.each([
   ["mips", {}, "Shoal supports amd64 and arm64"],
-  [foreign, {}, `Node.js 20.19 or later for ${foreign}`],
+  [foreign, {}, `for ${foreign} (unpack the official`],
+  [native, { SHOAL_NODE: "/bin/sh" }, "the packages contain Node.js 24"],
   [foreign, { SHOAL_CORE: "/bin/sh", SHOAL_NODE: "/bin/sh" }, `not a Linux program for ${foreign}`],
 ])("script/package refuses --arch %s with %j, and writes nothing", async (arch, env, message) => {
   const args = ["--arch", arch, join(packages, "refused")];
@@ -70,7 +75,7 @@ test("the Debian package creates a swarm and runs a service", async () => {
 test("the Debian package recommends the versions for backups, and exempts Shoal from needrestart", async () => {
   const field = (name: string) => must("dpkg-deb", ["--field", fileOf(".deb"), name]);
   expect(await field("Depends")).toMatch(/, restic$/);
-  expect(await field("Recommends")).toContain("restic (>= 0.14), mount (>= 2.38)");
+  expect(await field("Recommends")).toContain("restic (>= 0.14)");
   // needrestart evaluates the file as Perl, and matches each key with the name of a service.
   const check = `our %nrconf; eval join "", <STDIN>; die $@ if $@; my $rules = $nrconf{override_rc};
     for my $name (@ARGV) { print "$name=$rules->{$_} " for grep { $name =~ /$_/ } keys %$rules }`;

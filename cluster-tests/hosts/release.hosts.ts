@@ -1,0 +1,188 @@
+/** Installs and upgrades stock servers from a release, with the commands of the manual. */
+import { chmod, mkdtemp, readFile, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
+import { shoalVersion } from "../../src/lib/version.ts";
+import { must, type Outcome, run } from "../lib/command.ts";
+import { buildTutorialImage, readPage, runTutorial } from "../lib/tutorial.ts";
+import { earlierPackage } from "./artifacts.ts";
+import { eventually, Guest, removeGuests, stepMs } from "./guest.ts";
+import {
+  builtRelease,
+  offerPackages,
+  releaseUrl,
+  serveRelease,
+  stopServing,
+} from "./release-server.ts";
+import {
+  deployStack,
+  installDockerCommand,
+  installPackage,
+  loadAppImage,
+  runningContainers,
+  ufwCommands,
+  untilStackAnswers,
+} from "./steps.ts";
+
+/** The last build that was called 0.1.0. */
+const lastRelease = "6f0cfbd0";
+
+beforeAll(removeGuests);
+afterEach(removeGuests);
+afterAll(stopServing);
+
+async function bootGuests(prefix: string, count: number): Promise<readonly Guest[]> {
+  await builtRelease();
+  const guests: Guest[] = [];
+  for (let number = 1; number <= count; number += 1)
+    guests.push(await Guest.boot(`hosts-${prefix}-${number}`));
+  await serveRelease();
+  return guests;
+}
+
+/** Creates a user who exists only in the mount namespace of each script. */
+async function createOperator(): Promise<{
+  home: string;
+  shell(script: string): Promise<Outcome>;
+}> {
+  const home = await mkdtemp("/var/tmp/shoal-operator-");
+  onTestFinished(() => rm(home, { recursive: true, force: true }));
+  await chmod(home, 0o755);
+  const id = 47_110;
+  const prepare = `cd "$0"; { cat /etc/passwd; echo "ana:x:${id}:${id}::$0:/bin/sh"; } > passwd
+mkdir .ssh; ssh-keygen -q -t ed25519 -N "" -f .ssh/id_ed25519; chown -R ${id} .`;
+  await must("sh", ["-ec", prepare, home]);
+  const enter = `mount --bind "$0/passwd" /etc/passwd; cd "$0"
+exec setpriv --reuid=${id} --regid=${id} --clear-groups --reset-env bash -c "$1"`;
+  const shell = (script: string) =>
+    run("unshare", ["--mount", "sh", "-ec", enter, home, script], { timeoutMs: 3 * stepMs });
+  return { home, shell };
+}
+
+/** Returns the commands of the installation page that mention a file. */
+async function readCommands(file: string): Promise<string> {
+  const page = await readPage("docs/start/install.md", { addresses: [], releaseUrl });
+  const blocks = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block = ""]) => block);
+  return blocks.find((block) => block.includes(file)) ?? `echo "no commands for ${file}"; false`;
+}
+
+test("tutorial: one command makes a swarm of three servers with only sshd and ufw", async () => {
+  const guests = await bootGuests("new", 3);
+  const { home, shell } = await createOperator();
+  const key = (await readFile(join(home, ".ssh/id_ed25519.pub"), "utf8")).trim();
+  await offerPackages(guests, ["restic", "rsync"]);
+  const addUser = `useradd -m -p '*' -s /bin/bash ubuntu; echo 'ubuntu ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/ubuntu`;
+  await Promise.all(
+    guests.map(async (guest, index) => {
+      const user = index === 2 ? "ubuntu" : "root";
+      await guest.sh("dpkg --purge restic rsync; ufw allow 22/tcp; ufw --force enable");
+      if (user !== "root") await guest.sh(addUser);
+      await guest.sh(`mkdir -p ~${user}/.ssh; echo '${key}' >> ~${user}/.ssh/authorized_keys`);
+    }),
+  );
+  const imageFile = join(home, "image.tar");
+  await buildTutorialImage(imageFile);
+  const addresses = guests.map(({ address }) => address);
+  await runTutorial({ addresses, releaseUrl, imageFile, shell });
+
+  for (const guest of guests) {
+    const rules = (await guest.sh("ufw status"))
+      .split("\n")
+      .filter((line) => /2377|4789/.test(line));
+    const sources = rules.map((line) => /ALLOW +(\S+)/.exec(line)?.[1]);
+    expect(sources).toEqual(
+      addresses.flatMap((peer) => (peer === guest.address ? [] : [peer, peer])),
+    );
+  }
+  for (const client of ["docker", `docker -H ssh://ubuntu@${addresses[2]}`]) {
+    expect(await shell(`${client} node ls -q | wc -l`), client).toMatchObject({ out: "3\n" });
+  }
+});
+
+test(`apt: an upgrade from the repository takes a swarm of ${lastRelease} to this version`, async () => {
+  const file = await earlierPackage(lastRelease);
+  const guests = await bootGuests("apt", 3);
+  const [first, second] = guests as [Guest, Guest];
+  for (const guest of guests) {
+    await guest.sh(ufwCommands.join("; "));
+    await installDockerCommand(guest);
+    await installPackage(guest, file);
+    await loadAppImage(guest);
+  }
+  await first.sh("docker swarm init --dispatcher-heartbeat 20s");
+  const token = await first.sh("docker swarm join-token -q worker");
+  const join = (guest: Guest) =>
+    guest.sh(`docker swarm join --token ${token} ${first.address}:2377`);
+  await join(second);
+  await deployStack(first, second);
+  await join(guests[2] as Guest);
+  await untilStackAnswers(guests);
+  const before = await Promise.all(guests.map(runningContainers));
+  const listNodes = () => first.sh("shoal node ls --format '{{.Status}} {{.EngineVersion}}'");
+
+  for (const [index, guest] of guests.entries()) {
+    await guest.sh(await readCommands("shoal.sources"));
+    await guest.sh("DEBIAN_FRONTEND=noninteractive apt upgrade --yes");
+    await eventually("the upgraded node to be ready", async () => {
+      const nodes = await listNodes();
+      expect(nodes.match(/^Ready /gm)).toHaveLength(guests.length);
+      expect(nodes.split("\n").filter((line) => line.endsWith(shoalVersion))).toHaveLength(
+        index + 1,
+      );
+    });
+    await untilStackAnswers(guests);
+  }
+  expect(await Promise.all(guests.map(runningContainers))).toEqual(before);
+});
+
+/** No image of the Red Hat family is available to the tests, so Debian's dnf stands in. */
+test("rpm: dnf installs, upgrades and removes the package, and containers keep running", async () => {
+  const [guest] = (await bootGuests("rpm", 1)) as [Guest];
+  await offerPackages([guest], ["dnf"]);
+  await guest.sh(
+    "apt-get -q update; DEBIAN_FRONTEND=noninteractive apt-get -q -y --no-install-recommends install dnf",
+  );
+  await guest.sh(`mkdir -p /etc/yum.repos.d\n${await readCommands("shoal.repo")}`);
+  // Debian's own packages are not in the database of rpm, so an empty package provides their names.
+  const provides = "glibc = 2.36, libstdc++, systemd, util-linux, tar, findutils, /bin/sh";
+  const spec = `Name: base\nVersion: 1\nRelease: 1\nSummary: base\nLicense: none\nProvides: ${provides}\n%description\n%files`;
+  await guest.sh(
+    `printf '%s\\n' '${spec}' > base.spec; rpmbuild --quiet -bb base.spec; rpm --force-debian -i rpmbuild/RPMS/*/base-*.rpm`,
+  );
+  const dnf = (words: string) => guest.sh(`dnf --releasever 9 -y ${words}`);
+  const daemon = () => guest.sh("systemctl show --value -p MainPID shoal");
+
+  await dnf("install shoal");
+  expect(await guest.sh("systemctl is-enabled shoal; systemctl is-active shoal")).toBe(
+    "enabled\nactive",
+  );
+  await installDockerCommand(guest);
+  await loadAppImage(guest);
+  await guest.sh("docker run -d app sleep 1d");
+  const [containers, pid] = [await runningContainers(guest), await daemon()];
+  await dnf("reinstall shoal");
+  expect(await daemon()).not.toBe(pid);
+  expect(await runningContainers(guest)).toEqual(containers);
+  await dnf("remove --noautoremove shoal");
+  expect(await guest.sh("pgrep -fc '[/]shoald ' || true; pgrep -fxc 'sleep 1d'")).toBe("0\n1");
+  await dnf("install shoal");
+  expect(await runningContainers(guest)).toEqual(containers);
+});
+
+test("script: install.sh makes a swarm of one server, and a second one joins through firewalld", async () => {
+  const guests = (await bootGuests("script", 2)) as [Guest, Guest];
+  const { home, shell } = await createOperator();
+  for (const guest of guests) {
+    await guest.pipe(join(home, ".ssh/id_ed25519.pub"), "cat >> /root/.ssh/authorized_keys");
+    await guest.sh("! command -v firewall-cmd || systemctl enable --now firewalld");
+  }
+  expect(await guests[0].sh(await readCommands("sudo sh"))).toMatch(/The swarm is ready.$/);
+  const servers = guests.map(({ address }) => `root@${address}`).join(" ");
+  const script = `set -e; curl -fsSL ${releaseUrl}/install.sh | sh -s -- --client
+.local/bin/shoal swarm create --accept-host-keys ${servers}
+.local/bin/shoal --context shoal node ls --format '{{.Status}}'`;
+  expect(await shell(script)).toMatchObject({
+    code: 0,
+    out: expect.stringMatching(/Ready\nReady\n$/),
+  });
+});

@@ -1,0 +1,84 @@
+/** Runs the commands of the tutorial as they are written, and compares the output that it shows. */
+import { existsSync } from "node:fs";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { expect } from "vitest";
+import { checkout, must, type Outcome } from "./command.ts";
+
+const redis = "/usr/bin/redis-server";
+export const hasRedis: boolean = existsSync(redis);
+export const exampleUrl = "https://releases.example.com/shoal";
+
+export interface TutorialSetting {
+  /** The addresses of the three servers. The first two have the user root, and the third `ubuntu`. */
+  readonly addresses: readonly string[];
+  readonly releaseUrl: string;
+  /** The result of `buildTutorialImage`, at a path that the operator can read. */
+  readonly imageFile: string;
+  /** Runs a bash script as the operator, always in the same directory. */
+  shell(script: string): Promise<Outcome>;
+}
+
+interface Step {
+  readonly script: string;
+  /** Null for an `sh` block. A last line of "..." stands for any further output. */
+  readonly output: string | null;
+}
+
+/** Returns the text of a page with the example's addresses replaced. */
+export async function readPage(
+  path: string,
+  { addresses, releaseUrl }: Pick<TutorialSetting, "addresses" | "releaseUrl">,
+): Promise<string> {
+  return (await readFile(join(checkout, path), "utf8"))
+    .replaceAll(exampleUrl, releaseUrl)
+    .replace(/192\.0\.2\.1([1-3])/g, (_, number) => addresses[number - 1] ?? "");
+}
+
+export async function runTutorial(setting: TutorialSetting): Promise<void> {
+  const steps = parseSteps(await readPage("docs/start/tutorial.md", setting));
+  expect(steps.length).toBeGreaterThan(15);
+  const exports: string[] = [];
+  const shell = (script: string) =>
+    setting.shell(["set -eo pipefail", ...exports, script].join("\n"));
+  for (const { script, output } of steps) {
+    const { code, out, err } = await shell(script);
+    const context = `${script}\n${out}${err}`;
+    // A plan exits with 2 if it has changes.
+    expect(code, context).toBe(script.includes("stack plan") ? 2 : 0);
+    if (output?.endsWith("...")) expect(out, context).toContain(output.slice(0, -3));
+    else if (output !== null) expect(out.trim(), context).toBe(output);
+    exports.push(...(script.match(/^export .*/gm) ?? []));
+    if (!script.includes("context use")) continue;
+    // Tests cannot reach a registry. The other nodes copy the images from the first one.
+    for (const name of ["busybox:1.37", "redis:7"]) {
+      expect(await shell(`shoal import ${setting.imageFile} ${name}`)).toMatchObject({ code: 0 });
+    }
+  }
+}
+
+function parseSteps(page: string): readonly Step[] {
+  return [...page.matchAll(/^```(sh|console)\n(.*?)^```$/gms)].flatMap<Step>(
+    ([, kind, text = ""]) => {
+      if (kind === "sh") return { script: text, output: null };
+      return text
+        .split(/^\$ /m)
+        .slice(1)
+        .map((command) => {
+          const [script = "", ...lines] = command.trim().split("\n");
+          return { script, output: lines.join("\n") };
+        });
+    },
+  );
+}
+
+/** Writes a root file system with the host's BusyBox and Redis, which replaces both images. */
+export async function buildTutorialImage(file: string): Promise<void> {
+  const root = await mkdtemp(`${file}.root-`);
+  const script = `cd "$0"; chmod 755 .; mkdir -p bin data
+cp -L --parents ${redis} /bin/busybox $(ldd ${redis} | grep -o '/lib[^ :]*\\.so[^ :]*') .
+for applet in $(/bin/busybox --list); do [ -e bin/$applet ] || ln -s busybox bin/$applet; done
+tar -cf "$1" .`;
+  await must("bash", ["-ec", script, root, file]);
+  await rm(root, { recursive: true });
+}

@@ -1,0 +1,219 @@
+/**
+ * Builds a release, and installs it as the manual says, over SSH and as a user who is not root.
+ * The servers are namespaces without systemd or a firewall. `script/test hosts` has stock servers.
+ */
+import { existsSync } from "node:fs";
+import { chmod, mkdtemp, readFile, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { shoalVersion } from "../../src/lib/version.ts";
+import { isLong, must, type Outcome, run, until } from "../lib/command.ts";
+import { DebianHost } from "../lib/debian-host.ts";
+import { LoneNode } from "../lib/lone-node.ts";
+import { buildRelease } from "../lib/release.ts";
+import { buildTutorialImage, hasRedis, runTutorial } from "../lib/tutorial.ts";
+
+const stepMsMax = 400_000;
+const releaseUrl = "http://10.199.0.1:8000";
+const [a, b, c] = ["root@10.199.0.11", "root@10.199.0.12", "ubuntu@10.199.0.13"] as const;
+const hasTools = ["sudo", "gpg", "rpmbuild", "createrepo_c", "apt-ftparchive", "curl"].every(
+  (name) => existsSync(`/usr/bin/${name}`),
+);
+
+let folder = "";
+let computer: LoneNode;
+const servers: LoneNode[] = [];
+const release = () => join(folder, "release");
+
+/** Creates a host whose changes stay private, with a user who has a home directory. */
+async function createHost(node: LoneNode, user: string): Promise<void> {
+  const host = await DebianHost.create(node);
+  await host.sh(
+    `useradd --create-home --home-dir /var/lib/${user} --password '*' --shell /bin/sh ${user}`,
+  );
+}
+
+async function createServer(number: number): Promise<LoneNode> {
+  const node = await LoneNode.create(`server${number}`, 10 + number, computer);
+  servers.push(node);
+  await createHost(node, "ubuntu");
+  const script = `rm -f /usr/bin/docker /usr/local/bin/docker /etc/apt/sources.list /etc/apt/sources.list.d/* /etc/apt/apt.conf.d/*prox*
+echo "127.0.0.1 localhost ${node.name}" > /tmp/hosts.$$.${number}; mount --bind /tmp/hosts.$$.${number} /etc/hosts; rm /tmp/hosts.$$.${number}
+mount -t tmpfs none /var/backups
+mkdir /var/lib/shoal; mount --bind ${node.dataRoot} /var/lib/shoal
+echo 'SHOAL_OPTS="--cgroup-parent ${node.cgroupParent}"' > /etc/default/shoal
+echo 'ubuntu ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/ubuntu
+for home in /root /var/lib/ubuntu; do mkdir -p -m 755 $home/.ssh; cp ${folder}/key.pub $home/.ssh/authorized_keys; done
+dropbearkey -t ed25519 -f /run/host-key > /dev/null 2>&1; dropbear -r /run/host-key`;
+  await node.inside("sh", "-ec", script);
+  return node;
+}
+
+/** Runs a script as the operator, whose PATH has no Node.js of this checkout. */
+function shell(script: string): Promise<Outcome> {
+  const user = ["setpriv", "--reuid=ana", "--regid=ana", "--clear-groups", "--reset-env"];
+  const command = computer.enter(...user, "bash", "-c", `cd; ${script}`);
+  return run("nsenter", command, { timeoutMs: stepMsMax });
+}
+const shoal = (line: string) => shell(`.local/bin/shoal ${line}`);
+
+async function succeed(line: string): Promise<string> {
+  const outcome = await shoal(line);
+  expect(outcome, line).toMatchObject({ code: 0 });
+  return outcome.out;
+}
+
+/** Runs a command that must be refused, and returns its errors. */
+async function refuse(line: string): Promise<string> {
+  const { code, err } = await shoal(`swarm create ${line}`);
+  expect([code, err.trim().split("\n").at(-1)], err).toEqual([1, "No server was changed."]);
+  return err;
+}
+
+async function findTraces(node: LoneNode): Promise<string> {
+  const places = "/var/cache /usr/bin /usr/local/bin /etc/apt /var/lib/shoal/";
+  return await node.inside(
+    "sh",
+    "-c",
+    `find ${places} -mindepth 1 -maxdepth 2 \\( -path '*shoal*' -o -name docker \\)`,
+  );
+}
+
+describe.runIf(hasTools && hasRedis)("a release", { timeout: 2 * stepMsMax }, () => {
+  beforeAll(async () => {
+    folder = await mkdtemp("/var/tmp/shoal-install-");
+    await chmod(folder, 0o755);
+    await must("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", join(folder, "key")]);
+    computer = await LoneNode.create("computer");
+    await createHost(computer, "ana");
+    for (const number of [1, 2, 3]) await createServer(number);
+    await buildRelease(release(), releaseUrl);
+    await buildTutorialImage(join(folder, "image.tar"));
+    const script = `install -D -o ana -m 600 ${folder}/key /var/lib/ana/.ssh/id_ed25519; chown ana /var/lib/ana/.ssh
+busybox httpd -p 8000 -h ${release()}`;
+    await computer.inside("sh", "-ec", script);
+    const installed = await shell(`curl -fsSL ${releaseUrl}/install.sh | sh -s -- --client`);
+    expect(installed).toMatchObject({ code: 0, out: expect.stringContaining(shoalVersion) });
+  }, 2 * stepMsMax);
+  afterAll(async () => {
+    await Promise.all([...servers, computer].map((node) => node?.destroy()));
+    await rm(folder, { recursive: true, force: true });
+  });
+
+  test("has signed checksums, a signed RPM and a bill of materials", async () => {
+    const script = `cd "$0"; work=$(mktemp -d); trap 'rm -r "$work"' EXIT
+gpg --homedir "$work" --quiet --dearmor < shoal.asc > "$work/key"
+gpgv --quiet --keyring "$work/key" SHA256SUMS.asc SHA256SUMS 2> /dev/null
+gpgv --quiet --keyring "$work/key" repodata/repomd.xml.asc repodata/repomd.xml 2> /dev/null
+sha256sum --quiet --check SHA256SUMS
+rpmkeys --dbpath "$work" --import shoal.asc; rpmkeys --dbpath "$work" --checksig *.rpm`;
+    expect(await must("sh", ["-ec", script, release()])).toMatch(/rpm: digests signatures OK$/);
+    const arch = process.arch === "x64" ? "amd64" : process.arch;
+    const file = join(release(), `shoal-${shoalVersion}-linux-${arch}.cdx.json`);
+    const { components } = JSON.parse(await readFile(file, "utf8")) as {
+      components: { purl: string }[];
+    };
+    const names = components.map(({ purl }) => purl.split("@")[0]);
+    expect(names).toEqual(
+      expect.arrayContaining(["pkg:generic/node", "pkg:npm/fastify", "pkg:cargo/rustix"]),
+    );
+    expect(names).not.toContain("pkg:npm/vitest");
+  });
+
+  test("names every server that has a problem, with its remedy, before it changes any", async () => {
+    const [first, second, third] = servers as [LoneNode, LoneNode, LoneNode];
+    const unknown = await refuse(`${a} 10.199.0.1:2222`);
+    expect(unknown).toContain(`${a}: The SSH host key is unknown. Run "ssh ${a}" once`);
+    expect(unknown).toMatch(/10.199.0.1:2222: The server cannot be reached .*Connection refused/);
+
+    await second.inside(
+      "sh",
+      "-c",
+      "cp /bin/sleep /run/dockerd; /run/dockerd 1d > /dev/null 2>&1 &",
+    );
+    await third.inside("mv", "/etc/sudoers.d/ubuntu", "/etc/sudoers.d/ubuntu.off");
+    const logins = await refuse(`--accept-host-keys nobody@10.199.0.11 ${b} ${c}`);
+    expect(logins).toContain("nobody@10.199.0.11: The SSH login was refused");
+    expect(logins).toContain(`${b}: dockerd runs there`);
+    expect(logins).toContain(`${c}: The user ubuntu cannot run sudo without a password`);
+    await second.inside("pkill", "-x", "dockerd");
+    await third.inside("mv", "/etc/sudoers.d/ubuntu.off", "/etc/sudoers.d/ubuntu");
+
+    await first.inside("busybox", "httpd", "-p", "2377", "-h", "/run");
+    expect(await refuse(a)).toContain(`${a}: tcp 2377: The address is in use by busybox`);
+    await first.inside("pkill", "-x", "busybox");
+    expect(await Promise.all(servers.map(findTraces))).toEqual(["", "", ""]);
+  });
+
+  test("takes three servers through the tutorial", async () => {
+    const addresses = servers.map(({ address }) => address);
+    await runTutorial({ addresses, releaseUrl, imageFile: join(folder, "image.tar"), shell });
+    const roles = await succeed("node ls --format '{{.ManagerStatus}} {{.EngineVersion}}'");
+    expect(roles.trim().split("\n").sort()).toEqual(
+      ["Leader", "Reachable", "Reachable"].map((role) => `${role} ${shoalVersion}`),
+    );
+    // The Docker CLI uses the same context, and both clients reach a server through sudo.
+    for (const client of ["docker", `docker -H ssh://${c}`, `.local/bin/shoal -H ssh://${c}`]) {
+      expect(await shell(`${client} node ls -q | wc -l`), client).toMatchObject({ out: "3\n" });
+    }
+    const policy = await servers[2]?.inside(
+      "sh",
+      "-ec",
+      "apt-get -q update --error-on=any; apt-cache policy shoal",
+    );
+    expect(policy).toContain(`500 ${releaseUrl} ./ Packages`);
+  });
+
+  test("changes nothing when it runs again", async () => {
+    const daemons = () => Promise.all(servers.map((node) => node.inside("cat", "/run/shoald.pid")));
+    const before = await daemons();
+    expect((await succeed(`swarm create ${a} ${b} ${c}`)).match(/manager +none$/gm)).toHaveLength(
+      3,
+    );
+    expect(await daemons()).toEqual(before);
+  });
+
+  test.runIf(isLong)("adds a worker, and replaces a manager that is lost", async () => {
+    await createServer(4);
+    const d = "root@10.199.0.14";
+    expect(await refuse(`--accept-host-keys ${d}`)).toContain('The context "shoal" already exists');
+    expect(await succeed(`swarm create --dry-run ${a} ${b} ${c} ${d}`)).toMatch(
+      /worker +install, join/,
+    );
+    expect(await findTraces(servers[3] as LoneNode)).toBe("");
+    await succeed(`swarm create ${a} ${b} ${c} ${d}`);
+
+    // The context's own server is reinstalled. The messages lead through every step.
+    await servers.shift()?.destroy();
+    await until("the link to be gone", async () =>
+      (await computer.tryInside("ip", "link", "show", "p11")).code === 0 ? null : true,
+    );
+    await createServer(1);
+    await computer.inside("ip", "neighbour", "flush", "all");
+    const command = `--accept-host-keys ${b} ${c} ${d} ${a}`;
+    const [, forget = ""] = /run "(ssh-keygen .*?)"/.exec(await refuse(command)) ?? [];
+    expect(await shell(forget)).toMatchObject({ code: 0 });
+    await until(
+      "a leader",
+      async () => ((await shoal(`-H ssh://${b} node ls`)).out.includes("Down") ? true : null),
+      90_000,
+    );
+    const advice = [...(await refuse(command)).matchAll(/"shoal (-H \S+ node \w+ \w+)"/g)];
+    expect(advice).toHaveLength(2);
+    for (const [, line = ""] of advice) await succeed(line);
+    await succeed(`swarm create ${command}`);
+    expect(await succeed("context ls")).toContain(`ssh://${b}`);
+    expect((await succeed("node ls -q -f role=manager")).trim().split("\n")).toHaveLength(3);
+  });
+
+  test.runIf(isLong)("installs one server with its script", async () => {
+    const node = await createServer(5);
+    const script = `curl -fsSL ${releaseUrl}/install.sh | sh; shoal node ls --format '{{.ManagerStatus}}'`;
+    const outcome = await run("nsenter", node.enter("sh", "-ec", script), { timeoutMs: stepMsMax });
+    expect(outcome).toMatchObject({
+      code: 0,
+      out: expect.stringMatching(/The swarm is ready.\nLeader\n$/),
+    });
+    expect(await node.inside("sh", "-c", "ls /var/cache | grep shoal- || true")).toBe("");
+  });
+});
