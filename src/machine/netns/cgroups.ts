@@ -15,6 +15,8 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import { killWaitMs, pollIntervalMs } from "../limits.ts";
 import { pause } from "../process.ts";
 
+const createAttemptsMax = 5;
+
 export interface Hierarchy {
   readonly mountPoint: string;
   readonly version: 1 | 2;
@@ -41,20 +43,33 @@ export function hierarchies(
  * each cpuset inherits its parent's CPUs and memory nodes.
  */
 export function createCgroup(path: string): void {
-  for (const { mountPoint, version } of hierarchies()) {
-    let directory = mountPoint;
-    for (const part of path.split("/").filter((name) => name !== "")) {
-      if (version === 2) enableControllers(directory);
-      directory = join(directory, part);
+  for (const hierarchy of hierarchies()) {
+    for (let attempt = 1; ; attempt += 1) {
       try {
-        mkdirSync(directory);
+        createInHierarchy(hierarchy, path);
+        break;
       } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== "EEXIST") {
-          throw failure("internal", `creating cgroup ${directory}: ${errorMessage(error)}`, error);
-        }
+        // Another command removes a shared ancestor when its own last machine is gone.
+        const { code } = ((error as Error).cause ?? error) as NodeJS.ErrnoException;
+        if ((code === "ENOENT" || code === "ENODEV") && attempt < createAttemptsMax) continue;
+        const directory = join(hierarchy.mountPoint, path);
+        throw failure("internal", `creating cgroup ${directory}: ${errorMessage(error)}`, error);
       }
-      if (version === 1) inheritCpuset(directory);
     }
+  }
+}
+
+function createInHierarchy({ mountPoint, version }: Hierarchy, path: string): void {
+  let directory = mountPoint;
+  for (const part of path.split("/").filter((name) => name !== "")) {
+    if (version === 2) enableControllers(directory);
+    directory = join(directory, part);
+    try {
+      mkdirSync(directory);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
+    }
+    if (version === 1) inheritCpuset(directory);
   }
 }
 
