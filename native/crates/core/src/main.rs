@@ -1,10 +1,12 @@
 //! shoal-core: the native container core of a Shoal node. See native/README.md.
 
 mod backup_files;
+mod bundle;
 mod check_paths;
 mod cleanup;
 mod containers;
 mod event_bus;
+mod external;
 mod init_command;
 mod layers;
 mod logs;

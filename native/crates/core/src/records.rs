@@ -30,6 +30,8 @@ pub const CREATING: &str = ".creating-";
 /// `PARKED_FILE`.
 pub const PARKED: &str = ".parked-";
 pub const PARKED_FILE: &str = "parked.json";
+/// The directory prefix for a container's OCI bundle.
+pub const BUNDLE: &str = ".bundle-";
 /// The directory prefix for a deleted container whose files are still being removed.
 pub const DELETING: &str = ".deleting-";
 
@@ -43,6 +45,10 @@ pub struct State {
     pub monitor_pid: i32,
     pub boot_id: String,
     pub created_at_ms: u64,
+    /// Whether `pid` is a sandbox with a kernel of its own, such as gVisor, and not the container's
+    /// init. The container's files and sockets are then not visible from the host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sandboxed: bool,
 }
 
 /// A container's exit, with the details that only its monitor has.

@@ -1,8 +1,8 @@
 //! Selects a container's seccomp filter: the default profile, a custom profile in Docker's format,
 //! or the one in the OCI spec.
 
-use shoal_protocol::Failure;
 use shoal_protocol::calls::{self, Create};
+use shoal_protocol::{Failure, oci};
 use shoal_runtime::Filter;
 use shoal_runtime::plan::Plan;
 use shoal_seccomp::compile;
@@ -39,6 +39,16 @@ pub fn filter(create: &Create, plan: &Plan) -> Result<Option<Cow<'static, Filter
         }
     };
     Ok(compiled?.map(Cow::Owned))
+}
+
+/// Returns a container's profile for another runtime to compile, or `None` if it is unconfined.
+pub fn profile(create: &Create, plan: &Plan) -> Result<Option<oci::Seccomp>, Failure> {
+    let environment = Environment::of(plan.caps.bounding)?;
+    match &create.seccomp {
+        calls::Seccomp::Default => Ok(Some(environment.default_profile())),
+        calls::Seccomp::Unconfined => Ok(plan.spec.linux.seccomp.clone()),
+        calls::Seccomp::Profile(text) => environment.choose(text).map(Some),
+    }
 }
 
 fn default_filter(bounding: u64) -> Result<Filter, Failure> {

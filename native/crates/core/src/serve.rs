@@ -341,7 +341,11 @@ impl Server {
             |name: &str| parse::<ContainerRef>(name, body).map(|reference| reference.container_id);
         match call {
             CallName::Hello | CallName::Shutdown => Ok(json!({})),
-            CallName::Create => containers.create(body).map(|pid| json!({"pid": pid})),
+            CallName::Features => Ok(json!({"runtimes": true, "hooks": true})),
+            CallName::Create => containers.create(body).map(|state| match state.sandboxed {
+                true => json!({"pid": state.pid, "sandboxed": true}),
+                false => json!({"pid": state.pid}),
+            }),
             CallName::Run => containers
                 .run(body)
                 .map(|(pid, started_at_ms)| json!({"pid": pid, "startedAtMs": started_at_ms})),

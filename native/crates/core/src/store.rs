@@ -1,8 +1,8 @@
 //! The core's state directory. It holds the journals of creations in progress, the state files of
 //! containers, and the leftovers of deleted containers.
 
-use crate::cleanup;
 use crate::records::{self, ExitRecord, PrewarmRecord};
+use crate::{bundle, cleanup};
 use shoal_protocol::calls::Create;
 use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::cgroup::Driver;
@@ -116,6 +116,7 @@ impl Store {
         }
         // The journal is written first, so without a readable one there is nothing else to remove.
         if let Some(create) = read::<Create>(path, records::CREATE_FILE) {
+            bundle::remove(&self.root, &create.container_id)?;
             driver.remove(&create.spec.linux.cgroups_path)?;
             cleanup::remove(&root::disposable_dir(&create.rootfs)).context(&operation)?;
         }

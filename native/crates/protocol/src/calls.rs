@@ -33,6 +33,7 @@ pub enum CallName {
     Resume,
     Lease,
     BootTime,
+    Features,
     Update,
     Stats,
     Network,
@@ -89,6 +90,22 @@ pub struct Create {
     /// `spec.process.env`. It keeps secrets out of this request, which is stored on disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub env_file: Option<String>,
+    /// The OCI runtime that runs the container instead of the built-in one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runtime: Option<Box<Runtime>>,
+}
+
+/// A program with the command line of runc.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Runtime {
+    pub name: String,
+    /// An absolute path, or a name to look up in the core's PATH.
+    pub path: String,
+    /// The arguments that precede those of every command.
+    pub args: Vec<String>,
+    /// Whether the runtime may give the container a kernel of its own, as gVisor does.
+    pub allows_sandbox: bool,
 }
 
 /// How the standard input of a container is connected.

@@ -122,7 +122,7 @@ pub fn mount(
     is_slave: bool,
 ) -> Result<OwnedFd, Failure> {
     match source {
-        RootSource::Overlay(rootfs) => mount_overlay(calls, rootfs, attributes),
+        RootSource::Overlay(rootfs) => mount_overlay(calls, rootfs, &rootfs.directory, attributes),
         RootSource::Directory(path) => mount_directory(calls, path, attributes, is_slave),
     }
 }
@@ -223,14 +223,14 @@ fn mount_directory(
     attempt().map_err(|error| Failure::io(operation(), &error))
 }
 
-/// Mounts the overlay on `Rootfs::directory`.
-fn mount_overlay(
+/// Mounts the overlay on the directory `dir`.
+pub fn mount_overlay(
     calls: &dyn Syscall,
     rootfs: &Rootfs,
+    dir: &str,
     attributes: u64,
 ) -> Result<OwnedFd, Failure> {
-    let dir = &rootfs.directory;
-    let empty = format!("{dir}/{EMPTY}");
+    let empty = format!("{}/{EMPTY}", rootfs.directory);
     let layers = lower_dirs(rootfs, &empty);
     let operation = || format!("mounting an overlay of {} layers on {dir:?}", layers.len());
     match overlay(calls, &layers, rootfs, attributes) {
@@ -256,7 +256,10 @@ fn mount_overlay(
                     ),
                 ));
             }
-            mount_overlay_legacy(calls, &options, dir, attributes).map_err(to_failure)
+            let root =
+                mount_overlay_legacy(calls, &options, dir, attributes).map_err(to_failure)?;
+            expect_writable(calls, &root, &rootfs.directory).map_err(to_failure)?;
+            Ok(root)
         }
         Err((error, kernel_message)) => Err(overlay_failure(
             calls,
@@ -389,7 +392,5 @@ fn mount_overlay_legacy(
         0
     };
     calls.mount("overlay", dir, "overlay", flags, &options.text)?;
-    let root = calls.open(dir, libc::O_PATH | libc::O_DIRECTORY)?;
-    expect_writable(calls, &root, dir)?;
-    Ok(root)
+    calls.open(dir, libc::O_PATH | libc::O_DIRECTORY)
 }

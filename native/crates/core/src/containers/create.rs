@@ -41,13 +41,13 @@ impl From<Failure> for CreateError {
 }
 
 impl Containers {
-    /// Creates a container and returns the PID of its init, which waits for `start`.
-    pub fn create(&self, call: &[u8]) -> Result<i32, Failure> {
+    /// Creates a container and returns its state. Its init waits for `start`.
+    pub fn create(&self, call: &[u8]) -> Result<State, Failure> {
         let validated = validate::read("create", call, &self.cgroup_parent)?;
         let id = &validated.create.container_id;
         let (token, created) = self.create_and_register(&validated, false)?;
         self.watch_monitor(id, token, created.control)?;
-        Ok(created.state.pid)
+        Ok(created.state)
     }
 
     /// Creates and starts a container, and returns its PID and start time. If the start fails, the
@@ -55,6 +55,12 @@ impl Containers {
     pub fn run(&self, call: &[u8]) -> Result<(i32, u64), Failure> {
         let validated = validate::read("run", call, &self.cgroup_parent)?;
         let id = &validated.create.container_id;
+        if validated.create.runtime.is_some() {
+            return Err(Failure::invalid(
+                format!("running container {id}"),
+                "an external runtime needs separate create and start calls",
+            ));
+        }
         let (token, created) = self.create_and_register(&validated, true)?;
         let exec = created.exec.as_ref();
         let started = if exec.is_some_and(|exec| await_exec(exec, &created.control)) {
@@ -248,10 +254,12 @@ impl Containers {
         // A user namespace must own the network namespace and the root file system, so in that case
         // init creates both.
         let no_user_namespace = !namespaces.has(libc::CLONE_NEWUSER);
+        // An external runtime creates the namespaces itself.
+        let can_prepare = no_user_namespace && create.runtime.is_none();
         let (control, monitor_end) = socket::pair().context(&operation)?;
         self.zygote.monitor(
             monitor_end.as_fd(),
-            no_user_namespace && namespaces.creates(libc::CLONE_NEWNET),
+            can_prepare && namespaces.creates(libc::CLONE_NEWNET),
         )?;
         drop(monitor_end);
         let dir = self
@@ -271,7 +279,7 @@ impl Containers {
             // If the fork has failed, the zygote has sent the reason.
             return await_created(control, None);
         }
-        let should_create_root = no_user_namespace && namespaces.creates(libc::CLONE_NEWNS);
+        let should_create_root = can_prepare && namespaces.creates(libc::CLONE_NEWNS);
         // Ignore send errors: a monitor that has already failed has sent the reason, which is read
         // next.
         drop(send_root(
@@ -286,6 +294,7 @@ impl Containers {
     /// Removes a committed container whose monitor has died.
     fn discard(&self, validated: &ValidatedCreate<'_>) -> Result<(), Failure> {
         let create = &validated.create;
+        crate::bundle::remove(&self.store.root, &create.container_id)?;
         self.driver.remove(&validated.cgroup)?;
         let disposable_dir = root::disposable_dir(&create.rootfs);
         let leftovers = self.store.retire(&create.container_id, &disposable_dir)?;

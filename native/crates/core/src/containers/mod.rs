@@ -248,6 +248,7 @@ impl Containers {
             )
         };
         let deleted = self.kill_and_wait(id, status).and_then(|()| {
+            crate::bundle::remove(&self.store.root, id)?;
             self.driver.remove(&cgroup)?;
             self.store.retire(id, &disposable_dir)
         });

@@ -135,20 +135,23 @@ impl Monitor {
         if self.lease.as_ref().is_some_and(|lease| lease.has_expired()) {
             return Err(Failure::conflict(operation, "its lease has expired"));
         }
+        let socket = self.connections[index].socket.try_clone();
+        let waiter = StartWaiter {
+            socket: socket.context(&operation)?,
+            has_exec_pipe: false,
+        };
+        if let Some(runtime) = &self.runtime {
+            let started_at_ms = process::now_ms();
+            self.finish_external_start(started_at_ms, runtime.start(), waiter);
+            return Ok(());
+        }
         let Some(channel) = &self.channel else {
             return Err(Failure::conflict(operation, "its init process has exited"));
         };
         ParentMessage::Start
             .send(channel.as_fd())
             .context(&operation)?;
-        let socket = self.connections[index]
-            .socket
-            .try_clone()
-            .context(&operation)?;
-        self.start_waiter = Some(StartWaiter {
-            socket,
-            has_exec_pipe: false,
-        });
+        self.start_waiter = Some(waiter);
         Ok(())
     }
 
@@ -158,6 +161,9 @@ impl Monitor {
             self.container.id,
             signals::name(signal)
         );
+        if self.runtime.is_some() && signal != libc::SIGKILL {
+            return self.signal_with_runtime(signal, all);
+        }
         // SIGKILL only needs to reach init, because its death kills the whole PID namespace.
         if all && signal != libc::SIGKILL {
             cgroup::signal_all(self.driver.as_ref(), &self.container.cgroup, signal);
@@ -169,6 +175,22 @@ impl Monitor {
             self.resume()?;
         }
         Ok(())
+    }
+
+    /// Only the runtime can deliver a signal inside a sandbox. SIGKILL does not depend on it.
+    fn signal_with_runtime(&mut self, signal: i32, all: bool) -> Result<(), Failure> {
+        // A frozen sandbox would not answer the runtime.
+        if self.status == Status::Paused {
+            self.resume()?;
+        }
+        let runtime = self.runtime.as_ref().expect("checked by the caller");
+        runtime.kill(signal, all).map_err(|failure| {
+            let has_exited = process::readable(&self.pidfd, 0).unwrap_or(false);
+            Failure {
+                errno: has_exited.then_some(libc::ESRCH),
+                ..failure
+            }
+        })
     }
 
     fn pause(&mut self) -> Result<(), Failure> {

@@ -4,22 +4,27 @@
 use super::commands::respond;
 use super::execs::Execs;
 use super::health::Health;
+use super::hooks::{self, LateHooks};
 use super::streams::{HostStdio, Sink, Streams};
-use super::{Connection, Container, Monitor, StartWaiter};
+use super::{Connection, Container, Monitor, StartWaiter, external};
+use crate::external::{ExternalRuntime, Spawned};
 use crate::logs::sink::LogSink;
 use crate::records::{self, Handoff, Message, State};
-use crate::seccomp;
-use crate::validate;
-use shoal_protocol::calls::{Create, Status, Stdin};
+use crate::{bundle, seccomp, validate};
+use shoal_protocol::calls::{Create, Runtime, Status, Stdin};
+use shoal_protocol::oci::Hooks;
 use shoal_protocol::{Failure, WithContext};
-use shoal_runtime::cgroup::{self, Access, detect::Layout};
+use shoal_runtime::cgroup::{self, Access, Driver, detect::Layout};
 use shoal_runtime::channel::ParentMessage;
-use shoal_runtime::create::{self, Options, StartGate};
+use shoal_runtime::create::{self, CreatedInit, Options, StartGate};
+use shoal_runtime::plan::Plan;
 use shoal_runtime::sys::{file, process, socket};
-use shoal_runtime::{exec, proc, root};
+use shoal_runtime::{Filter, exec, proc, root};
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// How long the monitor yields the CPU after starting the container process. Meanwhile, the core
@@ -77,50 +82,32 @@ pub(super) fn create(
     let start_waiter = exec.as_ref().map(|_| clone_control()).transpose()?;
     let mut create = read_record(&dir)?;
     append_env_file(&mut create)?;
+    hooks::set_timeouts(&mut create.spec.hooks);
     let plan = validate::plan(&mut create)?;
     let health = match &create.health {
         Some(check) => Health::new(check, &plan.spec.process)?,
         None => None,
     };
-    let seccomp = seccomp::filter(&create, &plan)?;
-    let stdio_result = HostStdio::new(plan.spec.process.terminal, create.stdin != Stdin::Closed);
-    let (stdio, host_stdio) = stdio_result.context("creating the standard streams")?;
+    let request = Request {
+        create: &create,
+        plan: &plan,
+        driver: driver.as_ref(),
+        dir: &dir,
+        root: receive_root(control, &create)?,
+    };
+    let Created {
+        init,
+        host_stdio,
+        prepared: (sink, (listener, ready)),
+        seccomp,
+        runtime,
+        hooks,
+    } = match &create.runtime {
+        Some(runtime) => create_external(&request, runtime)?,
+        None => create_built_in(request, exec, network)?,
+    };
 
     let commit_operation = format!("committing container {}", plan.container_id);
-    let prepared = Cell::new(None);
-    // Init holds the lock on `dir` until it calls exec.
-    let held_fds: Vec<_> = exec.iter().chain([&dir]).map(AsFd::as_fd).collect();
-    let options = Options {
-        driver: driver.as_ref(),
-        access: Access::Required,
-        stdio,
-        preserve_fds: 0,
-        start_gate: match &exec {
-            Some(exec) => StartGate::Immediately { exec: exec.as_fd() },
-            None => StartGate::Channel,
-        },
-        state: None,
-        seccomp: seccomp.as_deref(),
-        held: &held_fds,
-        no_pivot: false,
-        no_new_keyring: false,
-        scope: None,
-        on_init_mounting: &|pid| {
-            let sink = open_sink(&create)?;
-            let written = write_records(dir.as_fd(), &plan.container_id, pid);
-            prepared.set(Some((sink, written.context(&commit_operation)?)));
-            Ok(())
-        },
-        root: receive_root(control, &create)?,
-        network,
-    };
-    let init = create::create(&plan, &options)?;
-    // Close the local copies, so that only init holds the container's ends of the standard streams
-    // and the `exec` pipe.
-    drop(options);
-    drop(exec);
-
-    let (sink, (listener, ready)) = prepared.take().expect("`while_mounting` has run");
     let mut streams = Streams::new(create.stdin == Stdin::Once, sink);
     streams
         .open(host_stdio)
@@ -147,6 +134,8 @@ pub(super) fn create(
             cgroup: plan.cgroup,
         },
         driver,
+        runtime,
+        hooks,
         dir,
         pid: init.pid,
         pidfd: init.pidfd,
@@ -170,6 +159,119 @@ pub(super) fn create(
         buffer: Vec::new(),
         is_idle: false,
     }))
+}
+
+/// Everything that a runtime needs to create the container.
+struct Request<'a> {
+    create: &'a Create,
+    plan: &'a Plan,
+    driver: &'a dyn Driver,
+    dir: &'a OwnedFd,
+    root: Option<OwnedFd>,
+}
+
+/// The log, and the result of `write_records`.
+type Prepared = (Sink, (OwnedFd, Message));
+
+/// A container that exists, but has not been committed.
+struct Created {
+    init: CreatedInit,
+    host_stdio: HostStdio,
+    prepared: Prepared,
+    seccomp: Option<Cow<'static, Filter>>,
+    runtime: Option<Box<ExternalRuntime>>,
+    hooks: Option<Box<LateHooks>>,
+}
+
+impl Request<'_> {
+    fn prepare(&self, pid: i32, sandboxed: bool) -> Result<Prepared, Failure> {
+        let id = &self.plan.container_id;
+        let sink = open_sink(self.create)?;
+        let written = write_records(self.dir.as_fd(), id, pid, sandboxed);
+        Ok((
+            sink,
+            written.context(format_args!("committing container {id}"))?,
+        ))
+    }
+
+    fn create_bundle(&self) -> Result<PathBuf, Failure> {
+        let core_root = std::fs::canonicalize(file::proc_path(self.dir) + "/..");
+        let core_root = core_root.context("finding the core's directory")?;
+        bundle::create(&core_root, &self.plan.container_id)
+    }
+}
+
+/// Consumes `exec`, so that only init holds the pipe afterwards.
+fn create_built_in(
+    mut request: Request<'_>,
+    exec: Option<OwnedFd>,
+    network: Option<OwnedFd>,
+) -> Result<Created, Failure> {
+    let root = request.root.take();
+    let Request { create, plan, .. } = request;
+    let seccomp = seccomp::filter(create, plan)?;
+    let stdio_result = HostStdio::new(plan.spec.process.terminal, create.stdin != Stdin::Closed);
+    let (stdio, host_stdio) = stdio_result.context("creating the standard streams")?;
+    let hooks = (plan.spec.hooks != Hooks::default())
+        .then(|| LateHooks::prepare(&request.create_bundle()?, plan, &create.rootfs.directory))
+        .transpose()?;
+    let prepared = Cell::new(None);
+    // Init holds the lock on `dir` until it calls exec.
+    let held_fds: Vec<_> = exec.iter().chain([request.dir]).map(AsFd::as_fd).collect();
+    let options = Options {
+        driver: request.driver,
+        access: Access::Required,
+        stdio,
+        preserve_fds: 0,
+        start_gate: match &exec {
+            Some(exec) => StartGate::Immediately { exec: exec.as_fd() },
+            None => StartGate::Channel,
+        },
+        state: hooks.as_ref().map(LateHooks::state),
+        seccomp: seccomp.as_deref(),
+        held: &held_fds,
+        no_pivot: false,
+        no_new_keyring: false,
+        scope: None,
+        on_init_mounting: &|pid| {
+            prepared.set(Some(request.prepare(pid, false)?));
+            Ok(())
+        },
+        root,
+        network,
+    };
+    let init = create::create(plan, &options)?;
+    // Close the local copies, so that only init holds the container's ends of the standard streams.
+    drop(options);
+    Ok(Created {
+        init,
+        host_stdio,
+        prepared: prepared.take().expect("`on_init_mounting` has run"),
+        seccomp,
+        runtime: None,
+        hooks: hooks.map(Box::new),
+    })
+}
+
+fn create_external(request: &Request<'_>, runtime: &Runtime) -> Result<Created, Failure> {
+    let Request { create, plan, .. } = *request;
+    let bundle = request.create_bundle()?;
+    let runtime = ExternalRuntime::new(runtime.clone(), &bundle, &plan.container_id)?;
+    let init = external::create(&runtime, &bundle, (create, plan), request.driver)?;
+    let Spawned { pid, pidfd, .. } = init.process;
+    let prepared = request.prepare(pid, init.is_sandboxed);
+    Ok(Created {
+        prepared: prepared.inspect_err(|_| process::kill_and_reap(pid))?,
+        init: CreatedInit {
+            pid,
+            pidfd,
+            channel: None,
+        },
+        host_stdio: init.stdio,
+        seccomp: None,
+        runtime: Some(Box::new(runtime)),
+        hooks: None,
+    })
 }
 
 /// Sets this process up as a monitor, and returns a signalfd for SIGCHLD.
@@ -216,7 +318,12 @@ fn receive_root(control: &OwnedFd, create: &Create) -> Result<Option<OwnedFd>, F
 
 /// Writes the container's state files. Returns the monitor's listening socket and the message to
 /// send to the core after the commit.
-fn write_records(dir: BorrowedFd<'_>, id: &str, pid: i32) -> io::Result<(OwnedFd, Message)> {
+fn write_records(
+    dir: BorrowedFd<'_>,
+    id: &str,
+    pid: i32,
+    sandboxed: bool,
+) -> io::Result<(OwnedFd, Message)> {
     // Reserve space now, so that the exit record can be written even if the disk fills up.
     file::reserve_durable_at(dir, records::EXIT_FILE, records::EXIT_RECORD_BYTES_MAX)?;
     // The core's root directory has mode 0700, so other users cannot reach the socket.
@@ -228,6 +335,7 @@ fn write_records(dir: BorrowedFd<'_>, id: &str, pid: i32) -> io::Result<(OwnedFd
         monitor_pid: i32::try_from(std::process::id()).unwrap_or(0),
         boot_id: proc::boot_id()?.to_owned(),
         created_at_ms: process::now_ms(),
+        sandboxed,
     };
     file::write_at(dir, records::STATE_FILE, &records::encode(&state))?;
     Ok((listener, Message::Ready(state)))

@@ -4,6 +4,7 @@
 use super::Monitor;
 use super::commands::{initial_response, respond};
 use super::exit::DRAIN_TIMEOUT;
+use super::external::with_stdio;
 use super::session::Session;
 use super::streams::{HostStdio, PollResults, Sink, Streams};
 use crate::records::{Attached, Message};
@@ -59,7 +60,8 @@ pub(super) struct Running {
 }
 
 struct Startup {
-    channel: OwnedFd,
+    /// `None` if an external runtime has already reported that the process has started.
+    channel: Option<OwnedFd>,
     host_stdio: HostStdio,
 }
 
@@ -87,7 +89,10 @@ impl Execs {
     pub(super) fn watch(&self, fds: &mut Vec<libc::pollfd>) {
         for exec in &self.running {
             match &exec.startup {
-                Some(startup) => fds.push(process::watch(&startup.channel, libc::POLLIN)),
+                Some(startup) => {
+                    let channel = startup.channel.as_ref();
+                    fds.extend(channel.map(|fd| process::watch(fd, libc::POLLIN)));
+                }
                 None => exec.streams.watch(fds),
             }
         }
@@ -280,6 +285,45 @@ impl Monitor {
         sink: Sink,
         has_reaper: bool,
     ) -> Result<(), Failure> {
+        let (pid, pidfd, startup) = self.spawn_process(process, stdin, has_reaper)?;
+        let has_started = startup.channel.is_none();
+        self.execs.running.push(Running {
+            purpose,
+            pid,
+            pidfd,
+            session: has_reaper.then(|| Session::new(pid)),
+            startup: Some(startup),
+            streams: Streams::new(true, sink),
+            started_at_ms: process::now_ms(),
+            failure: None,
+            drain_deadline: None,
+        });
+        if has_started {
+            self.read_exec_report(self.execs.running.len() - 1);
+        }
+        Ok(())
+    }
+
+    fn spawn_process(
+        &self,
+        process: &Process,
+        stdin: bool,
+        has_reaper: bool,
+    ) -> Result<(i32, OwnedFd, Startup), Failure> {
+        if let Some(runtime) = &self.runtime {
+            let (spawned, host_stdio) = with_stdio(process.terminal, stdin, |stdio| {
+                runtime.exec(process, stdio)
+            })?;
+            let channel = None;
+            return Ok((
+                spawned.pid,
+                spawned.pidfd,
+                Startup {
+                    channel,
+                    host_stdio,
+                },
+            ));
+        }
         let operation = "starting a process in a container";
         let (stdio, host_stdio) = HostStdio::new(process.terminal, stdin).context(operation)?;
         let spawned = exec::begin(&ExecOptions {
@@ -301,27 +345,22 @@ impl Monitor {
             has_reaper,
         })
         .map_err(|failure| crate::process_limit::explain(failure, &self.container.cgroup))?;
-        self.execs.running.push(Running {
-            purpose,
-            pid: spawned.pid,
-            pidfd: spawned.pidfd,
-            session: has_reaper.then(|| Session::new(spawned.pid)),
-            startup: Some(Startup {
-                channel: spawned.channel,
+        let channel = Some(spawned.channel);
+        Ok((
+            spawned.pid,
+            spawned.pidfd,
+            Startup {
+                channel,
                 host_stdio,
-            }),
-            streams: Streams::new(true, sink),
-            started_at_ms: process::now_ms(),
-            failure: None,
-            drain_deadline: None,
-        });
-        Ok(())
+            },
+        ))
     }
 
     pub(super) fn handle_exec_events(&mut self, ready: &PollResults) {
         for index in 0..self.execs.running.len() {
             let startup = self.execs.running[index].startup.as_ref();
-            let events = startup.map_or(0, |pending| ready.events_for(pending.channel.as_raw_fd()));
+            let channel = startup.and_then(|pending| pending.channel.as_ref());
+            let events = channel.map_or(0, |fd| ready.events_for(fd.as_raw_fd()));
             if events != 0 {
                 self.read_exec_report(index);
             }
@@ -335,8 +374,10 @@ impl Monitor {
         let Some(startup) = exec.startup.take() else {
             return;
         };
-        let report = channel::next_report(startup.channel.as_fd(), -1);
-        if let Ok(Some(InitMessage::Failed { failure, .. })) = report {
+        let report = startup
+            .channel
+            .map(|fd| channel::next_report(fd.as_fd(), -1));
+        if let Some(Ok(Some(InitMessage::Failed { failure, .. }))) = report {
             exec.failure = Some(failure);
         } else if let Err(error) = exec.streams.open(startup.host_stdio) {
             exec.failure = Some(Failure::io("opening the streams of an exec", &error));

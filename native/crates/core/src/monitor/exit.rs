@@ -72,6 +72,9 @@ impl Monitor {
         if record.exit.oom_killed && self.oom.is_some() {
             self.broadcast(&Message::Oom);
         }
+        if let Some(hooks) = &self.hooks {
+            hooks.run_poststop();
+        }
         self.broadcast(&Message::Exit { record, unwritten });
         if let Some(start_waiter) = self.start_waiter.take() {
             let failure = self.start_failure.take().unwrap_or_else(|| {

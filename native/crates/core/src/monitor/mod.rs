@@ -9,7 +9,9 @@ mod commands;
 mod create;
 mod execs;
 mod exit;
+mod external;
 mod health;
+mod hooks;
 mod lease;
 mod session;
 mod streams;
@@ -18,8 +20,10 @@ pub use self::create::CreateHandoff;
 use self::execs::Execs;
 use self::health::Health;
 pub use self::health::RESULTS_MAX as HEALTH_RESULTS_MAX;
+use self::hooks::LateHooks;
 use self::lease::Lease;
 use self::streams::{PollResults, Streams};
+use crate::external::ExternalRuntime;
 use crate::records::{self, Message};
 use shoal_protocol::Failure;
 use shoal_protocol::calls::Status;
@@ -99,6 +103,9 @@ struct StartWaiter {
 struct Monitor {
     container: Container,
     driver: Box<dyn Driver>,
+    /// `None` for the built-in runtime.
+    runtime: Option<Box<ExternalRuntime>>,
+    hooks: Option<Box<LateHooks>>,
     dir: OwnedFd,
     pid: i32,
     pidfd: OwnedFd,
@@ -258,6 +265,9 @@ impl Monitor {
             }
             if let Some(health) = &mut self.health {
                 health.begin(Instant::now());
+            }
+            if let Some(hooks) = &self.hooks {
+                hooks.run_poststart(self.pid);
             }
         }
     }
