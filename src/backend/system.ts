@@ -5,6 +5,7 @@ import type { Cluster } from "../model/cluster.ts";
 import type { EngineEvent } from "../model/event.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { GenericResource } from "../model/resources.ts";
+import type { OciRuntime } from "../model/runtimes.ts";
 import type { TaskUsageJson } from "../model/task-usage.ts";
 import type { Principal } from "./requests.ts";
 
@@ -88,6 +89,9 @@ export interface SystemInfo {
   readonly storageDriver: string;
   readonly labels: readonly string[];
   readonly genericResources: readonly GenericResource[];
+  /** The runtimes that containers can select besides the built-in one. */
+  readonly runtimes: readonly OciRuntime[];
+  readonly defaultRuntime: string;
   /** The default log driver. */
   readonly logDriver: string;
   /** The URLs of mirrors that are tried before Docker Hub. */

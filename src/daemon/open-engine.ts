@@ -43,6 +43,7 @@ import { createNodeNetworks, type NodeNetworks } from "../overlay-net/node/node-
 import { isUplinkName } from "../overlay-net/plan/host-interfaces.ts";
 import type { LocalNetwork } from "../overlay-net/plan/local-network.ts";
 import type { NativeCore } from "../wire/native-core.ts";
+import { listInstalledRuntimes } from "./adapters/installed-runtimes.ts";
 import { findApiSocket } from "./api-sockets.ts";
 import { createAttachmentClient } from "./attachment-managers.ts";
 import { type Config, version } from "./config/config.ts";
@@ -272,6 +273,7 @@ export async function describeNode(
       ? `its data path address ${dataPathAddress} is not assigned to any of its interfaces, and encrypted networks do not work through NAT`
       : null;
   const ownBridges = ownNetworks.bridgeNames();
+  const runtimes = await listInstalledRuntimes(config.containerDefaults);
   const volumeDrivers = await plugins.statuses();
   return {
     hostname: config.nodeName ?? systemHostname(),
@@ -289,6 +291,7 @@ export async function describeNode(
     encryptionProblem: natProblem ?? (await encryptionProblem()),
     featureLevel: currentLevel,
     ...(volumeDrivers.length > 0 && { volumeDrivers }),
+    ...(runtimes.length > 0 && { runtimes }),
   };
 }
 

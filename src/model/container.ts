@@ -123,6 +123,10 @@ export interface Container {
   readonly host?: HostConfig;
   /** Set for a task that mounts volumes. */
   readonly volumeUse?: TaskVolumeUse;
+  /** The name of the OCI runtime. If absent, the container uses the built-in one. */
+  readonly runtime?: string;
+  /** True if `pid` is a sandbox such as gVisor, which hides the container's files from the host. */
+  readonly sandboxed?: boolean;
   /** The devices of a task, if any. */
   readonly devices?: TaskDevices;
   /** The number of restarts by the restart policy since the last manual start. Defaults to 0. */

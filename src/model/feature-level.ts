@@ -29,11 +29,13 @@ export const featureLevels = {
   housekeeping: 9,
   /** Rollouts of whole stacks, and the rights of deployers on their own data. */
   teams: 10,
+  /** Other OCI runtimes, image mounts, and reservations of CDI devices. */
+  runtimes: 11,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.teams;
+export const currentLevel: FeatureLevel = featureLevels.runtimes;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {

@@ -180,3 +180,8 @@ export const backupSecretName: LabelParser<string> = {
   expected: "the name of a secret that sets RESTIC_REPOSITORY and RESTIC_PASSWORD",
   parse: (text) => (/^[a-zA-Z0-9][\w.-]{0,63}$/.test(text) ? text : undefined),
 };
+
+export const runtimeName: LabelParser<string> = {
+  expected: "the name of an OCI runtime, such as crun",
+  parse: (text) => (/^[a-zA-Z0-9][\w.-]{0,127}$/.test(text) ? text : undefined),
+};

@@ -98,6 +98,7 @@ interface LabelValues {
   rebalance: "auto" | "off" | null;
   renew: "auto" | "off";
   restartDelayMax: number | null;
+  runtime: string | null;
   schedule: string | null;
   scheduleMissed: "run" | "skip";
   scheduleOverlap: "skip" | "replace";
@@ -429,6 +430,16 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     level: secrets,
     withOlderManager: "warning",
     nodeLevel: null,
+  }),
+  runtime: label({
+    key: "shoal.runtime",
+    targets: ["service"],
+    parser: parse.runtimeName,
+    fallback: null,
+    change: "replaces-task",
+    level: featureLevels.runtimes,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.runtimes,
   }),
   schedule: label({
     key: "shoal.schedule",

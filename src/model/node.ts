@@ -71,6 +71,8 @@ export interface NodeDescription {
   readonly featureLevel?: number;
   /** The volume plugins on the node. Absent if it has none. */
   readonly volumeDrivers?: readonly VolumeDriverStatus[];
+  /** The installed OCI runtimes besides the built-in one. Absent if it has none. */
+  readonly runtimes?: readonly string[];
   /** Absent if the node has none, or runs an earlier release. */
   readonly conditions?: readonly NodeCondition[];
   /** The part of `resources.memoryBytes` that tasks cannot reserve. Absent in earlier releases. */

@@ -16,6 +16,7 @@ import {
 import type { Candidate } from "./candidate.ts";
 import { conditionFilter } from "./condition-filter.ts";
 import { firstUnmet, nodeValue } from "./constraint.ts";
+import { runtimeFilter } from "./runtime-filter.ts";
 import type { Platform, TaskRequirements } from "./task-requirements.ts";
 import { volumeDriverFilter } from "./volume-driver-filter.ts";
 
@@ -172,6 +173,7 @@ export const filters: readonly NodeFilter[] = [
   encryption,
   volumeDriverFilter,
   release,
+  runtimeFilter,
   hostPort,
   maxReplicas,
   affinity,

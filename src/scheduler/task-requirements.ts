@@ -1,6 +1,8 @@
 /** The placement requirements of a group of identical tasks. They are computed once per group. */
+
 import { errorMessage } from "../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../model/constraint.ts";
+import { readLabel, shoalLabels } from "../model/labels.ts";
 import { type AffinityRules, parseAffinityRules } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
@@ -39,6 +41,8 @@ export interface TaskRequirements {
   readonly skipsAvoidedNodes: boolean;
   /** The volume plugins that the task's mounts name. */
   readonly volumeDrivers: readonly string[];
+  /** The OCI runtime that the task names, or null. */
+  readonly runtime: string | null;
   /** The feature that the node's release must support, or null. */
   readonly feature: RequiredFeature | null;
   /** The number of recent failures of the task's slot, by node ID. */
@@ -83,6 +87,7 @@ export function taskRequirements(
     skipsAvoidedNodes: false,
     feature: findRequiredFeature(task),
     volumeDrivers: listRequiredDrivers(task.spec.container.mounts),
+    runtime: readLabel(shoalLabels.runtime, task.serviceLabels),
     failuresByNode,
   };
 }
@@ -99,6 +104,7 @@ export function requirementsKey(requirements: TaskRequirements): string {
   const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${flags}`;
   const lists = [
     requirements.volumeDrivers,
+    requirements.runtime === null ? [] : [requirements.runtime],
     genericReservations,
     constraints,
     platforms,

@@ -291,6 +291,7 @@ const requests: { readonly [Call in NativeCall]: Extract<NativeRequest, { call: 
     stopSignal: "SIGTERM",
   },
   "boot-time": { id: 51, call: "boot-time" },
+  features: { id: 52, call: "features" },
   update: {
     id: 21,
     call: "update",
@@ -437,6 +438,7 @@ const results: NativeResults = {
   resume: {},
   lease: {},
   "boot-time": { nowMs: 60_000 },
+  features: { runtimes: true, hooks: true },
   update: {},
   stats: {
     readAtMs: 1_700_000_001_000,

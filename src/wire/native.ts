@@ -6,6 +6,7 @@
  */
 
 import type { LogForward } from "../model/log-forwarding.ts";
+import type { OciRuntime } from "../model/runtimes.ts";
 import type { NativeFirewallCall, NativeFirewallResults } from "./native-firewall.ts";
 import type {
   NativeEncryption,
@@ -264,6 +265,8 @@ export interface NativeCreate {
    * stores this request on disk, but not the file's content. Earlier releases ignore this field.
    */
   readonly envFile?: string;
+  /** The runtime to use instead of the built-in one. A core without `features` ignores this field. */
+  readonly runtime?: OciRuntime & { readonly allowsSandbox: boolean };
 }
 
 export type NativeRequest = {
@@ -339,6 +342,8 @@ export type NativeRequest = {
     }
   /** Reads CLOCK_BOOTTIME. An older core rejects the call. */
   | { readonly call: "boot-time" }
+  /** Lists what the core supports. An older core rejects the call. */
+  | { readonly call: "features" }
   | { readonly call: "resume"; readonly containerId: string }
   /** Updates resource limits. Null fields are left unchanged. */
   | {
@@ -448,7 +453,7 @@ export interface NativeResults extends NativeFirewallResults {
     readonly binary: string;
     readonly cgroup: "v1" | "hybrid" | "v2";
   };
-  readonly create: { readonly pid: number };
+  readonly create: { readonly pid: number; readonly sandboxed?: true };
   readonly run: { readonly pid: number; readonly startedAtMs: number };
   readonly start: Record<string, never>;
   readonly kill: Record<string, never>;
@@ -463,6 +468,7 @@ export interface NativeResults extends NativeFirewallResults {
   readonly pause: Record<string, never>;
   readonly resume: Record<string, never>;
   readonly lease: Record<string, never>;
+  readonly features: { readonly runtimes: true; readonly hooks: true };
   readonly "boot-time": { readonly nowMs: number };
   readonly update: Record<string, never>;
   readonly stats: NativeStats;

@@ -9,6 +9,7 @@ import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
+import { readLabel, shoalLabels } from "../model/labels.ts";
 import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/probes.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
@@ -180,6 +181,7 @@ function toContainerRequest(
   const name = taskName(task);
   const { serviceLabels } = task;
   const devices = parseTaskDevices(serviceLabels);
+  const runtime = readLabel(shoalLabels.runtime, serviceLabels);
   const volumeUse = {
     stack: getStack(serviceLabels) ?? null,
     isExclusive: isExclusive(serviceLabels),
@@ -202,6 +204,7 @@ function toContainerRequest(
     networks: networking.networks,
     hostNetwork: networking.host,
     ports: networking.ports,
+    ...(runtime !== null && { runtime }),
     ...(devices !== null && { devices }),
     ...(task.spec.container.mounts.length > 0 && { volumeUse }),
   };

@@ -1,7 +1,9 @@
 /** Classifies the `shoal.` labels for users who are limited to some stacks. */
+
 import { findCheckJob } from "../../model/canary.ts";
 import { nearestLabel } from "../../model/label-warnings.ts";
 import { findLabel, shoalLabels } from "../../model/labels.ts";
+import { nvidiaRuntime } from "../../model/runtimes.ts";
 import { isJob } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import { deny, formatStacks, getStack, ownsStack, stackLabel } from "../model/user.ts";
@@ -50,6 +52,9 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   rebalance: "free",
   renew: "free",
   restartDelayMax: "free",
+  // The runtime decides how a container is isolated, and the nvidia runtime adds GPUs.
+  runtime: (name, context) =>
+    requireGrant(context, name === nvidiaRuntime ? "devices" : "unconfined", "select a runtime"),
   schedule: "free",
   scheduleMissed: "free",
   scheduleOverlap: "free",

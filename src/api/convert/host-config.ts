@@ -13,12 +13,6 @@ import { throwFirstFailure } from "./refusals.ts";
 import { readRequestedFields } from "./requested-fields.ts";
 
 const restartNames = ["no", "always", "on-failure", "unless-stopped"] as const;
-/** The name of the only runtime. */
-export const defaultRuntime = "shoal-core";
-/**
- * The names that clients may use for the runtime. The engine checks that "nvidia" is configured.
- */
-const runtimes = ["", "runc", "io.containerd.runc.v2", "nvidia", defaultRuntime];
 /**
  * For each namespace option: its name in Docker's error messages, followed by its valid values
  * other than `container:ID`.
@@ -55,7 +49,6 @@ export function readHostConfig(
       autoRemove && restart.name !== "no",
       "can't create 'AutoRemove' container with restart policy",
     ],
-    [!runtimes.includes(runtime), `unknown or invalid runtime name: ${runtime}`],
     [
       Object.hasOwn(hostFields.textMap("Annotations"), ""),
       "invalid Annotations: the empty string is not permitted as an annotation key",

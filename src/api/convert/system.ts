@@ -6,10 +6,11 @@ import { toGoErrorText } from "../../lib/go-errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 import { logDrivers } from "../../model/log-options.ts";
+import { builtInRuntime } from "../../model/runtimes.ts";
 import { apiVersion, comparableVersion, minApiVersion } from "../version.ts";
 import { writeClusterInfo } from "./cluster.ts";
 import { writeGenericResource } from "./generic-resource.ts";
-import { defaultRuntime } from "./host-config.ts";
+import { omitEmpty } from "./omit-empty.ts";
 import { formatTime } from "./time.ts";
 
 /** Maps kernel architecture names to Go's, which the Docker CLI prints after "linux/". */
@@ -135,8 +136,14 @@ export function writeInfo(
     Labels: info.labels,
     ExperimentalBuild: false,
     ServerVersion: comparableVersion(info.version),
-    Runtimes: { [defaultRuntime]: { path: defaultRuntime } },
-    DefaultRuntime: defaultRuntime,
+    Runtimes: Object.fromEntries([
+      [builtInRuntime, { path: builtInRuntime }],
+      ...info.runtimes.map(({ name, path, args }) => [
+        name,
+        omitEmpty({ path, runtimeArgs: args }),
+      ]),
+    ]),
+    DefaultRuntime: info.defaultRuntime,
     Swarm: writeLocalSwarm(swarm),
     LiveRestoreEnabled: true,
     Isolation: "",

@@ -8,11 +8,12 @@ import { isVolumesEntry } from "../../model/declared-volumes.ts";
 import { resolveHiddenPaths } from "../../model/hidden-paths.ts";
 import type { DeviceLimit, HostConfig } from "../../model/host-config.ts";
 import { memorySwapLimit, requestedSwappiness } from "../../model/resources.ts";
+import { builtInRuntime } from "../../model/runtimes.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 import { bindModes, isTmpfsOption } from "./binds.ts";
 import { networkMode } from "./container-networks.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
-import { defaultRuntime, readHostConfig } from "./host-config.ts";
+import { readHostConfig } from "./host-config.ts";
 import { writeMount } from "./mount.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { writePortBindings } from "./port-bindings.ts";
@@ -62,7 +63,7 @@ export function writeHostConfig(container: Container): object {
     UsernsMode: hostConfig.usernsMode,
     ShmSize: hostConfig.shmBytes || spec.defaultShmBytes || shmBytesDefault,
     ...omitEmpty({ Sysctls: spec.sysctls }),
-    Runtime: hostConfig.runtime || defaultRuntime,
+    Runtime: container.runtime ?? (hostConfig.runtime || builtInRuntime),
     Isolation: spec.isolation ?? "",
     ...writeResources(container, hostConfig),
     Ulimits: spec.ulimits.map(({ name, soft, hard }) => ({ Name: name, Hard: hard, Soft: soft })),

@@ -75,6 +75,8 @@ export function fakeBackend(state: FakeState): ServerBackend {
         storageDriver: "overlay2",
         labels: [],
         genericResources: [{ kind: "gpu", value: null, name: "a" }],
+        runtimes: [],
+        defaultRuntime: "shoal-core",
         logDriver: "json-file",
         proxies: { httpProxy: "http://ana:sesame@proxy:3128", httpsProxy: "", noProxy: ".lan" },
         registryMirrors: ["https://mirror.example/"],

@@ -5,6 +5,7 @@ import type { SystemInfo } from "../../backend/system.ts";
 import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
 import { formatHostPort } from "../../lib/ipv6.ts";
+import { builtInRuntime, nvidiaRuntime } from "../../model/runtimes.ts";
 import { type Config, version } from "../config/config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
@@ -58,6 +59,7 @@ export function systemInfo({
     storageDriver: "overlay2",
     labels: config.labels,
     genericResources: config.genericResources,
+    ...describeRuntimes(config.containerDefaults),
     logDriver: config.logDriver.name,
     registryMirrors: config.registryMirrors,
     insecureRegistries: config.insecureRegistries,
@@ -76,6 +78,17 @@ export function systemInfo({
       ...copies.map(stateCopyWarning),
       ...warnings,
     ],
+  };
+}
+
+function describeRuntimes(
+  defaults: Config["containerDefaults"],
+): Pick<SystemInfo, "runtimes" | "defaultRuntime"> {
+  const { runtimes = [], defaultRuntime = builtInRuntime } = defaults;
+  if (defaults.nvidiaRuntime === undefined) return { runtimes, defaultRuntime };
+  return {
+    runtimes: [...runtimes, { name: nvidiaRuntime, path: builtInRuntime, args: [] }],
+    defaultRuntime: defaults.nvidiaRuntime === "default" ? nvidiaRuntime : defaultRuntime,
   };
 }
 

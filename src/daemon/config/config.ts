@@ -22,7 +22,7 @@ import { ulimitNames } from "../../model/validate.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
 import type { AddressPool, BridgeSettings } from "../../overlay-net/node/default-bridge.ts";
 import { findProgramPaths } from "../program-paths.ts";
-import { collectNotices, collectWarnings, readNvidiaRuntime } from "./dockerd-keys.ts";
+import { collectNotices, collectWarnings } from "./dockerd-keys.ts";
 import {
   collectNetworkNotices,
   readBridgeOptions,
@@ -32,6 +32,7 @@ import {
   readHostGatewayIps,
 } from "./network-settings.ts";
 import { readProxies } from "./proxy-settings.ts";
+import { readRuntimeSettings } from "./runtime-settings.ts";
 import {
   type Arguments,
   flagHelp,
@@ -210,6 +211,7 @@ function buildConfig(settings: Settings): Config {
   }
   const logLevel = settings.switch("debug") ? "debug" : (settings.text("log-level") ?? "info");
   if (!isLevel(logLevel)) throw invalid("log-level", logLevel, "debug, info, warn or error");
+  const runtimeSettings = readRuntimeSettings(settings);
   return {
     dataRoot: resolve(settings.text("data-root") ?? defaultDataRoot),
     execRoot,
@@ -230,7 +232,7 @@ function buildConfig(settings: Settings): Config {
       shmBytes: readSize(settings, "default-shm-size") ?? 0,
       noNewPrivileges: settings.switch("no-new-privileges") ?? false,
       hostGatewayIps: readHostGatewayIps(settings),
-      ...readNvidiaRuntime(settings),
+      ...runtimeSettings.defaults,
     },
     registryMirrors: settings.list("registry-mirrors").map(parseMirror),
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
@@ -244,7 +246,7 @@ function buildConfig(settings: Settings): Config {
     defaultBridgeOptions: readBridgeOptions(settings),
     dns: readDnsSettings(settings),
     notices: [...collectNotices(settings), ...collectNetworkNotices(settings)],
-    warnings: collectWarnings(settings),
+    warnings: [...collectWarnings(settings), ...runtimeSettings.warnings],
     dashboard: parseListenAddress("dashboard", settings.text("dashboard")),
     userAddress: parseListenAddress("user-addr", settings.text("user-addr")),
     metrics: parseListenAddress("metrics-addr", settings.text("metrics-addr")),

@@ -25,7 +25,6 @@ test.each([
   ["experimental", true],
   ["features", { buildkit: true }],
   ["builder", { gc: { enabled: true, policy: [{ all: true }] } }],
-  ["default-runtime", "runc"],
   ["userland-proxy", false],
   ["storage-opts", ["overlay2.override_kernel_check=true"]],
   ["fixed-cidr-v6", "fd00::/64"],
@@ -38,7 +37,7 @@ test.each([
 
 test.each([
   ["exec-opts", ["native.cgroupdriver=systemd"], "native.cgroupdriver=systemd"],
-  ["runtimes", { runsc: { path: "/usr/bin/runsc", runtimeArgs: [] } }, "runsc"],
+  ["runtimes", { kata: { runtimeType: "io.containerd.kata.v2" } }, "kata"],
   ["default-runtime", "crun", "crun"],
   ["storage-driver", "btrfs", "btrfs"],
   ["live-restore", false, "false"],
@@ -65,7 +64,7 @@ test("the nvidia runtime and the upload limit take effect", () => {
 
 test.each([
   [{ "ip-masq": false }, '"ip-masq": false is not supported, only true. Shoal always'],
-  [{ "default-runtime": "runsc" }, "without that runtime's isolation"],
+  [{ "default-runtime": "runsc" }, "specified default runtime 'runsc' does not exist"],
   [{ "storage-opts": ["overlay2.size=10G"] }, "To limit disk usage"],
   [{ "exec-opts": ["native.cgroupdriver=other"] }, "is not supported"],
   [{ "log-driver": "awslogs" }, "syslog or none"],

@@ -3,7 +3,6 @@
  * for the others.
  */
 
-import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
 import { failure } from "../../lib/errors.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 
@@ -129,18 +128,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   defineKey("default-gateway", "text", [""], ownGateway, useMacvlan),
   defineKey("default-gateway-v6", "text", [""], ownGateway, useMacvlan),
-  // Sandboxed runtimes such as gVisor and Kata Containers are rejected, because ignoring them would
-  // weaken isolation.
-  withToleratedValues(
-    /^(crun|youki)$/,
-    defineKey(
-      "default-runtime",
-      "text",
-      ["runc", "io.containerd.runc.v2", "nvidia", ""],
-      "Shoal runs all containers with its built-in runtime, which takes the place of runc.",
-      "Remove the setting if your containers may run without that runtime's isolation.",
-    ),
-  ),
   defineKey("deprecated-key-path", "text", anyValue, "dockerd 28 ignores this setting too."),
   withToleratedValues(
     /^native\.cgroupdriver=systemd$/,
@@ -217,15 +204,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
     'Use "dns", "dns-search" and "dns-opts" instead.',
   ),
   defineKey("rootless", "switch", [false], "The daemon runs as root.", rootOnly),
-  withToleratedValues(
-    /^/,
-    defineKey(
-      ["runtimes", "add-runtime"],
-      "tree",
-      (item) => item.startsWith("nvidia="),
-      "Shoal cannot run other OCI runtimes, and refuses containers that select one.",
-    ),
-  ),
   defineKey(
     "seccomp-profile",
     "text",
@@ -312,39 +290,17 @@ interface SettingsReader {
 
 /** Returns a log message for each accepted setting that has no effect. */
 export function collectNotices(settings: SettingsReader): readonly string[] {
-  const selectsNvidia = (key: string) =>
-    ["runtimes", "default-runtime"].includes(key) && settings.items(key).some(isNvidia);
   return dockerdKeys
-    .filter(({ key }) => settings.has(key) && !selectsNvidia(key))
+    .filter(({ key }) => settings.has(key))
     .map(({ behavior, key }) => `The setting "${key}" has no effect. ${behavior}`);
 }
 
 /** Returns a warning for each setting under which dockerd would behave differently. */
 export function collectWarnings(settings: SettingsReader): readonly string[] {
-  const warnings = dockerdKeys.flatMap((definition) => {
+  return dockerdKeys.flatMap((definition) => {
     const { key, behavior } = definition;
-    const items = settings.items(key).filter((item) => !isAccepted(definition, item));
-    // The entries of a runtime begin with its name, which is enough to identify it.
-    const reportedItems = new Set(
-      items.map((item) => (key === "runtimes" ? item.split("=")[0] : item)),
-    );
-    if (reportedItems.size === 0) return [];
-    return `WARNING: The setting "${key}": ${[...reportedItems].join(", ")} has no effect. ${behavior}`;
+    const items = new Set(settings.items(key).filter((item) => !isAccepted(definition, item)));
+    if (items.size === 0) return [];
+    return `WARNING: The setting "${key}": ${[...items].join(", ")} has no effect. ${behavior}`;
   });
-  if (readNvidiaRuntime(settings).nvidiaRuntime === undefined) return warnings;
-  return [
-    ...warnings,
-    'WARNING: Shoal does not run the nvidia runtime, but adds the GPUs in NVIDIA_VISIBLE_DEVICES itself.\n         The driver\'s libraries are mounted only if "nvidia-ctk cdi generate" has described them in /etc/cdi or /var/run/cdi.',
-  ];
-}
-
-export function readNvidiaRuntime(
-  settings: SettingsReader,
-): Pick<ContainerDefaults, "nvidiaRuntime"> {
-  if (settings.items("default-runtime").some(isNvidia)) return { nvidiaRuntime: "default" };
-  return settings.items("runtimes").some(isNvidia) ? { nvidiaRuntime: "available" } : {};
-}
-
-function isNvidia(item: string): boolean {
-  return /^nvidia(=|$)/.test(item);
 }

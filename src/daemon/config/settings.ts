@@ -46,6 +46,13 @@ const settings: readonly Setting[] = [
     "default-cgroupns-mode",
     "Default cgroup namespace of standalone containers: private or host",
   ),
+  text("default-runtime", "Default OCI runtime for containers (default: the built-in runtime)"),
+  {
+    key: "runtimes",
+    flag: "add-runtime",
+    kind: "tree",
+    help: "Register an additional OCI compatible runtime: NAME=PATH",
+  },
   text("default-ipc-mode", "Default IPC mode of standalone containers: private or shareable"),
   {
     key: "default-network-opts",

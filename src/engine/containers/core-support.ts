@@ -3,13 +3,20 @@ import { failure } from "../../lib/errors.ts";
 import type { NativeCreate } from "../../wire/native.ts";
 import { isNativeError, type NativeCore } from "../../wire/native-core.ts";
 
-/** The call `boot-time` was added in the same release as these fields. */
+/** Each call was added in the same release as the fields that it stands for. */
 export async function requireCoreSupport(native: NativeCore, request: NativeCreate): Promise<void> {
-  const feature =
-    (request.envFile !== undefined && "set variables from secrets") ||
-    (request.logForward !== undefined && "send logs to a receiver");
-  if (feature === false) return;
-  await native.call("boot-time", {}).catch((error: unknown) => {
+  if (request.envFile !== undefined) await probe(native, "boot-time", "set variables from secrets");
+  if (request.logForward !== undefined) await probe(native, "boot-time", "send logs to a receiver");
+  if (request.runtime !== undefined) await probe(native, "features", "use another OCI runtime");
+  if (request.spec.hooks !== undefined) await probe(native, "features", "run a device's hooks");
+}
+
+async function probe(
+  native: NativeCore,
+  call: "boot-time" | "features",
+  feature: string,
+): Promise<void> {
+  await native.call(call, {}).catch((error: unknown) => {
     if (!isNativeError(error, "invalid")) throw error;
     throw failure(
       "failed-precondition",

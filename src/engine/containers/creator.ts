@@ -16,7 +16,6 @@ import { randomName } from "../../model/random-name.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { refusePrivateDataRoot } from "../oci/mount-propagation.ts";
-import { checkRuntime } from "../oci/nvidia-runtime.ts";
 import { resolveVolumesFrom } from "../volumes/inherited-mounts.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { defaultsFor, withDefaultModes } from "./defaults.ts";
@@ -30,6 +29,7 @@ import {
   checkWorkingDirectory,
   type RequestContext,
 } from "./request.ts";
+import { selectRuntime } from "./runtimes.ts";
 import { joinedContainerId, withJoinedIds } from "./shared-namespaces.ts";
 import type { ContainerTable } from "./table.ts";
 import { checkNanoCpus, supportedLimits } from "./unsupported-limits.ts";
@@ -60,7 +60,7 @@ export class ContainerCreator {
   ): Promise<{ readonly id: string; readonly warnings: readonly string[] }> {
     const { context, table, logDriver } = this.#options;
     const request = withDefaultLog(originalRequest, logDriver);
-    checkRuntime(request.host.runtime, context.defaults);
+    const runtime = selectRuntime(request.host.runtime, context.defaults);
     const requestedName = request.name.replace(/^\//, "");
     if (requestedName !== "") {
       checkName(requestedName);
@@ -109,6 +109,7 @@ export class ContainerCreator {
         files: () => [],
         hostNetwork: hostConfig.networkMode === "host",
         ports: [],
+        runtime,
       },
       image,
       inheritedMounts,

@@ -1,5 +1,7 @@
 /** This node's defaults for containers: the daemon settings that apply where a container specifies nothing. */
+
 import type { HostConfig } from "../../model/host-config.ts";
+import type { OciRuntime } from "../../model/runtimes.ts";
 import type { ContainerSpec } from "../../model/task.ts";
 
 export interface ContainerDefaults {
@@ -17,6 +19,10 @@ export interface ContainerDefaults {
    * is unavailable.
    */
   readonly nvidiaRuntime?: "available" | "default";
+  /** The other runtimes that containers can select. */
+  readonly runtimes?: readonly OciRuntime[];
+  /** The name of one of `runtimes`. If absent, the built-in runtime is the default. */
+  readonly defaultRuntime?: string;
   /**
    * The addresses that `host-gateway` resolves to in extra hosts. If absent or empty, the node's
    * own address is used.

@@ -33,6 +33,7 @@ import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
 import { type LogReceivers, receiverPaths } from "./log-receivers.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
+import { toNativeRuntime } from "./runtimes.ts";
 import { joinedContainerId } from "./shared-namespaces.ts";
 import { describePathWait, type WaitFor } from "./slow-steps.ts";
 import { supportedLimits } from "./unsupported-limits.ts";
@@ -76,7 +77,8 @@ export async function prepareCreate(
   const { id, spec, hostname, hostNetwork = false, devices } = container;
   const { limits, host: standaloneConfig } = enforceableLimits(context, container);
   const baseHostConfig = standaloneConfig ?? (devices && { ...plainHostConfig, ...devices });
-  const hostConfig = withRuntimeDevices(baseHostConfig, container.env, context.defaults);
+  const hostConfig = withRuntimeDevices(baseHostConfig, container, context.defaults);
+  const runtime = toNativeRuntime(container, context.defaults);
   const log = await buildLogConfig(container, host);
   const logForward = await prepareLogForward(container);
   for (const path of logForward === null ? [] : receiverPaths(logForward.receiver)) {
@@ -133,6 +135,7 @@ export async function prepareCreate(
     seccomp: spec.seccomp ?? "default",
     health: nativeHealthcheck(container.healthcheck, spec.shell),
     ...(envFile !== undefined && { envFile }),
+    ...runtime,
   };
 }
 
@@ -157,10 +160,10 @@ function enforceableLimits(
 /** Adds the GPUs of the nvidia runtime, unless the container requests devices itself. */
 function withRuntimeDevices(
   hostConfig: HostConfig | undefined,
-  env: readonly string[],
+  { env, runtime }: Container,
   defaults: ContainerDefaults | undefined,
 ): HostConfig | undefined {
-  const request = nvidiaDeviceRequest(hostConfig?.runtime ?? "", env, defaults);
+  const request = nvidiaDeviceRequest(runtime ?? hostConfig?.runtime ?? "", env, defaults);
   if (request === null || (hostConfig?.deviceRequests.length ?? 0) > 0) return hostConfig;
   return { ...(hostConfig ?? plainHostConfig), deviceRequests: [request] };
 }

@@ -1,6 +1,7 @@
 /**
  * Validates a request to create a container, resolves its image and user, and builds its record.
  */
+
 import { posix } from "node:path";
 import { platformProblem } from "../../image/format/config.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
@@ -23,6 +24,7 @@ import type { VolumeStore } from "../volumes/volume-store.ts";
 import { type ContainerDefaults, withDefaults } from "./defaults.ts";
 import { mergeHealthcheck } from "./health.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
+import { selectRuntime } from "./runtimes.ts";
 import { describePathWait, type WaitFor, waitInForeground } from "./slow-steps.ts";
 
 const defaultStopTimeoutSeconds = 10;
@@ -54,6 +56,8 @@ export interface ContainerRequest {
   /** The node's devices that are assigned to the container, if any. */
   readonly devices?: TaskDevices;
   readonly volumeUse?: TaskVolumeUse;
+  /** The name of the OCI runtime. If absent or empty, the node's default is used. */
+  readonly runtime?: string;
 }
 
 /** The engine's dependencies and settings that are needed to process a request. */
@@ -167,6 +171,7 @@ export function buildContainerRecord(
   const { spec } = request;
   const hostname =
     spec.hostname || (request.hostNetwork ? host.hostname() : request.id.slice(0, shortIdDigits));
+  const runtime = selectRuntime(request.runtime ?? "", defaults);
   const keepsLog = parseLogOptions(request.logDriver) !== null;
   return {
     id: request.id,
@@ -214,6 +219,7 @@ export function buildContainerRecord(
     networks: request.networks,
     hostNetwork: request.hostNetwork,
     ports: request.ports,
+    ...(runtime !== "" && { runtime }),
     ...(request.devices !== undefined && { devices: request.devices }),
     ...(request.volumeUse !== undefined && { volumeUse: request.volumeUse }),
   };

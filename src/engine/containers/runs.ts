@@ -69,14 +69,14 @@ export class ContainerRuns {
       waitFor: waitInForeground,
     });
     await requireCoreSupport(native, request);
-    const { pid } = await this.#retryOnCoreCrash(async () => {
+    const { pid, sandboxed = false } = await this.#retryOnCoreCrash(async () => {
       if (entry.existsInCore) await this.delete(entry);
       entry.existsInCore = true;
       return await context.logReceivers.connect(request, waitInForeground, () =>
         native.call("create", request),
       );
     });
-    table.change(entry, { pid });
+    table.change(entry, { pid, ...(request.runtime !== undefined && { sandboxed }) });
     await this.#retryOnCoreCrash(() => this.openAttachments(id));
     await this.#retryOnCoreCrash(() => networks.attach(id)).catch(rethrowAsNetworkingError);
   }

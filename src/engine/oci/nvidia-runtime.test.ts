@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { checkRuntime, nvidiaDeviceRequest } from "./nvidia-runtime.ts";
+import { selectRuntime } from "../containers/runtimes.ts";
+import { nvidiaDeviceRequest } from "./nvidia-runtime.ts";
 
 const defaults = { ulimits: [], init: false };
 
@@ -17,5 +18,7 @@ test.each([
 });
 
 test("the runtime is rejected unless it is configured in the daemon's settings", () => {
-  expect(() => checkRuntime("nvidia", defaults)).toThrow("unknown or invalid runtime name: nvidia");
+  expect(() => selectRuntime("nvidia", defaults)).toThrow(
+    "unknown or invalid runtime name: nvidia",
+  );
 });

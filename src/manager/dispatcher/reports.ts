@@ -93,7 +93,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     isNumber(value["resources"]["memoryBytes"]) &&
     isNumber(value["underlayMtu"]) &&
     (value["externalDataPath"] ?? true) === true &&
-    [value["routes"], value["nameServers"] ?? []].every(
+    [value["routes"], value["nameServers"] ?? [], value["runtimes"] ?? []].every(
       (list) => Array.isArray(list) && list.every((item) => typeof item === "string"),
     ) &&
     Object.values(value["engineLabels"]).every((label) => typeof label === "string") &&

@@ -2,6 +2,7 @@
  * Gives the daemon access to a container's root file system. For a stopped container, the root and
  * its volumes are mounted temporarily.
  */
+
 import { mkdir, mkdtemp, readdir, rm, symlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { followWithin, resolveWithin } from "../../../io/files/link-free-path.ts";
@@ -16,6 +17,7 @@ import {
   requireResponsive,
   stat,
 } from "../../../io/user-paths/user-paths.ts";
+import { failure } from "../../../lib/errors.ts";
 import type { Container, MountPoint } from "../../../model/container.ts";
 import { volumeSubpath } from "./volume-store.ts";
 
@@ -51,6 +53,12 @@ export class ContainerRoots {
   }
 
   async open(container: Container): Promise<ContainerRoot> {
+    if (container.pid > 0 && container.sandboxed) {
+      throw failure(
+        "failed-precondition",
+        `cannot access the files of container ${container.name} while it runs in the sandbox of the runtime ${container.runtime}; stop the container first`,
+      );
+    }
     if (container.pid > 0) {
       // The trailing dot is needed because the core does not follow a symlink at the end of a
       // directory path.
