@@ -2,6 +2,7 @@
  * The container engine of one node. It creates containers from images, runs them through the native
  * core, and recovers them after a crash.
  */
+
 import type { ContainerControl, ExecBackend } from "../backend/containers.ts";
 import { imageActor } from "../image/format/image-event.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
@@ -18,6 +19,7 @@ import { ContainerDeadlines } from "./containers/deadlines.ts";
 import type { ContainerDefaults } from "./containers/defaults.ts";
 import { ContainerEndpoints } from "./containers/endpoints.ts";
 import { Execs } from "./containers/execs.ts";
+import { findImageUse } from "./containers/image-mounts.ts";
 import { LogReceivers } from "./containers/log-receivers.ts";
 import type { ContainerLogLine, ContainerLogs } from "./containers/logs.ts";
 import { findByReference } from "./containers/lookup.ts";
@@ -259,14 +261,11 @@ class NativeEngine implements Engine {
     }
     await this.volumes.open();
     this.#options.images.setUsageLookup((imageId) =>
-      this.#table
-        .containers()
-        .filter((container) => container.imageId === imageId)
-        .map(({ id, state, imageRef }) => ({
-          containerId: id,
-          running: state === "running",
-          reference: imageRef,
-        })),
+      this.#table.containers().flatMap((container) => {
+        const reference = findImageUse(container, imageId);
+        if (reference === null) return [];
+        return { containerId: container.id, running: container.state === "running", reference };
+      }),
     );
     this.#options.images.setListener((event) =>
       this.events.publish({

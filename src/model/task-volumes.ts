@@ -12,7 +12,7 @@ const remoteTypes = /^(nfs\d*|cifs|smb\w*|ceph|glusterfs|lustre|9p|virtiofs|davf
  */
 function classifyStorage({ kind, source, volume }: Mount): "local" | "external" | "none" {
   if (kind === "bind") return "external";
-  if (kind === "tmpfs" || source === null || /\.Task\.(ID|Name)\b/.test(source)) return "none";
+  if (kind !== "volume" || source === null || /\.Task\.(ID|Name)\b/.test(source)) return "none";
   const { name = "", options = {} } = volume?.driver ?? {};
   if (!["", "local", "default"].includes(name)) return "external";
   const { type = "", o: mountOptions = "" } = options;

@@ -9,10 +9,10 @@ import { compareCreation, type Labels, type Stored } from "./stored.ts";
 import { isTerminal, type TaskState } from "./task-state.ts";
 
 export interface Mount {
-  readonly kind: "bind" | "volume" | "tmpfs";
+  readonly kind: "bind" | "volume" | "tmpfs" | "image";
   /**
-   * The host path of a bind mount or the name of a volume. Null for an anonymous volume and for
-   * tmpfs.
+   * The host path of a bind mount, or the name of a volume or an image. Null for an anonymous volume
+   * and for tmpfs.
    */
   readonly source: string | null;
   readonly target: string;
@@ -41,6 +41,8 @@ export interface Mount {
   readonly nonRecursive: boolean;
   /** If true, `readOnly` does not apply to the submounts of a bind mount. */
   readonly writableBelow?: boolean;
+  /** The path within the image to mount. If absent, the whole image is mounted. */
+  readonly imageSubpath?: string;
   /** The options of a volume mount. Null means the defaults. */
   readonly volume: VolumeOptions | null;
 }

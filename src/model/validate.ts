@@ -16,6 +16,7 @@ import { validateDependsOn } from "./depends-on.ts";
 import { validateEtcEntries } from "./etc-entries.ts";
 import { validateExclusive } from "./exclusive.ts";
 import { sampleContainerSpec } from "./expand.ts";
+import { validateImageMounts } from "./image-mounts.ts";
 import { validateLabelValues } from "./labels.ts";
 import { parseLogOptions } from "./log-options.ts";
 import type { NetworkSpec } from "./network.ts";
@@ -391,6 +392,7 @@ function validateMounts(mounts: readonly Mount[]): void {
     targets.add(target);
     validateMountSource(mount);
   }
+  validateImageMounts(mounts);
 }
 
 function validateMountSource(mount: Mount): void {
@@ -416,6 +418,8 @@ function validateMountSource(mount: Mount): void {
       if ((mount.sizeBytes ?? 0) < 0) {
         throw invalid(`ContainerSpec: invalid tmpfs size ${mount.sizeBytes}: Must not be negative`);
       }
+      return;
+    case "image":
       return;
     default:
       mount.kind satisfies never;

@@ -1,6 +1,7 @@
 /** Determines the feature level that a task needs on its node. */
 
 import { type FeatureLevel, featureLevels } from "../model/feature-level.ts";
+import { imageMountLevel } from "../model/image-mounts.ts";
 import { usedServiceLabels } from "../model/label-effects.ts";
 import { shoalLabels } from "../model/labels.ts";
 import { logDriverLevel } from "../model/log-options.ts";
@@ -22,6 +23,8 @@ export function findRequiredFeature(
     ...usedServiceLabels(task.serviceLabels, task.spec).map(({ definition }) => definition),
   ];
   let highest = { level: logDriverLevel(task.spec.logDriver), name: "the log driver" };
+  const mountLevel = imageMountLevel(task.spec.container.mounts);
+  if (mountLevel > highest.level) highest = { level: mountLevel, name: "image mounts" };
   for (const { nodeLevel, nodeFeature, key } of labels) {
     if (nodeLevel === null || nodeLevel <= highest.level) continue;
     highest = { level: nodeLevel, name: nodeFeature ?? key };

@@ -9,6 +9,7 @@ import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
+import { listImagePulls } from "../model/image-mounts.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/probes.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
@@ -61,12 +62,16 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       renew: (taskId, deadlineMs, graceMs) =>
         engine.deadlines.renewLease(taskContainerId(taskId), deadlineMs, graceMs),
     },
-    fetch: (task, onProgress, signal) =>
-      images.fetch(task.spec.container, onProgress, signal, {
+    async fetch(task, onProgress, signal) {
+      const owner = {
         kind: "task",
         id: task.id,
         scope: getStack(task.serviceLabels) ?? "",
-      }),
+      } as const;
+      for (const pull of listImagePulls(task.spec.container)) {
+        await images.fetch(pull, onProgress, signal, owner);
+      }
+    },
     async prepare(task, signal) {
       signal.throwIfAborted();
       await engine.check(toContainerRequest(task, noNetworking, () => []));

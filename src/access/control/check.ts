@@ -8,6 +8,7 @@ import { isDeepEqual } from "../../manager/common/dirty.ts";
 import { getTaskLabels, lookUp } from "../../manager/common/lookup.ts";
 import { findChangedPaths } from "../../model/changed-paths.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
+import { getRegistryHost } from "../../model/image-mounts.ts";
 import type { NetworkSpec } from "../../model/network.ts";
 import type { LoginSource } from "../../model/registry-login.ts";
 import type { SecretSpec } from "../../model/secret.ts";
@@ -338,9 +339,4 @@ function inheritRegistryAuth(before: Service | null, spec: ServiceSpec): string 
   const { image, registryAuth } = before.spec.task.container;
   const isSameRegistry = getRegistryHost(image) === getRegistryHost(spec.task.container.image);
   return isSameRegistry || registryAuth === null ? registryAuth : noRegistryAuth;
-}
-
-function getRegistryHost(image: string): string {
-  const [first = "", ...rest] = image.split("/");
-  return rest.length > 0 && /[.:A-Z]|^localhost$/.test(first) ? first : "docker.io";
 }

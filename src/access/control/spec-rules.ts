@@ -82,6 +82,7 @@ const mountRules: FieldRules<Mount> = {
   written: "free",
   nonRecursive: "free",
   writableBelow: "free",
+  imageSubpath: "free",
   volume: (options, context) => checkFields(volumeOptionRules, options, context),
 };
 
@@ -231,6 +232,8 @@ function checkMount(mount: Mount, context: RuleContext): void {
     case "volume":
       if (source !== null && source !== "") checkVolumeName(source, context);
       break;
+    // A user may mount every image that the user may run.
+    case "image":
     case "tmpfs":
       break;
     default:

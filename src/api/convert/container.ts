@@ -153,10 +153,14 @@ function writeMountPoint(mount: MountPoint, mode: string): object {
   return {
     Type: kind,
     ...(kind === "volume" && { Name: source, Driver: mount.driver ?? "local" }),
-    Source: hostPath ?? (source === null ? "" : posix.resolve("/", source)),
+    ...(kind === "image" && { Name: source }),
+    Source: mount.imageId ?? hostPath ?? (source === null ? "" : posix.resolve("/", source)),
     Destination: posix.resolve("/", target),
     Mode: mode,
     RW: !readOnly,
-    Propagation: kind === "bind" ? (propagation ?? mount.defaultPropagation ?? "rprivate") : "",
+    Propagation:
+      kind === "bind" || kind === "image"
+        ? (propagation ?? mount.defaultPropagation ?? "rprivate")
+        : "",
   };
 }

@@ -12,9 +12,9 @@ export const propagations: readonly string[] = [
   "slave",
   "rslave",
 ];
-const kinds = ["bind", "volume", "tmpfs"] as const;
+const kinds = ["bind", "volume", "tmpfs", "image"] as const;
 
-/** Reads `Mounts`. Rejects the unsupported types image, npipe and cluster. */
+/** Reads `Mounts`. Rejects the unsupported types npipe and cluster. */
 export function readMounts(fields: GoJsonReader): readonly Mount[] {
   return fields.objects("Mounts").map(readMount);
 }
@@ -36,6 +36,7 @@ export function writeMount(mount: Mount): object {
       CreateMountpoint: mount.createSource,
     }),
     VolumeOptions: volume && writeVolumeOptions(volume),
+    ImageOptions: omitEmpty({ Subpath: mount.imageSubpath }),
     TmpfsOptions: omitEmpty({
       SizeBytes: mount.sizeBytes,
       Mode: mount.mode,
@@ -57,21 +58,22 @@ export function readMount(mount: GoJsonReader): Mount {
   const text = mount.text("Type") || "volume";
   const kind = kinds.find((candidate) => candidate === text);
   if (kind === undefined) {
-    if (!["image", "npipe", "cluster"].includes(text)) {
+    if (!["npipe", "cluster"].includes(text)) {
       throw failure("invalid", `invalid MountType: "${text}"`);
     }
     throw mount.unsupported(
-      `mounts of type ${text} are not supported (bind, volume and tmpfs are)`,
+      `mounts of type ${text} are not supported (bind, volume, tmpfs and image are)`,
     );
   }
   // Consistency applies to Docker Desktop on macOS. dockerd on Linux also ignores it.
   mount.ignore("Consistency");
-  mount.rejectIfSet("ImageOptions", "image mount options");
   mount.rejectIfSet("ClusterOptions", "cluster volume options");
   const bind = mount.object("BindOptions");
   const volume = mount.object("VolumeOptions");
   const tmpfs = mount.object("TmpfsOptions");
-  const optionsByType = { Bind: bind, Volume: volume, Tmpfs: tmpfs };
+  const image = mount.object("ImageOptions");
+  const imageSubpath = image?.text("Subpath") ?? "";
+  const optionsByType = { Bind: bind, Volume: volume, Tmpfs: tmpfs, Image: image };
   for (const [name, options] of Object.entries(optionsByType)) {
     if (options !== null && name.toLowerCase() !== kind)
       throw failure("invalid", `cannot mix ${name}Options with mount type ${kind}`);
@@ -89,7 +91,9 @@ export function readMount(mount: GoJsonReader): Mount {
     sizeBytes: tmpfs?.numberOrNull("SizeBytes") ?? null,
     mode: tmpfs?.numberOrNull("Mode", "uint64") ?? null,
     ...(tmpfs?.has("Options") && { tmpfsOptions: readTmpfsOptions(tmpfs) }),
+    ...(imageSubpath !== "" && { imageSubpath }),
   };
+  image?.rejectUnknownFields();
   bind?.rejectUnknownFields();
   tmpfs?.rejectUnknownFields();
   mount.rejectUnknownFields();

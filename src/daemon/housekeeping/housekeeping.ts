@@ -1,4 +1,5 @@
 /** Connects garbage collection to the node's stores, its tasks and its swarm. */
+
 import { join } from "node:path";
 import { CacheMounts } from "../../image/builder/steps/run-mounts.ts";
 import type { TaskImages } from "../../image/format/task-images.ts";
@@ -9,6 +10,7 @@ import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";
 import type { GarbageReport } from "../../model/garbage.ts";
+import { listImages } from "../../model/image-mounts.ts";
 import type { DiskRequest } from "../../wire/disk.ts";
 import { readScarcerSpace } from "../adapters/disk-usage/measure.ts";
 import type { Config } from "../config/config.ts";
@@ -84,7 +86,8 @@ export class Housekeeping {
         for (const change of changes) {
           if (change.table !== "services" || change.after === null) continue;
           if (change.after.specVersion === change.before?.specVersion) continue;
-          collection.noteUse(change.after.spec.task.container.image);
+          for (const image of listImages(change.after.spec.task.container))
+            collection.noteUse(image);
         }
       }) ?? (() => {});
   }

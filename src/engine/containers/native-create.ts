@@ -4,7 +4,7 @@
  */
 
 import type { ImageStore } from "../../image/format/image-store.ts";
-import { failure } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import { withoutInterfaceSysctls } from "../../model/endpoint-options.ts";
@@ -31,6 +31,7 @@ import type { Volumes } from "../volumes/volumes.ts";
 import type { ContainerDefaults } from "./defaults.ts";
 import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
+import { describeMountedImage, hasImageMounts } from "./image-mounts.ts";
 import { type LogReceivers, receiverPaths } from "./log-receivers.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
 import { toNativeRuntime } from "./runtimes.ts";
@@ -140,6 +141,20 @@ export async function prepareCreate(
 }
 
 /**
+ * Unmounts a container's images from the host, after the core has created or deleted the container.
+ * A failure is only logged, because the container's removal tries again.
+ */
+export async function releaseImageMounts(
+  { records, log }: CreateContext,
+  container: Container,
+): Promise<void> {
+  if (!hasImageMounts(container)) return;
+  await records.unmountImages(container.id).catch((error: unknown) => {
+    log.warn({ id: container.id, error: errorMessage(error) }, "unmounting an image failed");
+  });
+}
+
+/**
  * Removes the limits that this host cannot enforce. A task has no client to warn, so the warnings
  * are logged.
  */
@@ -216,11 +231,11 @@ function withEffectivePropagation(mount: MountPoint): Mount {
 }
 
 /**
- * Prepares the mounts for the core, so that the source of every volume and bind mount is an
+ * Prepares the mounts for the core, so that the source of every mount except a tmpfs is an
  * existing host path.
  */
 async function prepareMounts(
-  { host, volumes }: Pick<CreateContext, "host" | "volumes">,
+  { host, volumes, images, records }: CreateContext,
   container: Pick<Container, "id" | "host" | "mounts" | "volumeUse">,
   layers: readonly string[],
   waitFor: WaitFor,
@@ -242,6 +257,9 @@ async function prepareMounts(
         await host.requireResponsive(path);
         return path;
       });
+      preparedMounts.push({ ...mount, source });
+    } else if (mount.kind === "image") {
+      const source = await records.mountImage(container.id, describeMountedImage(mount, images));
       preparedMounts.push({ ...mount, source });
     } else {
       preparedMounts.push(mount);

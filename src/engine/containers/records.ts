@@ -60,6 +60,13 @@ export interface ContainerRecords {
    * can continue to use it.
    */
   closeSharedMemory(containerId: string): Promise<void>;
+  /** Mounts an image read-only for a container that is being created, and returns the subpath's path. */
+  mountImage(
+    containerId: string,
+    image: { readonly name: string; readonly layers: readonly string[]; readonly subpath: string },
+  ): Promise<string>;
+  /** Undoes `mountImage`. Call it only when the core is not creating the container. */
+  unmountImages(containerId: string): Promise<void>;
   /**
    * Returns the container's directory, which holds its log and the core's `upper` and `work`
    * directories.

@@ -10,6 +10,7 @@ import { failure } from "../../lib/errors.ts";
 import { signalName } from "../../lib/signals.ts";
 import type { Container, TaskVolumeUse } from "../../model/container.ts";
 import type { Image } from "../../model/image.ts";
+import { validateImageMounts } from "../../model/image-mounts.ts";
 import { parseLogOptions } from "../../model/log-options.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Limits } from "../../model/resources.ts";
@@ -23,6 +24,7 @@ import { buildMountPoints } from "../volumes/mount-points.ts";
 import type { VolumeStore } from "../volumes/volume-store.ts";
 import { type ContainerDefaults, withDefaults } from "./defaults.ts";
 import { mergeHealthcheck } from "./health.ts";
+import { withMountedImage } from "./image-mounts.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
 import { selectRuntime } from "./runtimes.ts";
 import { describePathWait, type WaitFor, waitInForeground } from "./slow-steps.ts";
@@ -103,6 +105,7 @@ export async function checkRequest(
   parseLogOptions(request.logDriver);
   // Reject an unknown stop signal now, because it would make a graceful stop impossible.
   resolveStopSignal(spec, image);
+  validateImageMounts(spec.mounts);
   await checkBinds(host, spec.mounts, waitFor);
 }
 
@@ -163,7 +166,7 @@ async function checkBinds(
  * are not in its spec.
  */
 export function buildContainerRecord(
-  { records, volumes, clock, host, defaults }: RequestContext,
+  { records, volumes, clock, host, defaults, images }: RequestContext,
   request: ContainerRequest,
   image: Image,
   inherited: readonly Mount[] = [],
@@ -196,7 +199,7 @@ export function buildContainerRecord(
       [...spec.mounts, ...inherited],
       image.config.volumes,
       volumes.getMountpoint,
-    ).map((mount) => withDefaultPropagation(mount, records.dataRoot)),
+    ).map((mount) => withDefaultPropagation(withMountedImage(mount, images), records.dataRoot)),
     limits: request.limits ?? { nanoCpus: 0, memoryBytes: 0, pids: 0 },
     readOnly: spec.readOnly,
     capabilityAdd: spec.capabilityAdd,

@@ -12,7 +12,7 @@ import { isNativeError, type NativeCore, NativeError } from "../../wire/native-c
 import { retryOnCoreCrash } from "../retrying-core.ts";
 import { requireCoreSupport } from "./core-support.ts";
 import { withLinks } from "./links.ts";
-import { type CreateContext, prepareCreate } from "./native-create.ts";
+import { type CreateContext, prepareCreate, releaseImageMounts } from "./native-create.ts";
 import type { ContainerNetworks } from "./networks.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
 import { resolveImageUser } from "./request.ts";
@@ -77,6 +77,7 @@ export class ContainerRuns {
       );
     });
     table.change(entry, { pid, ...(request.runtime !== undefined && { sandboxed }) });
+    await releaseImageMounts(context, entry.container);
     await this.#retryOnCoreCrash(() => this.openAttachments(id));
     await this.#retryOnCoreCrash(() => networks.attach(id)).catch(rethrowAsNetworkingError);
   }
@@ -155,6 +156,7 @@ export class ContainerRuns {
         "failed to release the resources of a container",
       );
     if (!staysInCore) await this.delete(entry).catch(logFailure);
+    if (!entry.existsInCore) await releaseImageMounts(context, entry.container);
     await networksReleased;
     await context.volumes.releaseAfterExit(entry.container);
     if (entry.container.host?.ipcMode === "shareable") {

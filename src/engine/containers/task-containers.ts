@@ -16,7 +16,7 @@ import type { Volumes } from "../volumes/volumes.ts";
 import { requireCoreSupport } from "./core-support.ts";
 import { dieAttributes, getStartTime, lostExit, toContainerExit, toExitedFields } from "./exit.ts";
 import { nativeHealthcheck } from "./health.ts";
-import { type CreateContext, prepareCreate } from "./native-create.ts";
+import { type CreateContext, prepareCreate, releaseImageMounts } from "./native-create.ts";
 import type { ContainerRecords } from "./records.ts";
 import {
   buildContainerRecord,
@@ -126,6 +126,7 @@ export class TaskContainers {
           return await native.call("state", { containerId: request.id });
         });
       entry.existsInCore = true;
+      await releaseImageMounts(context, entry.container);
       signal.throwIfAborted();
       entry.container = { ...entry.container, pid: created.pid };
       if ("status" in created) await this.applyCoreState(entry, created);

@@ -128,6 +128,8 @@ export class EngineFixture {
       readSecretEnv: async () => [],
       sharedMemory: async (id) => `/shm/${id}`,
       closeSharedMemory: async () => {},
+      mountImage: async (id, { name }) => `/run/image-mounts/${id}/${name}`,
+      unmountImages: async () => {},
       containerDirectory,
       dataRoot: "/data-root",
       baseLayer: "/base",

@@ -5,6 +5,7 @@
 
 import { failure } from "../../lib/errors.ts";
 import { type FeatureLevel, featureLevels, isBelowLevel } from "../../model/feature-level.ts";
+import { imageMountLevel } from "../../model/image-mounts.ts";
 import { type UsedLabel, usedLabels, usedServiceLabels } from "../../model/label-effects.ts";
 import type { Node } from "../../model/node.ts";
 import { usesScheduleMacro } from "../../model/schedule.ts";
@@ -73,8 +74,11 @@ function unsupportedFeature(view: View, level: number): string | undefined {
   for (const { definition, managerLevel } of labelsInUse(view)) {
     if (managerLevel > level) return `the label ${definition.key}, which this swarm uses`;
   }
-  if (level >= featureLevels.housekeeping) return undefined;
+  if (level >= featureLevels.runtimes) return undefined;
   for (const { spec } of view.table("services").all()) {
+    if (imageMountLevel(spec.task.container.mounts) > level)
+      return "image mounts, which this swarm uses";
+    if (level >= featureLevels.housekeeping) continue;
     if (usesScheduleMacro(spec.labels)) return "schedules such as @daily, which this swarm uses";
   }
   return undefined;

@@ -1,4 +1,5 @@
 /** Finds the nodes that can serve an image when its registry cannot. */
+import { listImages } from "../../model/image-mounts.ts";
 import type { View } from "../../store/types.ts";
 
 const holdersMax = 5;
@@ -10,10 +11,10 @@ export function findImageHolders(view: View, image: string): readonly string[] {
   const addresses = new Set<string>();
   let searchedCount = 0;
   for (const service of view.table("services").all()) {
-    if (service.spec.task.container.image !== image) continue;
+    if (!listImages(service.spec.task.container).includes(image)) continue;
     for (const task of view.table("tasks").by("service", service.id)) {
       if (++searchedCount > searchedTasksMax || addresses.size >= holdersMax) return [...addresses];
-      if (task.runningAt == null || task.spec.container.image !== image) continue;
+      if (task.runningAt == null || !listImages(task.spec.container).includes(image)) continue;
       const node = view.table("nodes").get(task.nodeId ?? "");
       if (node?.state === "ready") addresses.add(node.clusterAddress);
     }

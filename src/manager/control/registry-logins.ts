@@ -3,6 +3,7 @@
 import { getStack } from "../../access/model/user.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
+import { listImages } from "../../model/image-mounts.ts";
 import {
   describeLoginScope,
   type RegistryLogin,
@@ -69,13 +70,15 @@ function findImageOwners(
     const task = view.table("tasks").get(id);
     if (task?.nodeId !== nodeId || task.serviceId === "") return [];
     const isPreparing = !isTerminal(task.desired) && isBefore(task.status.state, "starting");
-    return isPreparing && task.spec.container.image === image ? [getTaskLabels(view, task)] : [];
+    return isPreparing && listImages(task.spec.container).includes(image)
+      ? [getTaskLabels(view, task)]
+      : [];
   }
   const transfer = view.table("volumes").get(id)?.transfer;
   if (transfer?.kind !== "move" || transfer.nodeId !== nodeId) return [];
   return transfer.serviceIds
     .flatMap((serviceId) => view.table("services").get(serviceId)?.spec ?? [])
-    .filter(({ task }) => task.container.image === image)
+    .filter(({ task }) => listImages(task.container).includes(image))
     .map(({ labels }) => labels);
 }
 

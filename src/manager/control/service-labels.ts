@@ -1,5 +1,7 @@
 /** Checks the labels and the log driver of a service, which depend on the state of the swarm. */
+
 import { failure } from "../../lib/errors.ts";
+import { imageMountLevel } from "../../model/image-mounts.ts";
 import { usedServiceLabels } from "../../model/label-effects.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { logDriverLevel } from "../../model/log-options.ts";
@@ -8,7 +10,7 @@ import { readTaskApiAccess } from "../../model/task-api.ts";
 import type { View } from "../../store/types.ts";
 import { requireLabelSupport, requireLevel } from "../common/feature-levels.ts";
 
-/** Throws if the swarm cannot apply a label or the log driver of the spec. `before` is null for a new service. */
+/** Throws if the swarm cannot apply a label, a mount or the log driver of the spec. `before` is null for a new service. */
 export function checkServiceLabels(
   view: View,
   spec: ServiceSpec,
@@ -18,6 +20,7 @@ export function checkServiceLabels(
   const { logDriver } = spec.task;
   const driver = logDriver?.name ? `the log driver ${logDriver.name}` : "these log options";
   requireLevel(view, logDriverLevel(logDriver), driver);
+  requireLevel(view, imageMountLevel(spec.task.container.mounts), "image mounts");
   checkTaskApi(view, spec, before);
 }
 

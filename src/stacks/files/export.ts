@@ -81,7 +81,8 @@ export class StackExport {
     });
   }
 
-  #describeMount({ kind, source, target, readOnly, propagation, volume, sizeBytes }: Mount): Dict {
+  #describeMount(mount: Mount): Dict {
+    const { kind, source, target, readOnly, propagation, volume, sizeBytes } = mount;
     const definition =
       volume?.labels[stackLabel] === this.#stack
         ? {
@@ -99,6 +100,7 @@ export class StackExport {
       bind: compact({ propagation }),
       volume: compact({ nocopy: volume?.noCopy || null, subpath: volume?.subpath }),
       tmpfs: compact({ size: sizeBytes }),
+      image: compact({ subpath: mount.imageSubpath }),
     });
   }
 

@@ -7,7 +7,7 @@ import { type Dict, YamlNode } from "./yaml-node.ts";
 
 const propagations = new Set(["private", "rprivate", "shared", "rshared", "slave", "rslave"]);
 /**
- * The known mount types. The last three are passed on so that the engine can reject them
+ * The known mount types. The last two are passed on so that the engine can reject them
  * explicitly.
  */
 const mountTypes = ["volume", "bind", "tmpfs", "image", "npipe", "cluster"];
@@ -44,9 +44,9 @@ export function toMount(stack: Stack, volume: YamlNode): MountJson {
   const type = volume.child("type").text() || "volume";
   const source = volume.child("source").text();
   if (!mountTypes.includes(type)) {
-    throw volume.invalid(`: volume type must be volume, bind or tmpfs, not ${type}`);
+    throw volume.invalid(`: volume type must be volume, bind, tmpfs or image, not ${type}`);
   }
-  for (const optionsType of ["volume", "bind", "tmpfs"]) {
+  for (const optionsType of ["volume", "bind", "tmpfs", "image"]) {
     if (optionsType === type || !volume.child(optionsType).isSet) continue;
     throw volume.invalid(`: ${optionsType} options are incompatible with type ${type}`);
   }
@@ -79,6 +79,12 @@ export function toMount(stack: Stack, volume: YamlNode): MountJson {
       return {
         ...common,
         ...omitEmpty({ TmpfsOptions: omitEmpty({ SizeBytes: options.child("size").bytes() }) }),
+      };
+    case "image":
+      if (source === "") throw volume.invalid(": invalid image source, source cannot be empty");
+      return {
+        ...common,
+        ...omitEmpty({ ImageOptions: omitEmpty({ Subpath: options.child("subpath").text() }) }),
       };
     default:
       return common;

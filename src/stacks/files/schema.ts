@@ -125,6 +125,7 @@ const mount = record(
     consistency: string,
     bind: record({ propagation: string }, { others: "ignored" }),
     volume: record({ nocopy: castableBoolean, subpath: string }, { others: "ignored" }),
+    image: record({ subpath: string }),
     tmpfs: since(
       6,
       record({ size: { kinds: ["integer"], unsigned: true } }, { others: "ignored" }),

@@ -1,5 +1,6 @@
 /** Computes the volume assignments of a node from the rows. */
 
+import { listImagePulls } from "../../model/image-mounts.ts";
 import type { Service } from "../../model/service.ts";
 import { isPerSlot } from "../../model/task-volumes.ts";
 import { mountedVolumes } from "../../model/volume-declarations.ts";
@@ -148,5 +149,5 @@ function findSource({ nodeId }: ManagedVolume, view: View): CopySource | null {
 function listImages({ serviceIds }: Transfer, view: View) {
   return serviceIds
     .flatMap((id) => view.table("services").get(id)?.spec.task.container ?? [])
-    .map(({ image, registryAuth }) => ({ image, registryAuth }));
+    .flatMap(listImagePulls);
 }

@@ -19,7 +19,11 @@ import {
 } from "../../../io/user-paths/user-paths.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Container, MountPoint } from "../../../model/container.ts";
+import { type MountedImage, mountImage, unmountImages } from "./image-mounts.ts";
 import { volumeSubpath } from "./volume-store.ts";
+
+/** Next to a root, this directory holds the sources of its image mounts. */
+const imagesSuffix = "-images";
 
 export interface ContainerRoot {
   readonly path: string;
@@ -33,6 +37,7 @@ export interface ContainerRootsOptions {
   readonly directory: string;
   /** Returns the layers of the container's image, lowest first. */
   readonly getLayers: (container: Container) => readonly string[];
+  readonly describeImage: (mount: MountPoint) => MountedImage;
   /** Returns the directory that holds the container's writable layer. */
   readonly getRootfs: (container: Container) => string;
   /**
@@ -103,7 +108,10 @@ export class ContainerRoots {
     if (container.startedAt === null) await createWorkingDirectory(target, container.workingDir);
     const mounts = container.mounts.toSorted((a, b) => a.target.length - b.target.length);
     for (const mount of mounts) {
-      const source = await resolveMountSource(mount);
+      const source =
+        mount.kind === "image"
+          ? await mountImage(`${target}${imagesSuffix}`, this.#options.describeImage(mount))
+          : await resolveMountSource(mount);
       if (source !== null) await requireResponsive(source);
       const sourceStats = source === null ? null : await stat(source).catch(nullUnlessBlocked);
       // Skip a source that does not exist yet. It is created when the container first starts.
@@ -137,6 +145,7 @@ export class ContainerRoots {
 async function removeMountPoint(path: string): Promise<void> {
   // If a client disconnects in the middle of an archive, the core may still be unpacking it.
   await detachAllBelow(path);
+  await unmountImages(`${path}${imagesSuffix}`);
   await removeIfEmpty(path);
 }
 

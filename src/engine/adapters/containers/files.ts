@@ -17,6 +17,7 @@ import { PathView, requireResponsive } from "../../../io/user-paths/user-paths.t
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Container } from "../../../model/container.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
+import { describeMountedImage } from "../../containers/image-mounts.ts";
 import type { ContainerRecords } from "../../containers/records.ts";
 import { findUser } from "../../oci/user.ts";
 import { ContainerRoots, type ContainerRootsOptions } from "./container-root.ts";
@@ -59,6 +60,7 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
   const roots = new ContainerRoots({
     directory: options.mountDirectory,
     getLayers: (container) => getLayout(container).layers,
+    describeImage: (mount) => describeMountedImage(mount, options.images),
     getRootfs: (container) => getLayout(container).root,
     holdVolumes: options.holdVolumes,
     describeMounts: options.describeMounts,

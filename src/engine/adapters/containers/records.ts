@@ -21,6 +21,7 @@ import { completeContainer } from "../../../model/complete.ts";
 import type { Container } from "../../../model/container.ts";
 import type { ContainerRecords } from "../../containers/records.ts";
 import { createBaseLayer } from "./base-layer.ts";
+import { mountImage, unmountImages } from "./image-mounts.ts";
 import { createMemoryFiles } from "./memory-files.ts";
 import { linkMountIds, mountIdFile, writeMountId } from "./mount-ids.ts";
 import { SharedMemory } from "./shared-memory.ts";
@@ -41,6 +42,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
   const configPath = (id: string) => join(root, id, "config.json");
   const memoryFiles = createMemoryFiles(join(execRoot, "secrets"));
   const sharedMemory = new SharedMemory(join(execRoot, "shm"));
+  const imageMounts = (id: string) => join(execRoot, "image-mounts", id);
   const queues = new Map<string, Promise<unknown>>();
 
   /** Runs the changes to one container's files in the order in which they were requested. */
@@ -112,6 +114,8 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       return sharedMemory.getPath(containerId);
     },
     closeSharedMemory: (containerId) => sharedMemory.close(containerId),
+    mountImage: (id, image) => runSerially(id, () => mountImage(imageMounts(id), image)),
+    unmountImages: (id) => runSerially(id, () => unmountImages(imageMounts(id))),
     containerDirectory,
     async freeBytes() {
       const { bavail, bsize } = await withDirectory(root, () => statfs(root));
@@ -126,6 +130,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       await refuseIfMounted(directory);
       await memoryFiles.remove(containerId);
       await sharedMemory.close(containerId);
+      await unmountImages(imageMounts(containerId));
       // Rename the directory first, so that a crash during removal leaves nothing that looks like a
       // container.
       const removingPath = join(root, `${containerId}.removing`);

@@ -1,0 +1,60 @@
+/**
+ * Mounts images read-only on the host, as the sources of containers' image mounts. A container binds
+ * the source when it is created, and does not need the host's mount afterwards.
+ */
+import { mkdir, readdir, rmdir, symlink, unlink } from "node:fs/promises";
+import { join } from "node:path";
+import { makeDirectories } from "../../../io/files/make-directories.ts";
+import { detachAllBelow, mountFileSystem } from "../../../io/files/mount.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
+import { volumeSubpath } from "./volume-store.ts";
+
+export interface MountedImage {
+  /** The image's name, for errors. */
+  readonly name: string;
+  /** The image's layers, lowest first. */
+  readonly layers: readonly string[];
+  /** The path within the image to mount. Empty means its root. */
+  readonly subpath: string;
+}
+
+/** An overlay without a writable layer needs two directories, and an image may have no layer. */
+const emptyLayers = ["empty0", "empty1"];
+
+/** Mounts the image in a new subdirectory of `directory`, and returns the path of its subpath. */
+export async function mountImage(directory: string, image: MountedImage): Promise<string> {
+  await makeDirectories(directory, 0o700);
+  const base = join(directory, String((await readdir(directory)).length));
+  for (const name of ["", "root", ...emptyLayers]) await mkdir(join(base, name));
+  // Use short symlink names, because all mount options must fit in one memory page.
+  const layers = image.layers.toReversed();
+  for (const [index, layer] of layers.entries()) await symlink(layer, join(base, String(index)));
+  const lower = [...layers.keys(), ...emptyLayers.slice(layers.length)].join(":");
+  const target = join(base, "root");
+  const options = [`lowerdir=${lower}`, "ro", "private"];
+  await mountFileSystem({ type: "overlay", source: "overlay", target, options }, base);
+  return await volumeSubpath(target, image.subpath).catch((error: unknown) => {
+    if (!(error instanceof ShoalError)) throw error;
+    const reason =
+      error.code === "not-found" ? "no such file or directory" : "a symbolic link leaves the image";
+    const message = `cannot access path ${image.subpath} in image ${image.name}: ${reason}`;
+    throw failure("invalid", message, error);
+  });
+}
+
+/** Unmounts the images in `directory` and removes it. It deletes only links and empty directories. */
+export async function unmountImages(directory: string): Promise<void> {
+  const names = await readdir(directory).catch((error: NodeJS.ErrnoException) => {
+    if (error.code === "ENOENT") return null;
+    throw error;
+  });
+  if (names === null) return;
+  await detachAllBelow(directory);
+  for (const base of names.map((name) => join(directory, name))) {
+    for (const entry of await readdir(base, { withFileTypes: true })) {
+      await (entry.isSymbolicLink() ? unlink : rmdir)(join(base, entry.name));
+    }
+    await rmdir(base);
+  }
+  await rmdir(directory);
+}

@@ -1,0 +1,40 @@
+/** Resolves the images that a container mounts. */
+import type { ImageStore } from "../../image/format/image-store.ts";
+import { failure } from "../../lib/errors.ts";
+import type { Container, MountPoint } from "../../model/container.ts";
+
+type Images = Pick<ImageStore, "find" | "layerDirectories">;
+
+/**
+ * Pins an image mount to the image that its source names now, and makes it read-only. Add the
+ * container to the table without an `await` in between, so that the image cannot be removed.
+ */
+export function withMountedImage(mount: MountPoint, images: Images): MountPoint {
+  if (mount.kind !== "image") return mount;
+  return { ...mount, readOnly: true, imageId: requireImage(mount, images).id };
+}
+
+/** Returns what the host mounts for an image mount. */
+export function describeMountedImage(
+  mount: MountPoint,
+  images: Images,
+): { readonly name: string; readonly layers: readonly string[]; readonly subpath: string } {
+  const layers = images.layerDirectories(requireImage(mount, images));
+  return { name: mount.source ?? "", layers, subpath: mount.imageSubpath ?? "" };
+}
+
+/** Returns the name under which a container runs or mounts the image, or null if it does neither. */
+export function findImageUse(container: Container, imageId: string): string | null {
+  if (container.imageId === imageId) return container.imageRef;
+  return container.mounts.find((mount) => mount.imageId === imageId)?.source ?? null;
+}
+
+export function hasImageMounts({ mounts }: Pick<Container, "mounts">): boolean {
+  return mounts.some(({ kind }) => kind === "image");
+}
+
+function requireImage({ imageId, source }: MountPoint, images: Images) {
+  const image = images.find(imageId ?? source ?? "");
+  if (image === null) throw failure("not-found", `No such image: ${source}`);
+  return image;
+}

@@ -1,0 +1,59 @@
+/** Mounts of type `image`, which show the files of an image read-only in a container. */
+import { failure } from "../lib/errors.ts";
+import { type FeatureLevel, featureLevels } from "./feature-level.ts";
+import type { ContainerSpec, Mount } from "./task.ts";
+
+/** The maximum number of image mounts of one container. Each one costs a pull and a host mount. */
+const imageMountsMax = 32;
+/** The characters of an image name. A template is not one, because managers must know every image. */
+const referencePattern = /^[\w[][\w.:/@[\]-]{0,511}$/;
+
+type Images = Pick<ContainerSpec, "image" | "mounts">;
+
+/** Returns the container's own image, followed by the images that it mounts. */
+export function listImages({ image, mounts }: Images): readonly string[] {
+  const mounted = mounts.flatMap(({ kind, source }) => (kind === "image" && source) || []);
+  return mounted.length === 0 ? [image] : [...new Set([image, ...mounted])];
+}
+
+/** Returns the images to fetch. The credentials are sent only to the registry that they are for. */
+export function listImagePulls(
+  container: Images & Pick<ContainerSpec, "registryAuth">,
+): readonly Pick<ContainerSpec, "image" | "registryAuth">[] {
+  const host = getRegistryHost(container.image);
+  return listImages(container).map((image) => ({
+    image,
+    registryAuth: getRegistryHost(image) === host ? container.registryAuth : null,
+  }));
+}
+
+export function getRegistryHost(image: string): string {
+  const [first = "", ...rest] = image.split("/");
+  return rest.length > 0 && /[.:A-Z]|^localhost$/.test(first) ? first : "docker.io";
+}
+
+/** Returns the feature level that managers and nodes need for these mounts. */
+export function imageMountLevel(mounts: readonly Mount[]): FeatureLevel {
+  return mounts.some(({ kind }) => kind === "image")
+    ? featureLevels.runtimes
+    : featureLevels.initial;
+}
+
+/** Throws ShoalError("invalid") for the first image mount that no node could create. */
+export function validateImageMounts(mounts: readonly Mount[]): void {
+  const imageMounts = mounts.filter(({ kind }) => kind === "image");
+  const invalid = (reason: string) =>
+    failure("invalid", `invalid mount config for type "image": ${reason}`);
+  if (imageMounts.length > imageMountsMax) {
+    throw invalid(`${imageMounts.length} image mounts exceed the limit of ${imageMountsMax}`);
+  }
+  for (const { source, imageSubpath = "" } of imageMounts) {
+    if (source === null) throw invalid("field Source must not be empty");
+    if (!referencePattern.test(source)) {
+      throw invalid(`the source ${JSON.stringify(source)} is not the name of an image`);
+    }
+    if (imageSubpath.startsWith("/") || imageSubpath.split("/").includes("..")) {
+      throw invalid("subpath must be a relative path within the volume");
+    }
+  }
+}
