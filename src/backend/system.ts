@@ -89,6 +89,8 @@ export interface SystemInfo {
   readonly storageDriver: string;
   readonly labels: readonly string[];
   readonly genericResources: readonly GenericResource[];
+  /** The qualified names of the node's CDI devices. */
+  readonly cdiDevices: readonly string[];
   /** The runtimes that containers can select besides the built-in one. */
   readonly runtimes: readonly OciRuntime[];
   readonly defaultRuntime: string;

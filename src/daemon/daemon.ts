@@ -278,14 +278,21 @@ async function createBackend(
       listSafetyCopies(dataRoot),
       nodeEngine.warnings(),
     ]);
+    const cdi = await nodeEngine.devices();
     const warnings = [
       ...(autoJoin?.warnings() ?? []),
       ...[node.conditions, shutdown, userListener, audit, node.taskSockets].flatMap((component) =>
         component.warnings(),
       ),
       ...engineWarnings,
+      ...cdi.warnings,
     ];
-    const status = { appArmor: nodeEngine.appArmor.isActive, copies, warnings };
+    const status = {
+      appArmor: nodeEngine.appArmor.isActive,
+      cdiDevices: cdi.names,
+      copies,
+      warnings,
+    };
     const system = systemInfo({ engineId, config, host, native, startedAtMs, networks, ...status });
     return { ...system, volumePlugins };
   };

@@ -13,6 +13,7 @@ import { readSmallFile } from "../engine/adapters/containers/small-file.ts";
 import { createVolumeStore } from "../engine/adapters/containers/volume-store.ts";
 import { createHostFacts, hostFacts } from "../engine/adapters/host/facts.ts";
 import { mergeResolvConf } from "../engine/containers/etc-files.ts";
+import { type DeviceInventory, readDeviceInventory } from "../engine/containers/node-devices.ts";
 import type { ContainerRecords } from "../engine/containers/records.ts";
 import { createEngine, type Engine } from "../engine/engine.ts";
 import type { EventLog } from "../engine/event-log.ts";
@@ -86,6 +87,7 @@ export interface NodeEngine {
   /** Returns a phrase such as `volume pgdata (3.1 GB)`. It never rejects, and can take 15 seconds. */
   largestDiskUse(): Promise<string | null>;
   largestInodeUse(): Promise<string | null>;
+  devices(): Promise<DeviceInventory>;
   /** Returns the warnings for `docker info`. */
   warnings(): Promise<readonly string[]>;
 }
@@ -218,6 +220,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     files,
     commit,
     publish,
+    devices: () => readDeviceInventory(host),
     warnings: async () => [
       ...firewall.warnings(),
       ...engine.warnings(),
@@ -264,7 +267,11 @@ export async function describeNode(
   host: HostInfo,
   { dataPathAddress, peers, isAlone }: NodeNetworkContext,
   encryptionProblem: () => Promise<string | null>,
-  { ownNetworks, plugins }: Pick<NodeEngine, "ownNetworks" | "plugins">,
+  {
+    ownNetworks,
+    plugins,
+    devices: readDevices,
+  }: Pick<NodeEngine, "ownNetworks" | "plugins" | "devices">,
 ): Promise<NodeDescription> {
   const { isExternal, mtu } = await inspectDataPath(dataPathAddress, peers);
   // ESP in transport mode does not survive address translation. A single node sends no ESP.
@@ -274,6 +281,7 @@ export async function describeNode(
       : null;
   const ownBridges = ownNetworks.bridgeNames();
   const runtimes = await listInstalledRuntimes(config.containerDefaults);
+  const { devices } = await readDevices();
   const volumeDrivers = await plugins.statuses();
   return {
     hostname: config.nodeName ?? systemHostname(),
@@ -291,6 +299,7 @@ export async function describeNode(
     encryptionProblem: natProblem ?? (await encryptionProblem()),
     featureLevel: currentLevel,
     ...(volumeDrivers.length > 0 && { volumeDrivers }),
+    ...(devices.length > 0 && { devices }),
     ...(runtimes.length > 0 && { runtimes }),
   };
 }

@@ -129,6 +129,8 @@ export interface Container {
   readonly runtime?: string;
   /** True if `pid` is a sandbox such as gVisor, which hides the container's files from the host. */
   readonly sandboxed?: boolean;
+  /** The CDI devices that no other task may use while this container runs. */
+  readonly reservedDevices?: readonly string[];
   /** The devices of a task, if any. */
   readonly devices?: TaskDevices;
   /** The number of restarts by the restart policy since the last manual start. Defaults to 0. */

@@ -7,6 +7,7 @@
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { type AllowRule, allowFromRules } from "./allow-from.ts";
 import { type BackupRetention, backupRetention } from "./backup-retention.ts";
+import { type DeviceReservation, deviceReservations } from "./device-reservations.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
 import * as parse from "./label-parsers.ts";
 import { backupSecretName } from "./label-parsers.ts";
@@ -97,6 +98,7 @@ interface LabelValues {
   readyInterval: number;
   rebalance: "auto" | "off" | null;
   renew: "auto" | "off";
+  reserveDevices: readonly DeviceReservation[] | null;
   restartDelayMax: number | null;
   runtime: string | null;
   schedule: string | null;
@@ -420,6 +422,16 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     level: secrets,
     withOlderManager: "warning",
     nodeLevel: null,
+  }),
+  reserveDevices: label({
+    key: "shoal.reserve-devices",
+    targets: ["service"],
+    parser: deviceReservations,
+    fallback: null,
+    change: "replaces-task",
+    level: featureLevels.runtimes,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.runtimes,
   }),
   restartDelayMax: label({
     key: "shoal.restart.delay_max",

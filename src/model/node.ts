@@ -2,6 +2,7 @@
  * A node of the swarm: the description that it reports, and the state that the managers keep for
  * it.
  */
+import type { NodeDevice } from "./device-reservations.ts";
 import { type GenericResource, noResources, type Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
 import type { VolumeDriverStatus } from "./volume-driver.ts";
@@ -71,6 +72,8 @@ export interface NodeDescription {
   readonly featureLevel?: number;
   /** The volume plugins on the node. Absent if it has none. */
   readonly volumeDrivers?: readonly VolumeDriverStatus[];
+  /** The CDI devices that tasks can reserve. Absent if the node has none. */
+  readonly devices?: readonly NodeDevice[];
   /** The installed OCI runtimes besides the built-in one. Absent if it has none. */
   readonly runtimes?: readonly string[];
   /** Absent if the node has none, or runs an earlier release. */

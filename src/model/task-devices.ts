@@ -4,8 +4,9 @@
  */
 
 import { failure } from "../lib/errors.ts";
+import { allDevices, anyGpu } from "./device-reservations.ts";
 import type { HostConfig } from "./host-config.ts";
-import { labelText, shoalLabels } from "./labels.ts";
+import { labelText, readLabel, shoalLabels } from "./labels.ts";
 import type { Labels } from "./stored.ts";
 
 /** Matches a Container Device Interface (CDI) name, such as `nvidia.com/gpu=0`. */
@@ -22,11 +23,34 @@ export function parseTaskDevices(labels: Labels): TaskDevices | null {
   if (text === undefined) return null;
   const names = text.split(",").map((name) => name.trim());
   const deviceIds = names.filter((name) => cdiNamePattern.test(name));
-  const request = { driver: "cdi", count: 0, deviceIds, capabilities: [], options: {} };
   return {
     devices: names.filter((name) => !cdiNamePattern.test(name)).map(parseDeviceMapping),
-    deviceRequests: deviceIds.length === 0 ? [] : [request],
+    deviceRequests: deviceIds.length === 0 ? [] : [toCdiRequest(deviceIds)],
   };
+}
+
+/** Returns the devices that a task's labels name, together with those that the scheduler assigned to it. */
+export function resolveTaskDevices(
+  labels: Labels,
+  assigned: readonly string[],
+): TaskDevices | null {
+  const shared = parseTaskDevices(labels);
+  if (assigned.length === 0) return shared;
+  // A name for a group of devices can have edits that its members lack.
+  const named = (readLabel(shoalLabels.reserveDevices, labels) ?? []).flatMap((entry) =>
+    "name" in entry && entry.kind !== anyGpu && entry.name !== allDevices
+      ? `${entry.kind}=${entry.name}`
+      : [],
+  );
+  const request = toCdiRequest([...new Set([...assigned, ...named])]);
+  return {
+    devices: shared?.devices ?? [],
+    deviceRequests: [...(shared?.deviceRequests ?? []), request],
+  };
+}
+
+function toCdiRequest(deviceIds: readonly string[]): TaskDevices["deviceRequests"][number] {
+  return { driver: "cdi", count: 0, deviceIds, capabilities: [], options: {} };
 }
 
 /** Parses `HOST[:CONTAINER][:PERMISSIONS]`. */

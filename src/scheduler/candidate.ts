@@ -2,6 +2,7 @@
  * The state of a node while a group of tasks is being placed. Its counts grow with each task that
  * is assigned to it.
  */
+import { claimDevices, type NodeDevice, toResource } from "../model/device-reservations.ts";
 import { claimResources, subtractResources } from "../model/generic-resources.ts";
 import { allocatableResources, type Node } from "../model/node.ts";
 import type { GenericResource, Resources } from "../model/resources.ts";
@@ -19,7 +20,8 @@ export interface Candidate {
   readonly node: Node;
   readonly free: Resources;
   readonly freeGeneric: readonly GenericResource[];
-  /** The generic resources assigned to the task that was most recently placed on this node. */
+  readonly freeDevices: readonly NodeDevice[];
+  /** The generic resources and devices of the task that was most recently placed on this node. */
   readonly assignedGeneric: readonly GenericResource[];
   /** Active tasks of the group's service. */
   readonly serviceTasks: number;
@@ -43,6 +45,7 @@ export function createCandidate(
     node: view.node,
     free: view.free,
     freeGeneric: view.freeGeneric,
+    freeDevices: view.freeDevices,
     assignedGeneric: [],
     serviceTasks,
     activeTasks: view.activeTasks,
@@ -60,9 +63,16 @@ export function createCandidate(
 export function withTask(candidate: Candidate, requirements: TaskRequirements): Candidate {
   const assignedGeneric =
     claimResources(candidate.freeGeneric, requirements.genericReservations) ?? [];
+  const { node, freeDevices } = candidate;
+  const { claimed } = claimDevices(
+    requirements.devices,
+    node.description?.devices ?? [],
+    freeDevices,
+  );
   return {
     ...candidate,
-    assignedGeneric,
+    assignedGeneric: [...assignedGeneric, ...claimed.map(toResource)],
+    freeDevices: freeDevices.filter((device) => !claimed.includes(device)),
     freeGeneric: subtractResources(candidate.freeGeneric, assignedGeneric),
     free: {
       nanoCpus: candidate.free.nanoCpus - requirements.reservations.nanoCpus,

@@ -16,6 +16,7 @@ import {
 import type { Candidate } from "./candidate.ts";
 import { conditionFilter } from "./condition-filter.ts";
 import { firstUnmet, nodeValue } from "./constraint.ts";
+import { deviceFilter } from "./device-filter.ts";
 import { runtimeFilter } from "./runtime-filter.ts";
 import type { Platform, TaskRequirements } from "./task-requirements.ts";
 import { volumeDriverFilter } from "./volume-driver-filter.ts";
@@ -174,6 +175,7 @@ export const filters: readonly NodeFilter[] = [
   volumeDriverFilter,
   release,
   runtimeFilter,
+  deviceFilter,
   hostPort,
   maxReplicas,
   affinity,

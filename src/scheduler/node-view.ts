@@ -1,5 +1,7 @@
 /** The scheduler's view of a node, with its free resources and task counts. */
+
 import { after, type InstantMs } from "../lib/clock.ts";
+import { findFreeDevices, type NodeDevice } from "../model/device-reservations.ts";
 import { subtractResources } from "../model/generic-resources.ts";
 import { allocatableResources, type Node } from "../model/node.ts";
 import { parseAffinityRules } from "../model/placement-labels.ts";
@@ -20,6 +22,8 @@ export interface NodeView {
   readonly free: Resources;
   /** The generic resources that are not assigned to a task. */
   readonly freeGeneric: readonly GenericResource[];
+  /** The CDI devices that are not assigned to a task. */
+  readonly freeDevices: readonly NodeDevice[];
   /** The number of tasks on the node that should be running and have not ended. */
   readonly activeTasks: number;
   /** The number of active tasks, by service ID. */
@@ -51,7 +55,7 @@ export function groupKey(task: Pick<Task, "serviceId" | "specVersion">): string 
 }
 
 /** Shared values for nodes without tasks, which are common in a large cluster. */
-const noTasks: Omit<NodeView, "node" | "free" | "freeGeneric"> = {
+const noTasks: Omit<NodeView, "node" | "free" | "freeGeneric" | "freeDevices"> = {
   activeTasks: 0,
   tasksByService: new Map(),
   services: new Set(),
@@ -67,9 +71,10 @@ const lastOccupying = stateRank("running");
 /** Builds the view of a node. `tasks` must include all tasks that are assigned to it. */
 export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs): NodeView {
   const total = allocatableResources(node);
+  const { genericResources = [], devices = [] } = node.description ?? {};
   const rows = [...tasks];
   if (rows.length === 0) {
-    return { node, free: total, freeGeneric: node.description?.genericResources ?? [], ...noTasks };
+    return { node, free: total, freeGeneric: genericResources, freeDevices: devices, ...noTasks };
   }
   let { nanoCpus, memoryBytes } = total;
   const assignedGeneric: GenericResource[] = [];
@@ -105,7 +110,8 @@ export function buildNodeView(node: Node, tasks: Iterable<Task>, now: InstantMs)
   return {
     node,
     free: { nanoCpus, memoryBytes },
-    freeGeneric: subtractResources(node.description?.genericResources ?? [], assignedGeneric),
+    freeGeneric: subtractResources(genericResources, assignedGeneric),
+    freeDevices: findFreeDevices(devices, assignedGeneric),
     activeTasks,
     tasksByService,
     services,

@@ -268,6 +268,7 @@ class Plan implements ScheduleResult {
       ...view,
       free: updated.free,
       freeGeneric: updated.freeGeneric,
+      freeDevices: updated.freeDevices,
       activeTasks: updated.activeTasks,
       hostPorts: updated.hostPorts,
       ...this.#updatedAffinity(view, requirements),

@@ -2,6 +2,7 @@
 
 import { errorMessage } from "../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../model/constraint.ts";
+import type { DeviceReservation } from "../model/device-reservations.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import { type AffinityRules, parseAffinityRules } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
@@ -18,6 +19,7 @@ export interface TaskRequirements {
   readonly affinity: AffinityRules;
   readonly reservations: Resources;
   readonly genericReservations: readonly GenericReservation[];
+  readonly devices: readonly DeviceReservation[];
   readonly constraints: readonly Constraint[];
   /** The error from parsing the constraints. If it is set, no node matches. */
   readonly constraintError: string | null;
@@ -77,6 +79,7 @@ export function taskRequirements(
     affinity: parseAffinityRules(task.serviceLabels),
     reservations: task.spec.reservations ?? noResources,
     genericReservations: task.spec.genericReservations,
+    devices: readLabel(shoalLabels.reserveDevices, task.serviceLabels) ?? [],
     ...tryParseConstraints(placement?.constraints ?? []),
     platforms: placement?.platforms ?? [],
     maxReplicas: placement?.maxReplicas ?? 0,
@@ -104,6 +107,7 @@ export function requirementsKey(requirements: TaskRequirements): string {
   const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${flags}`;
   const lists = [
     requirements.volumeDrivers,
+    requirements.devices,
     requirements.runtime === null ? [] : [requirements.runtime],
     genericReservations,
     constraints,

@@ -7,6 +7,7 @@ import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
+import { listAssignedDevices } from "../model/device-reservations.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { listImagePulls } from "../model/image-mounts.ts";
@@ -14,7 +15,7 @@ import { readLabel, shoalLabels } from "../model/labels.ts";
 import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/probes.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
-import { parseTaskDevices } from "../model/task-devices.ts";
+import { resolveTaskDevices } from "../model/task-devices.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
@@ -185,7 +186,8 @@ function toContainerRequest(
 ): ContainerRequest {
   const name = taskName(task);
   const { serviceLabels } = task;
-  const devices = parseTaskDevices(serviceLabels);
+  const reservedDevices = listAssignedDevices(task.genericResources);
+  const devices = resolveTaskDevices(serviceLabels, reservedDevices);
   const runtime = readLabel(shoalLabels.runtime, serviceLabels);
   const volumeUse = {
     stack: getStack(serviceLabels) ?? null,
@@ -211,6 +213,7 @@ function toContainerRequest(
     ports: networking.ports,
     ...(runtime !== null && { runtime }),
     ...(devices !== null && { devices }),
+    ...(reservedDevices.length > 0 && { reservedDevices }),
     ...(task.spec.container.mounts.length > 0 && { volumeUse }),
   };
 }

@@ -51,6 +51,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   readyInterval: "free",
   rebalance: "free",
   renew: "free",
+  reserveDevices: (_text, context) => requireGrant(context, "devices", "reserve devices"),
   restartDelayMax: "free",
   // The runtime decides how a container is isolated, and the nvidia runtime adds GPUs.
   runtime: (name, context) =>

@@ -3,6 +3,7 @@
 import type { ManagerStatus } from "../../backend/nodes.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
+import { toResource } from "../../model/device-reservations.ts";
 import { logDrivers } from "../../model/log-options.ts";
 import type { Availability, Node, NodeDescription, NodeRole, NodeSpec } from "../../model/node.ts";
 import { currentConditions, describeCondition } from "../../model/node-conditions.ts";
@@ -99,7 +100,12 @@ function writeDescription(description: NodeDescription | null, cluster: Cluster 
     Resources: {
       NanoCPUs: description.resources.nanoCpus,
       MemoryBytes: description.resources.memoryBytes,
-      ...omitEmpty({ GenericResources: description.genericResources.map(writeGenericResource) }),
+      ...omitEmpty({
+        GenericResources: [
+          ...description.genericResources,
+          ...(description.devices ?? []).map(toResource),
+        ].map(writeGenericResource),
+      }),
     },
     Engine: {
       EngineVersion: description.engineVersion,

@@ -158,6 +158,7 @@ export function writeInfo(
     ],
     FirewallBackend: { Driver: "nftables" },
     CDISpecDirs: cdiSpecDirectories,
+    ...omitEmpty({ DiscoveredDevices: info.cdiDevices.map((ID) => ({ Source: "cdi", ID })) }),
     Warnings: warnings,
   };
 }

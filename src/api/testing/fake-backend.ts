@@ -75,6 +75,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
         storageDriver: "overlay2",
         labels: [],
         genericResources: [{ kind: "gpu", value: null, name: "a" }],
+        cdiDevices: [],
         runtimes: [],
         defaultRuntime: "shoal-core",
         logDriver: "json-file",

@@ -17,6 +17,7 @@ export interface SystemInfoSources {
   readonly native: Pick<NativeClient, "identity">;
   readonly startedAtMs: number;
   readonly appArmor: boolean;
+  readonly cdiDevices: readonly string[];
   /** The directories that hold the swarm state from before a `--force-new-cluster`. */
   readonly copies: readonly string[];
   /** The engine's warnings. */
@@ -31,6 +32,7 @@ export function systemInfo({
   native,
   startedAtMs,
   appArmor,
+  cdiDevices,
   copies,
   warnings,
   networks,
@@ -59,6 +61,7 @@ export function systemInfo({
     storageDriver: "overlay2",
     labels: config.labels,
     genericResources: config.genericResources,
+    cdiDevices,
     ...describeRuntimes(config.containerDefaults),
     logDriver: config.logDriver.name,
     registryMirrors: config.registryMirrors,

@@ -57,6 +57,7 @@ export interface ContainerRequest {
   readonly ports: readonly PublishedPort[];
   /** The node's devices that are assigned to the container, if any. */
   readonly devices?: TaskDevices;
+  readonly reservedDevices?: readonly string[];
   readonly volumeUse?: TaskVolumeUse;
   /** The name of the OCI runtime. If absent or empty, the node's default is used. */
   readonly runtime?: string;
@@ -224,6 +225,7 @@ export function buildContainerRecord(
     ports: request.ports,
     ...(runtime !== "" && { runtime }),
     ...(request.devices !== undefined && { devices: request.devices }),
+    ...(request.reservedDevices !== undefined && { reservedDevices: request.reservedDevices }),
     ...(request.volumeUse !== undefined && { volumeUse: request.volumeUse }),
   };
 }

@@ -2,6 +2,7 @@
  * Manages the containers of service tasks. Each one is created in the core immediately, runs once,
  * and is then removed.
  */
+
 import type { Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -17,6 +18,7 @@ import { requireCoreSupport } from "./core-support.ts";
 import { dieAttributes, getStartTime, lostExit, toContainerExit, toExitedFields } from "./exit.ts";
 import { nativeHealthcheck } from "./health.ts";
 import { type CreateContext, prepareCreate, releaseImageMounts } from "./native-create.ts";
+import { requireFreeDevices } from "./node-devices.ts";
 import type { ContainerRecords } from "./records.ts";
 import {
   buildContainerRecord,
@@ -106,6 +108,7 @@ export class TaskContainers {
     if (context.images.find(image.id) === null) {
       throw failure("not-found", `No such image: ${request.spec.image}`);
     }
+    if (container.reservedDevices) requireFreeDevices(container, table.containers());
     const entry = table.add(container);
     entry.operationsInFlight++;
     try {

@@ -2,12 +2,14 @@
  * Parses Container Device Interface (CDI) spec files, which describe what to add to a container for
  * each device (see the CDI SPEC.md).
  */
-import { failure } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 
 /** A file from /etc/cdi or /var/run/cdi that has been parsed but not validated. */
 export interface DeviceFile {
   readonly path: string;
   readonly content: unknown;
+  /** Set if the file could not be read or parsed. */
+  readonly error?: string;
 }
 export interface CdiNode {
   readonly path: string;
@@ -35,28 +37,58 @@ export interface CdiEdits {
   readonly groups: readonly number[];
 }
 
+/** One name in a spec. */
+export interface CdiDevice {
+  readonly kind: string;
+  readonly name: string;
+  /** The device's own device nodes on the host, without those that all devices of the spec share. */
+  readonly paths: readonly string[];
+  /** The device's edits, including those that the spec has for all of its devices. */
+  readonly edits: CdiEdits;
+}
+export interface CdiDevices {
+  /** The devices by their qualified name, `vendor.com/class=name`. */
+  readonly devices: ReadonlyMap<string, CdiDevice>;
+  /** One message for each invalid file. */
+  readonly problems: readonly string[];
+}
+
 type Fields = Readonly<Record<string, unknown>>;
 
-/**
- * Returns the edits for each device, keyed by its qualified name `vendor.com/class=name`. They
- * include the edits that the file specifies for all of its devices. A later file overrides an
- * earlier one.
- */
-export function parseCdiDevices(files: readonly DeviceFile[]): ReadonlyMap<string, CdiEdits> {
-  const editsByDevice = new Map<string, CdiEdits>();
-  for (const { path, content } of files) {
-    const file = expectObject(content, path);
-    const sharedEdits = parseEdits(file["containerEdits"], path);
-    for (const item of expectList(file["devices"], path)) {
-      const device = expectObject(item, path);
-      const name = `${toText(file["kind"])}=${toText(device["name"])}`;
-      editsByDevice.set(
-        name,
-        mergeEdits([parseEdits(device["containerEdits"], path), sharedEdits]),
-      );
+/** The maximum number of names in one spec. All names of a kind are compared with each other. */
+const specDevicesMax = 512;
+
+/** A later file overrides an earlier one. As in Docker, an invalid file does not affect the others. */
+export function parseCdiDevices(files: readonly DeviceFile[]): CdiDevices {
+  const devices = new Map<string, CdiDevice>();
+  const problems: string[] = [];
+  for (const file of files) {
+    try {
+      for (const device of parseFile(file)) devices.set(`${device.kind}=${device.name}`, device);
+    } catch (error) {
+      problems.push(errorMessage(error));
     }
   }
-  return editsByDevice;
+  return { devices, problems };
+}
+
+function parseFile({ path, content, error }: DeviceFile): readonly CdiDevice[] {
+  if (error !== undefined) throw fileError(path, error);
+  const file = expectObject(content, path);
+  const sharedEdits = parseEdits(file["containerEdits"], path);
+  const items = expectList(file["devices"], path);
+  if (items.length > specDevicesMax)
+    throw fileError(path, `it has more than ${specDevicesMax} devices`);
+  return items.map((item) => {
+    const device = expectObject(item, path);
+    const ownEdits = parseEdits(device["containerEdits"], path);
+    return {
+      kind: toText(file["kind"]),
+      name: toText(device["name"]),
+      paths: ownEdits.nodes.map((node) => node.hostPath || node.path),
+      edits: mergeEdits([ownEdits, sharedEdits]),
+    };
+  });
 }
 
 /** Merges the edits of several devices and removes duplicates. */
@@ -119,8 +151,9 @@ function toText(value: unknown): string {
 }
 
 function typeError(path: string, value: unknown, expected: string): Error {
-  return failure(
-    "invalid",
-    `reading the device description ${path}: ${JSON.stringify(value)} is not ${expected}`,
-  );
+  return fileError(path, `${JSON.stringify(value)} is not ${expected}`);
+}
+
+function fileError(path: string, reason: string): Error {
+  return failure("invalid", `reading the device description ${path}: ${reason}`);
 }

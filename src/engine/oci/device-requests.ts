@@ -3,16 +3,18 @@
  * daemon/devices.go, daemon/cdi.go).
  */
 import { failure } from "../../lib/errors.ts";
+import { allDevices, gpuCapabilities, gpuKinds } from "../../model/device-reservations.ts";
 import type { DeviceRequest } from "../../model/host-config.ts";
 import type { HostDevice } from "../containers/records.ts";
-import { type CdiEdits, type DeviceFile, mergeEdits, parseCdiDevices } from "./cdi.ts";
+import {
+  type CdiDevices,
+  type CdiEdits,
+  type DeviceFile,
+  mergeEdits,
+  parseCdiDevices,
+} from "./cdi.ts";
+import { listPhysicalDevices } from "./cdi-inventory.ts";
 
-/** The CDI device kinds that are GPUs. */
-const gpuKinds = ["nvidia.com/gpu", "amd.com/gpu"];
-/** The capabilities that the GPU driver supports. */
-const gpuCapabilities = new Set([
-  ...["gpu", "nvidia", "compute", "compat32", "graphics", "utility", "video", "display"],
-]);
 const gpuPath = /^\/dev\/nvidia(\d+)$/;
 const gpuControlPath = /^\/dev\/nvidia(ctl|-uvm|-uvm-tools|-modeset)$/;
 
@@ -28,67 +30,69 @@ export function resolveDeviceRequests(
   const cdiDevices = parseCdiDevices(files);
   return mergeEdits(
     requests.map((request) => {
-      if (request.driver === "cdi") return resolveCdiNames(request.deviceIds, cdiDevices);
+      if (request.driver === "cdi" && Object.keys(request.options).length > 0) {
+        throw failure("invalid", "unexpected options in CDI device request");
+      }
+      if (request.driver === "cdi" && request.count === 0) {
+        return resolveCdiNames(request.deviceIds, cdiDevices);
+      }
       const edits = isGpuRequest(request) ? resolveGpus(request, cdiDevices, hostDevices) : null;
       if (edits !== null) return edits;
       const capabilitiesText = request.capabilities
         .map((capabilitySet) => `[${capabilitySet.join(" ")}]`)
         .join(" ");
-      throw failure(
-        "invalid",
+      throw missingDevice(
         `could not select device driver ${JSON.stringify(request.driver)} with capabilities: [${capabilitiesText}]`,
+        cdiDevices,
       );
     }),
   );
 }
 
 function isGpuRequest({ driver, capabilities }: DeviceRequest): boolean {
-  if (driver !== "") return driver === "nvidia";
+  if (driver !== "" && driver !== "cdi") return gpuKinds.has(driver);
   return capabilities.some((capabilitySet) =>
     capabilitySet.every((capability) => gpuCapabilities.has(capability)),
   );
 }
 
-function resolveCdiNames(
-  names: readonly string[],
-  cdiDevices: ReadonlyMap<string, CdiEdits>,
-): CdiEdits {
-  const missing = names.filter((name) => !cdiDevices.has(name));
+function resolveCdiNames(names: readonly string[], cdiDevices: CdiDevices): CdiEdits {
+  const { devices } = cdiDevices;
+  const missing = names.filter((name) => !devices.has(name));
   if (missing.length > 0) {
-    throw failure(
-      "invalid",
-      `CDI device injection failed: unresolvable CDI devices ${missing.join(", ")}`,
-    );
+    const message = `CDI device injection failed: unresolvable CDI devices ${missing.join(", ")}`;
+    throw missingDevice(message, cdiDevices);
   }
-  return mergeEdits(names.flatMap((name) => cdiDevices.get(name) ?? []));
+  return mergeEdits(names.flatMap((name) => devices.get(name)?.edits ?? []));
+}
+
+/** The error also names the invalid specs, which may be the ones that describe the device. */
+function missingDevice(message: string, { problems }: CdiDevices): Error {
+  return failure("invalid", [message, ...problems].join("; "));
 }
 
 /** Returns the edits for the requested GPUs, or null if the host has no GPUs. */
 function resolveGpus(
   request: DeviceRequest,
-  cdiDevices: ReadonlyMap<string, CdiEdits>,
+  cdiDevices: CdiDevices,
   hostDevices: readonly HostDevice[],
 ): CdiEdits | null {
   if (request.count !== 0 && request.deviceIds.length > 0) {
     throw failure("invalid", "cannot set both Count and DeviceIDs on device request");
   }
-  for (const kind of gpuKinds) {
-    const ids = [...cdiDevices.keys()]
-      .filter((name) => name.startsWith(`${kind}=`))
-      .map((name) => name.slice(kind.length + 1));
-    if (ids.length === 0) continue;
-    const allDevices = request.count < 0 && ids.includes("all") ? ["all"] : null;
-    const selectedIds =
-      allDevices ??
-      selectDeviceIds(
-        request,
-        ids.filter((id) => id !== "all"),
-      );
+  const acceptsDriver = (driver: string) => ["", "cdi", driver].includes(request.driver);
+  for (const [driver, kind] of gpuKinds) {
+    const entries = [...cdiDevices.devices.values()].filter((entry) => entry.kind === kind);
+    if (entries.length === 0 || !acceptsDriver(driver)) continue;
+    const hasAll = request.count < 0 && entries.some(({ name }) => name === allDevices);
+    const ids = listPhysicalDevices(entries).map(({ name }) => name);
+    const selectedIds = hasAll ? [allDevices] : selectDeviceIds(request, ids);
     return resolveCdiNames(
       selectedIds.map((id) => `${kind}=${id}`),
       cdiDevices,
     );
   }
+  if (!["", "nvidia"].includes(request.driver)) return null;
   const ids = hostDevices.flatMap(({ path }) => gpuPath.exec(path)?.[1] ?? []);
   if (ids.length === 0) return null;
   const chosen = selectDeviceIds(request, ids);
@@ -114,5 +118,11 @@ function selectDeviceIds(
   ids: readonly string[],
 ): readonly string[] {
   if (deviceIds.length > 0) return deviceIds;
+  if (count > ids.length) {
+    throw failure(
+      "invalid",
+      `the container requests ${count} GPUs, but the host has ${ids.length}`,
+    );
+  }
   return count < 0 ? ids : ids.slice(0, count);
 }

@@ -1,6 +1,7 @@
 /** Validates the agents' reports and converts them to row changes. */
 
 import type { InstantMs } from "../../lib/clock.ts";
+import { nodeDevicesMax } from "../../model/device-reservations.ts";
 import type { ConditionEffect, NodeDescription } from "../../model/node.ts";
 import { conditionEffects } from "../../model/node-conditions.ts";
 import type { PublishedPort } from "../../model/port.ts";
@@ -102,6 +103,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     Number.isSafeInteger(value["featureLevel"] ?? 0) &&
     (value["genericResources"] === undefined || isResources(value["genericResources"])) &&
     isVolumeDrivers(value["volumeDrivers"] ?? []) &&
+    isDevices(value["devices"] ?? []) &&
     isConditions(value["conditions"] ?? []) &&
     isNumber(value["reservedMemoryBytes"] ?? 0) &&
     JSON.stringify(value).length <= descriptionLengthMax
@@ -123,6 +125,19 @@ function isVolumeDrivers(value: unknown): boolean {
         isRecord(item) &&
         typeof item["name"] === "string" &&
         ["undefined", "string"].includes(typeof item["problem"]),
+    )
+  );
+}
+
+function isDevices(value: unknown): boolean {
+  return (
+    Array.isArray(value) &&
+    value.length <= nodeDevicesMax &&
+    value.every(
+      (item) =>
+        isRecord(item) &&
+        Array.isArray(item["aliases"]) &&
+        [item["kind"], item["name"], ...item["aliases"]].every((name) => typeof name === "string"),
     )
   );
 }

@@ -4,6 +4,7 @@
  */
 
 import type { InstantMs } from "../../lib/clock.ts";
+import { isDeviceResource } from "../../model/device-reservations.ts";
 import { includesResources, subtractResources } from "../../model/generic-resources.ts";
 import type { Node } from "../../model/node.ts";
 import { noResources, type Resources } from "../../model/resources.ts";
@@ -49,12 +50,15 @@ function enforce(node: Node, view: View, now: InstantMs): Decision {
     const mayContinue = isLive(task) || isSuspended(task);
     if (!isOnNode(task) || !mayContinue || task.attached !== undefined || task.isEvicted) continue;
     const reserved = task.spec.reservations ?? noResources;
+    // A task keeps a device that its node no longer reports. A CDI specification is missing for a
+    // moment whenever a tool rewrites it, and a container does not need it once it runs.
+    const generic = task.genericResources.filter((resource) => !isDeviceResource(resource));
     const fits =
       node.description === null ||
-      (isWithin(reserved, free) && includesResources(freeGeneric, task.genericResources));
+      (isWithin(reserved, free) && includesResources(freeGeneric, generic));
     if (fits && (mayStay(task, node, view) || awaitsVolumeMove(task, view))) {
       free = subtract(free, reserved);
-      freeGeneric = subtractResources(freeGeneric, task.genericResources);
+      freeGeneric = subtractResources(freeGeneric, generic);
       continue;
     }
     // A rejected task counts as stopped immediately, although its container may still be writing.

@@ -88,6 +88,17 @@ const genericResource = record({
   discrete_resource_spec: record({ kind: string, value: { kinds: ["number"] } }),
 });
 
+const deviceRequest = record(
+  {
+    capabilities: strings,
+    count: { kinds: ["string", "integer"] },
+    device_ids: uniqueList(stringified),
+    driver: string,
+    options: listOrMap,
+  },
+  { others: "extensions" },
+);
+
 const deploy = record({
   mode: string,
   endpoint_mode: since(2, string),
@@ -101,6 +112,7 @@ const deploy = record({
       cpus: string,
       memory: string,
       generic_resources: since(5, list(genericResource)),
+      devices: list(deviceRequest),
     }),
   }),
   restart_policy: record({
@@ -159,7 +171,6 @@ export const unsupportedKeys: Readonly<Record<string, Schema>> = {
   ipc: string,
   links: strings,
   mac_address: string,
-  network_mode: string,
   pid: nullable(string),
   privileged: castableBoolean,
   security_opt: strings,
@@ -187,6 +198,7 @@ const serviceKeys: Record<string, Schema> = {
   env_file: stringOrList,
   environment: listOrMap,
   extra_hosts: listOrMap,
+  gpus: either({ ...string, allowedValues: ["all"] }, list(deviceRequest)),
   healthcheck: record({
     disable: castableBoolean,
     interval: duration,
@@ -202,11 +214,13 @@ const serviceKeys: Record<string, Schema> = {
   isolation: since(5, string),
   labels: listOrMap,
   logging: record({ driver: string, options: map(nullable(stringified)) }),
+  network_mode: string,
   networks: either(strings, mapByName(nullable(attachment))),
   oom_score_adj: since(13, integer),
   ports: uniqueList(either({ kinds: ["number", "string"] }, port)),
   read_only: castableBoolean,
   restart: string,
+  runtime: string,
   secrets: since(1, fileReferences),
   stdin_open: castableBoolean,
   stop_grace_period: duration,

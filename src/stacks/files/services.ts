@@ -19,6 +19,7 @@ import {
 } from "../../specs/service-values.ts";
 import { nanoCpus } from "../../specs/values.ts";
 import { toMount } from "./mounts.ts";
+import { runtimeLabels } from "./runtime-labels.ts";
 import { externalName, imageLabel, type Stack } from "./stack.ts";
 import { YamlNode } from "./yaml-node.ts";
 
@@ -35,6 +36,7 @@ export function serviceSpec(stack: Stack, name: string): ServiceSpecJson {
     Name: stack.scopedName(name),
     Labels: {
       ...dependencyLabels(service),
+      ...runtimeLabels(service),
       ...stack.labels(deploy.child("labels").map()),
       [imageLabel]: image,
     },
@@ -349,6 +351,7 @@ function networks(
   service: YamlNode,
   name: string,
 ): NonNullable<TaskTemplateJson["Networks"]> {
+  refuseNetworkMode(service.child("network_mode"));
   const definitions = new YamlNode(stack.file.networks, "networks");
   return networkNames(service)
     .map((key) => {
@@ -369,6 +372,16 @@ function networks(
       };
     })
     .sort((a, b) => (a.Target < b.Target ? -1 : 1));
+}
+
+/** The Docker CLI ignores this key, and attaches the service to networks that its file does not name. */
+function refuseNetworkMode(node: YamlNode): void {
+  const mode = node.text();
+  if (mode === "" || mode === "default") return;
+  const remedy = /^(service|container):/.test(mode)
+    ? "a task cannot share the network namespace of another container; run both programs in one container, or remove the key and connect to the other service by its name"
+    : `remove the key, and attach the service with "networks: [outside]" and the top-level "networks: {outside: {external: true, name: ${mode}}}"`;
+  throw node.invalid(`: ${JSON.stringify(mode)} is not supported in a stack: ${remedy}`);
 }
 
 function ports(node: YamlNode): PortConfig[] {

@@ -18,7 +18,7 @@ import { failure } from "../../../lib/errors.ts";
 import { parseResolvConf } from "../../containers/etc-files.ts";
 import type { HostFacts } from "../../containers/records.ts";
 import { createBindSource, type EnginePaths, resolveBindSource } from "./bind-sources.ts";
-import { deviceFiles } from "./device-files.ts";
+import { createDeviceFileReader } from "./device-files.ts";
 import { devicesAt } from "./devices.ts";
 
 /** The errors of a mount whose server or FUSE process is gone. They do not mean that a path is missing. */
@@ -86,7 +86,7 @@ export const hostFacts: StaticFacts = {
     return cachedThrottlePaths;
   },
   devices: devicesAt,
-  deviceFiles: () => deviceFiles(),
+  deviceFiles: createDeviceFileReader(),
   realPath: (path) => realpath(path),
   mountInfo: () => readFile("/proc/self/mountinfo", "utf8"),
   async ps(args) {
