@@ -46,7 +46,7 @@ pub fn remove(core_root: &Path, id: &str) -> Result<(), Failure> {
     // The caller also removes the cgroup with its processes, so a broken runtime cannot keep a
     // container from being deleted.
     if let Some(Err(failure)) = ExternalRuntime::open(&bundle, id).map(|runtime| runtime.delete()) {
-        eprintln!("shoal-core: {failure}");
+        eprintln!("shoal-core: deleting container {id}: {failure}");
     }
     let unmount = || -> io::Result<()> {
         let target = CString::new(bundle.as_os_str().as_bytes())?;

@@ -76,6 +76,20 @@ pub fn warnings(sets: &Capabilities) -> Vec<String> {
     lines
 }
 
+/// Removes the capabilities that this process is not permitted, and so cannot pass on.
+pub fn retain_available(sets: &mut Capabilities) {
+    let available = thread::capabilities(None).map_or(u64::MAX, |own| own.permitted.bits());
+    for names in [
+        &mut sets.bounding,
+        &mut sets.effective,
+        &mut sets.permitted,
+        &mut sets.inheritable,
+        &mut sets.ambient,
+    ] {
+        names.retain(|name| bit(name).is_some_and(|bit| bit & available != 0));
+    }
+}
+
 /// Returns the bit for a capability name, with or without the `CAP_` prefix.
 fn bit(name: &str) -> Option<u64> {
     let unprefixed = match name.split_at_checked(PREFIX.len()) {

@@ -254,12 +254,10 @@ impl Containers {
         // A user namespace must own the network namespace and the root file system, so in that case
         // init creates both.
         let no_user_namespace = !namespaces.has(libc::CLONE_NEWUSER);
-        // An external runtime creates the namespaces itself.
-        let can_prepare = no_user_namespace && create.runtime.is_none();
         let (control, monitor_end) = socket::pair().context(&operation)?;
         self.zygote.monitor(
             monitor_end.as_fd(),
-            can_prepare && namespaces.creates(libc::CLONE_NEWNET),
+            no_user_namespace && namespaces.creates(libc::CLONE_NEWNET),
         )?;
         drop(monitor_end);
         let dir = self
@@ -279,7 +277,9 @@ impl Containers {
             // If the fork has failed, the zygote has sent the reason.
             return await_created(control, None);
         }
-        let should_create_root = can_prepare && namespaces.creates(libc::CLONE_NEWNS);
+        // The monitor mounts the root of an external runtime in the bundle.
+        let should_create_root =
+            no_user_namespace && namespaces.creates(libc::CLONE_NEWNS) && create.runtime.is_none();
         // Ignore send errors: a monitor that has already failed has sent the reason, which is read
         // next.
         drop(send_root(

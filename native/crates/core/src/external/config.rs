@@ -5,7 +5,10 @@
 use crate::bundle;
 use serde_json::{Value, json};
 use shoal_protocol::oci::{Process, Spec};
+use shoal_runtime::caps;
 
+/// The version that the configuration declares. crun before 1.9 rejects later ones.
+const OCI_VERSION: &str = "1.0.2";
 /// The option that makes a bind mount and the mounts below it read-only.
 const RECURSIVE_READ_ONLY: &str = "rro";
 
@@ -18,6 +21,7 @@ pub(super) fn has_recursive_read_only(spec: &Spec) -> bool {
 /// read-only, as in Docker.
 pub(super) fn container(spec: &Spec, has_rro: bool) -> Value {
     let mut spec = spec.clone();
+    spec.oci_version = OCI_VERSION.to_owned();
     spec.root.path = bundle::ROOTFS.to_owned();
     for options in spec.mounts.iter_mut().map(|mount| &mut mount.options) {
         if options.iter().any(|option| option == RECURSIVE_READ_ONLY) {
@@ -46,6 +50,9 @@ pub(super) fn container(spec: &Spec, has_rro: bool) -> Value {
 }
 
 pub(super) fn process(process: &Process) -> Value {
+    let mut process = process.clone();
+    // runc would fail to start a privileged container on a host that lacks a capability.
+    caps::retain_available(&mut process.capabilities);
     let mut value = json!(process);
     set_defaults(&mut value, &json!({"cwd": "/"}));
     set_defaults(&mut value["user"], &json!({"uid": 0, "gid": 0}));

@@ -14,7 +14,7 @@ use shoal_protocol::oci::{Process, Spec};
 use shoal_protocol::{Failure, WithContext};
 use shoal_runtime::streams::Streams;
 use shoal_runtime::sys::{file, process, socket};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -131,9 +131,7 @@ impl ExternalRuntime {
         let pid_file = pid_path.to_string_lossy();
         let mut args = [args, &["--pid-file", &pid_file]].concat();
         // The bundle's own path can be too long for a socket address.
-        let (monitor, dir_path) = (std::process::id(), file::proc_path(&dir));
-        let console_path =
-            dir_path.replacen("self", &monitor.to_string(), 1) + "/" + CONSOLE_SOCKET;
+        let console_path = format!("{}/{CONSOLE_SOCKET}", shared_path(&dir));
         let (listener, pipes) = match stdio {
             ProcessStdio::Pipes { process, errors } => (None, Some((process, errors))),
             ProcessStdio::Terminal => {
@@ -145,8 +143,10 @@ impl ExternalRuntime {
         args.push(&self.id);
         self.run(&args, pipes, timeout)?;
         let take_over = || -> io::Result<Spawned> {
-            let pid = fs::read_to_string(&pid_path)?.trim().parse();
-            let pid = pid.map_err(|_| io::Error::other("its PID file holds no PID"))?;
+            let text = fs::read_to_string(&pid_path).unwrap_or_default();
+            let no_pid =
+                |_| io::Error::other("it wrote no PID file; check that it is an OCI runtime");
+            let pid = text.trim().parse().map_err(no_pid)?;
             expect_child(pid)?;
             Ok(Spawned {
                 pid,
@@ -156,6 +156,11 @@ impl ExternalRuntime {
         };
         take_over().context(&operation)
     }
+}
+
+/// Returns a path at which a runtime can open one of this process's descriptors.
+pub fn shared_path(fd: &OwnedFd) -> String {
+    format!("/proc/{}/fd/{}", std::process::id(), fd.as_raw_fd())
 }
 
 /// Fails unless the process is a child of this one. Its exit would otherwise go unnoticed.

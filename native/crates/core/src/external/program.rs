@@ -68,13 +68,13 @@ impl ExternalRuntime {
         let (name, path) = (self.name(), &self.runtime.path);
         let reason = match execute() {
             Ok(None) => return Ok(()),
-            Ok(Some(reason)) => format!("{name}: {reason}"),
+            Ok(Some(reason)) => reason,
             Err(error) => format!(
                 "cannot run {path:?}, the program of the runtime {name}: {}",
                 describe(&error).to_lowercase()
             ),
         };
-        let operation = format!("running `{name} {}` for container {}", args[0], self.id);
+        let operation = format!("running `{name} {}`", args[0]);
         Err(Failure::system(operation, reason))
     }
 

@@ -103,7 +103,7 @@ pub(super) fn create(
         runtime,
         hooks,
     } = match &create.runtime {
-        Some(runtime) => create_external(&request, runtime)?,
+        Some(runtime) => create_external(&request, runtime, network)?,
         None => create_built_in(request, exec, network)?,
     };
 
@@ -253,11 +253,15 @@ fn create_built_in(
     })
 }
 
-fn create_external(request: &Request<'_>, runtime: &Runtime) -> Result<Created, Failure> {
+fn create_external(
+    request: &Request<'_>,
+    runtime: &Runtime,
+    network: Option<OwnedFd>,
+) -> Result<Created, Failure> {
     let Request { create, plan, .. } = *request;
     let bundle = request.create_bundle()?;
     let runtime = ExternalRuntime::new(runtime.clone(), &bundle, &plan.container_id)?;
-    let init = external::create(&runtime, &bundle, (create, plan), request.driver)?;
+    let init = external::create(&runtime, &bundle, (create, plan), request.driver, network)?;
     let Spawned { pid, pidfd, .. } = init.process;
     let prepared = request.prepare(pid, init.is_sandboxed);
     Ok(Created {

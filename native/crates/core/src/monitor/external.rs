@@ -3,7 +3,7 @@
 use super::commands::respond;
 use super::streams::HostStdio;
 use super::{Monitor, StartWaiter};
-use crate::external::{ExternalRuntime, ProcessStdio, Spawned};
+use crate::external::{ExternalRuntime, ProcessStdio, Spawned, shared_path};
 use crate::records::Message;
 use crate::{bundle, seccomp};
 use shoal_protocol::calls::{Create, Status, Stdin};
@@ -12,9 +12,9 @@ use shoal_runtime::cgroup::Driver;
 use shoal_runtime::plan::Plan;
 use shoal_runtime::root;
 use shoal_runtime::streams::Stdio;
-use shoal_runtime::sys::{Kernel, file, process};
+use shoal_runtime::sys::{Kernel, file, process, socket};
 use std::fs;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Instant;
@@ -34,12 +34,21 @@ pub(super) fn create(
     bundle: &Path,
     (create, plan): (&Create, &Plan),
     driver: &dyn Driver,
+    network: Option<OwnedFd>,
 ) -> Result<ExternalInit, Failure> {
     let rootfs = bundle.join(bundle::ROOTFS);
     fs::create_dir(&rootfs).context("creating the mount point of the root")?;
     let root = root::mount_overlay(&Kernel, &create.rootfs, &rootfs.to_string_lossy(), 0)?;
     let mut spec = plan.spec.clone();
     spec.linux.seccomp = seccomp::profile(create, plan)?;
+    // The runtime joins the zygote's network namespace. One that a sandbox creates itself belongs to
+    // the sandbox's user namespace, where the core could not set up the resolver.
+    let netns = network.and_then(|network| socket::receive_fd(network.as_fd()));
+    for namespace in &mut spec.linux.namespaces {
+        if let ("network", Some(netns)) = (namespace.kind.as_str(), &netns) {
+            namespace.path = Some(shared_path(netns));
+        }
+    }
     let has_stdin = create.stdin != Stdin::Closed;
     let (process, stdio) = with_stdio(spec.process.terminal, has_stdin, |stdio| {
         runtime.create(&spec, stdio)
