@@ -4,7 +4,7 @@ import { diagnoseHost } from "./diagnose.ts";
 import type { HostFacts, KernelFacts, NetworkFacts, SocketFacts, StorageFacts } from "./types.ts";
 
 const modules =
-  "overlay veth bridge vxlan br_netfilter nf_tables nft_ct nft_nat nft_fib_ipv4 nft_masq esp4".split(
+  "overlay veth bridge vxlan br_netfilter nf_tables nft_ct nft_nat nft_fib_ipv4 nft_masq nft_numgen nft_reject_inet esp4".split(
     " ",
   );
 const installedWithout = (absent: string) =>
@@ -140,6 +140,19 @@ test.each<[string, string, string, Partial<HostFacts>]>([
     "skipped",
     "not readable",
     kernel({ installed: installedWithout("vxlan"), builtIn: null }),
+  ],
+  ["kernel nft_numgen", "failed", "load", kernel({ installed: installedWithout("nft_numgen") })],
+  [
+    "kernel nft_reject_inet",
+    "note",
+    "policy",
+    kernel({ installed: installedWithout("nft_reject_inet") }),
+  ],
+  [
+    "kernel nf_tables bridge",
+    "note",
+    "policy",
+    kernel({ config: "# CONFIG_NF_TABLES_BRIDGE is not set\n" }),
   ],
   ["kernel esp4", "note", "encrypted", kernel({ installed: installedWithout("esp4") })],
   [

@@ -13,11 +13,26 @@ const features = [
   ["nft_nat", "NFT_NAT", "published ports"],
   ["nft_fib_ipv4", "NFT_FIB_IPV4", "published ports"],
   ["nft_masq", "NFT_MASQ", "egress"],
+  ["nft_numgen", "NFT_NUMGEN", "load balancing"],
+  ["nft_reject_inet", "NFT_REJECT_INET", "network policy only"],
   ["esp4", "INET_ESP", "encrypted overlay networks only"],
 ] as const;
 
 export function kernelFindings(kernel: KernelFacts): readonly Finding[] {
-  return [versionFinding(kernel), ...features.map((feature) => featureFinding(kernel, feature))];
+  return [
+    versionFinding(kernel),
+    ...features.map((feature) => featureFinding(kernel, feature)),
+    ...bridgeFamilyFindings(kernel),
+  ];
+}
+
+/** The bridge family is a part of nf_tables, so only the configuration shows that it is missing. */
+function bridgeFamilyFindings({ config }: KernelFacts): readonly Finding[] {
+  if (!/^# CONFIG_NF_TABLES_BRIDGE is not set/m.test(config ?? "")) return [];
+  const message =
+    "The kernel lacks the bridge family of nf_tables, which is required for network policy only.";
+  const advice = "Boot a kernel with CONFIG_NF_TABLES_BRIDGE.";
+  return [{ check: "kernel nf_tables bridge", status: "note", message, advice }];
 }
 
 function versionFinding({ release }: KernelFacts): Finding {
@@ -68,7 +83,7 @@ function featureFinding(
     case "missing":
       return {
         check,
-        status: module === "esp4" ? "note" : "failed",
+        status: purpose.endsWith(" only") ? "note" : "failed",
         message: `The kernel lacks ${module}, which is required for ${purpose}.`,
         advice: `Install the modules of Linux ${kernel.release}, or boot a kernel with CONFIG_${option}.`,
       };

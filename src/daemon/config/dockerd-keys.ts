@@ -1,5 +1,5 @@
 /**
- * The dockerd 28 settings that Shoal does not implement, with the values that it accepts and advice
+ * The dockerd 29 settings that Shoal does not implement, with the values that it accepts and advice
  * for the others.
  */
 
@@ -100,6 +100,13 @@ export const dockerdKeys: readonly DockerdKey[] = [
     "Remove the setting, and run containers with --network none or on a macvlan network.",
   ),
   defineKey(
+    "bridge-accept-fwmark",
+    "text",
+    [""],
+    "Shoal does not accept packets for bridge networks by their firewall mark.",
+    "Remove the setting, and publish the ports.",
+  ),
+  defineKey(
     "builder",
     "tree",
     (item) => !/^entitlements=(network-host=false|security-insecure=true)$/i.test(item),
@@ -128,6 +135,13 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   defineKey("default-gateway", "text", [""], ownGateway, useMacvlan),
   defineKey("default-gateway-v6", "text", [""], ownGateway, useMacvlan),
+  defineKey(
+    "default-stop-timeout",
+    "count",
+    [10],
+    "Containers have 10 seconds to stop by default.",
+    "Give containers their timeout with --stop-timeout, and services with --stop-grace-period.",
+  ),
   defineKey("deprecated-key-path", "text", anyValue, "dockerd 28 ignores this setting too."),
   withToleratedValues(
     /^native\.cgroupdriver=systemd$/,
@@ -145,6 +159,12 @@ export const dockerdKeys: readonly DockerdKey[] = [
     (item) => item !== "cdi=false",
     "Shoal has one builder and one image store, and CDI is always enabled.",
     "Remove the feature.",
+  ),
+  defineKey(
+    "firewall-backend",
+    "text",
+    ["iptables", "nftables", ""],
+    "Shoal keeps its rules in nftables, and also lets containers' traffic through the host's iptables.",
   ),
   defineKey(
     "init-path",
@@ -182,6 +202,10 @@ export const dockerdKeys: readonly DockerdKey[] = [
       "Shoal gives up a download after five attempts without progress.",
     ),
   ),
+  withToleratedValues(
+    /^1\.\d+$/,
+    defineKey("min-api-version", "text", ["1.24", ""], "Shoal accepts API version 1.24 and later."),
+  ),
   defineKey(
     "network-control-plane-mtu",
     "count",
@@ -194,6 +218,12 @@ export const dockerdKeys: readonly DockerdKey[] = [
     [0],
     "Shoal has no network diagnostic server.",
     "Use `shoal network doctor` instead.",
+  ),
+  defineKey(
+    "nri-opts",
+    "tree",
+    (item) => !/^enable(=(?!false$).*)?$/.test(item),
+    "Shoal does not run Node Resource Interface (NRI) plugins.",
   ),
   defineKey("raw-logs", "switch", anyValue, "The daemon's log never has colors."),
   defineKey(
