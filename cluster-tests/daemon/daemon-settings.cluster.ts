@@ -2,13 +2,17 @@
  * Verifies that dockerd's network and container settings take effect on a real kernel, and that
  * changing them does not affect running containers.
  */
+import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { until } from "../lib/command.ts";
+import { must, programs, until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 let node: LoneNode;
+
+const runc = "/usr/sbin/runc";
+const hasRunc = existsSync(runc);
 
 const settings = {
   bip: "10.91.0.254/24",
@@ -26,6 +30,7 @@ const settings = {
   "default-network-opts": {
     bridge: { "com.docker.network.driver.mtu": "1300", "com.docker.network.enable_ipv6": "true" },
   },
+  runtimes: { other: { path: runc }, missing: { path: "/no/runtime" } },
   experimental: true,
   "exec-opts": ["native.cgroupdriver=systemd"],
 };
@@ -164,6 +169,114 @@ test("a published port listens only on the address of the ip setting", async () 
   expect((await download("10.199.0.1:8080")).code).toBe(0);
   expect((await download("127.0.0.1:8080")).code).not.toBe(0);
 });
+
+test.skipIf(!hasRunc)(
+  "another runtime runs a container, which survives the daemon and the core",
+  async () => {
+    const state = (format: string) => node.docker("inspect", "-f", format, "other");
+    await node.docker(
+      ...["run", "-d", "--name=other", "--runtime=other", "--cap-drop=ALL", "busybox", "sh", "-c"],
+      "trap 'exit 7' TERM; echo up; sleep 1d & wait",
+    );
+    const pid = await state("{{.State.Pid}}");
+    expect(
+      await node.inside("sh", "-c", `cat ${node.execRoot}/core/.bundle-*/state/*/state.json`),
+    ).toContain(`"init_process_pid":${pid},`);
+    await node.inside("kill", "-9", ...(await node.processes("[^ ]*shoal-core serve .*")));
+    await restart(settings);
+    expect(await state("{{.State.Pid}} {{.HostConfig.Runtime}}")).toBe(`${pid} other`);
+    expect(await exec("other", "grep -E 'CapBnd|Seccomp:' /proc/1/status")).toMatch(/\t0+\n.*\t2$/);
+    expect(await node.docker("exec", "-t", "other", "tty")).toBe("/dev/pts/0");
+    await node.docker("update", "--memory=32m", "--memory-swap=32m", "other");
+    expect(await node.get("/containers/other/stats?stream=0&one-shot=1")).toMatchObject({
+      memory_stats: { limit: 32 * 1024 ** 2 },
+    });
+    expect((await node.dockerRun("exec", "other", "tail", "/dev/zero")).code).toBe(137);
+    await node.docker("pause", "other");
+    await node.docker("stop", "other");
+    expect(await state("{{.State.ExitCode}} {{.State.OOMKilled}}")).toBe("7 true");
+    expect(await node.docker("logs", "other")).toBe("up");
+    await node.docker("rm", "other");
+    await expect(run(["--runtime=missing"], "true")).rejects.toThrow('cannot run "/no/runtime"');
+    expect(await node.inside("cat", "/proc/mounts")).not.toContain(".bundle-");
+  },
+);
+
+test("a mounted image is read-only, and cannot be removed while a container has it", async () => {
+  const mount = "--mount=type=image,source=data,target=/d,image-subpath=sub";
+  await node.docker("run", "--name=writer", "busybox", "sh", "-c", "mkdir /sub; echo one >/sub/f");
+  await node.docker("commit", "writer", "data");
+  await node.docker("rm", "writer");
+  await node.docker(
+    "create",
+    "--name=reader",
+    mount,
+    "busybox",
+    "sh",
+    "-c",
+    "cat /d/f; ! touch /d/g",
+  );
+  expect(await node.docker("start", "-a", "reader")).toBe("one");
+  expect(await node.docker("cp", "reader:/d/f", "-")).toContain("one\n");
+  await expect(node.docker("rmi", "data")).rejects.toThrow("is using its referenced image");
+  await node.docker("rm", "reader");
+  await expect(run([`${mount}/no`], "true")).rejects.toThrow(
+    "cannot access path sub/no in image data",
+  );
+  expect(await node.inside("cat", "/proc/mounts")).not.toContain("image-mounts");
+});
+
+test.skipIf(!hasRunc)(
+  "a stack's tasks get a runtime, an image mount and one GPU each",
+  async () => {
+    const gpu = (name: string, hostPath: string) => ({
+      name,
+      containerEdits: { deviceNodes: [{ path: `/dev/gpu-${name}`, hostPath }] },
+    });
+    const hook = {
+      hookName: "createContainer",
+      path: "/bin/sh",
+      args: ["sh", "-c", "echo >hooked"],
+    };
+    const devices = [gpu("a", "/dev/null"), gpu("b", "/dev/zero")];
+    const cdi = {
+      cdiVersion: "0.5.0",
+      kind: "nvidia.com/gpu",
+      containerEdits: { hooks: [hook] },
+      devices,
+    };
+    await node.inside(
+      "sh",
+      "-c",
+      `mkdir /run/cdi; echo '${JSON.stringify(cdi)}' >/run/cdi/gpu.json`,
+    );
+    expect(await run(["--gpus=1"], "ls /dev/gpu* /hooked")).toBe("/dev/gpu-a\n/hooked");
+    const service = {
+      image: "busybox",
+      command: ["sleep", "1d"],
+      stop_signal: "KILL",
+      runtime: "other",
+      gpus: [{ count: 1 }],
+      volumes: [{ type: "image", source: "busybox", target: "/d" }],
+      deploy: { replicas: 3 },
+    };
+    const file = join(node.folder, "stack.yml");
+    await writeFile(file, JSON.stringify({ services: { train: service } }));
+    await node.init();
+    const shoal = (...args: string[]) =>
+      must(join(programs, "shoal"), ["-H", `unix://${node.socket}`, ...args]);
+    await shoal("stack", "deploy", "-d", "--resolve-image=never", "-c", file, "ml");
+    await node.converged("ml_train", 2);
+    const ids = (await node.docker("ps", "-qf", "name=ml_train")).split("\n");
+    const seen = await Promise.all(ids.map((id) => exec(id, "echo /dev/gpu* /d/bin/busy*")));
+    expect(seen.toSorted()).toEqual(["/dev/gpu-a /d/bin/busybox", "/dev/gpu-b /d/bin/busybox"]);
+    expect(await node.docker("inspect", "-f", "{{.HostConfig.Runtime}}", ...ids)).toBe(
+      "other\nother",
+    );
+    expect(await shoal("service", "explain", "-v", "ml_train")).toContain("0 of 2 are free");
+    await node.docker("swarm", "leave", "--force");
+  },
+);
 
 test("tasks get the same defaults", async () => {
   await node.init();

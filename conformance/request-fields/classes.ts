@@ -92,7 +92,7 @@ export const mount: readonly Group[] = [
     }),
     { ...volume, "VolumeOptions.DriverConfig.Name": "" },
   ),
-  refused("ImageOptions", { "ImageOptions.Subpath": "sub" }, volume),
+  carriedOut({ "ImageOptions.Subpath": "sub" }, { Type: "image", Source: "busybox", Target: "/t" }),
   carriedOut(under("TmpfsOptions.", { SizeBytes: mebibyte, Mode: 0o700, Options: [["exec"]] }), {
     Type: "tmpfs",
     Target: "/t",

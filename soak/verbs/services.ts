@@ -147,11 +147,15 @@ const createServices: Verb = {
       "shoal.sticky=true",
       "shoal.anti-affinity=batch",
       "shoal.devices=/dev/zero",
+      "shoal.runtime=runc",
       ...(state.service(`${stack}_web`) === undefined ? [] : [`shoal.affinity=${stack}_web`]),
     ].filter(() => random.chance(250));
     const flags = [...labels, "shoal.priority=-10"].map((label) => `--label ${label}`);
     if (random.chance(250))
       flags.push("--mount source=scratch,target=/scratch,volume-label=shoal.volume=follow");
+    if (random.chance(250)) flags.push(`--mount type=image,source=${images.job},target=/job`);
+    // No node has a GPU, so the dry run must predict that no task is placed.
+    if (random.chance(100)) flags.push("--label shoal.reserve-devices=gpu:1");
     const size = (replicasMax: number) =>
       `--reserve-cpu 1.2 --replicas ${random.between(1, replicasMax)}`;
     try {

@@ -28,6 +28,7 @@ import { PendingAttachments } from "./containers/pending-attachments.ts";
 import type { ContainerRecords, HostFacts } from "./containers/records.ts";
 import type { ContainerRequest } from "./containers/request.ts";
 import { ContainerRuns } from "./containers/runs.ts";
+import { refuseSandbox } from "./containers/runtimes.ts";
 import { Stopper } from "./containers/stopper.ts";
 import { type ContainerExit, ContainerTable } from "./containers/table.ts";
 import { TaskContainers } from "./containers/task-containers.ts";
@@ -445,6 +446,7 @@ class NativeEngine implements Engine {
     if (container.state !== "running") {
       throw failure("conflict", `container ${container.id} is not running`);
     }
+    refuseSandbox(container, "list the processes");
     const { pids } = await this.#options.native.call("pids", { containerId: container.id });
     return await listProcesses(psArguments, pids, this.#options.host);
   }

@@ -16,7 +16,7 @@ import { serviceLabelWarnings } from "./label-warnings.ts";
 
 const candidates = [
   ...["30s", "5", "5%", "discover", "tcp://:80", "A=b", "7d", "one", "web"],
-  ...["keep", "binpack", "start-first", "replace", "skip", "live", "follow"],
+  ...["keep", "binpack", "start-first", "replace", "gpu:1", "skip", "live", "follow"],
 ];
 const switchValues: Labels = { "shoal.sticky": "true", "shoal.rebalance": "auto" };
 

@@ -26,6 +26,15 @@ export function toNativeRuntime(
   return runtime === null ? {} : { runtime: { ...runtime, allowsSandbox: !!hostConfig } };
 }
 
+/** Throws for a running container whose processes and files the host cannot see. */
+export function refuseSandbox({ sandboxed, name, runtime }: Container, action: string): void {
+  if (sandboxed !== true) return;
+  throw failure(
+    "failed-precondition",
+    `cannot ${action} of container ${name} while it runs in the sandbox of the runtime ${runtime}; use docker exec instead`,
+  );
+}
+
 /** Returns null for the built-in runtime. */
 function findExternalRuntime(name: string, defaults?: ContainerDefaults): OciRuntime | null {
   if (name === "" || isBuiltInRuntime(name)) return null;

@@ -78,3 +78,17 @@ test("an invalid CDI spec is named in the error", () => {
     "reading the device description /etc/cdi/x.json: 5 is not a list",
   );
 });
+
+test("an invalid CDI spec does not hide the devices of the others", () => {
+  const files = [{ path: "/etc/cdi/x.json", content: 5 }, gpuFile];
+  expect(resolveDeviceRequests([request({ count: 1 })], files, []).nodes).toHaveLength(1);
+});
+
+test.each([
+  [{ count: 3 }, "the container requests 3 GPUs, but the host has 2"],
+  [{ driver: "amd", count: 1 }, 'could not select device driver "amd"'],
+  [{ driver: "cdi", count: 1, capabilities: [] }, 'could not select device driver "cdi"'],
+  [{ driver: "cdi", options: { a: "b" } }, "unexpected options in CDI device request"],
+])("%j is rejected on a host with two GPUs", (over, message) => {
+  expect(() => resolveDeviceRequests([request(over)], [gpuFile], machine)).toThrow(message);
+});

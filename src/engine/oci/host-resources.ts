@@ -48,7 +48,7 @@ export async function resolveHostDevices(
   for (const path of throttledDevicePaths(hostConfig)) await lookUpDevice(path, `stat ${path}`);
   const cdiEdits = await findRequestedDevices(hostConfig, facts);
   for (const { path, hostPath } of cdiEdits?.nodes ?? []) {
-    await lookUpDevice(hostPath || path, "CDI device injection failed");
+    await lookUpDevice(hostPath || path, `CDI device injection failed: ${hostPath || path}`);
   }
   for (const { source, propagation } of mounts) {
     if (source === null || !/shared|slave/.test(propagation ?? "")) continue;

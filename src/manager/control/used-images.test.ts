@@ -1,29 +1,59 @@
+// Checks that the managers treat a mounted image like a service's own.
 import { expect, test } from "vitest";
-import type { InstantMs } from "../../lib/clock.ts";
 import { runToCompletion } from "../../lib/steps.ts";
-import { aServiceSpec, aTaskSpec } from "../../model/testing/rows.ts";
+import { featureLevels } from "../../model/feature-level.ts";
+import { listImagePulls, validateImageMounts } from "../../model/image-mounts.ts";
+import * as rows from "../../model/testing/rows.ts";
+import { findRequiredFeature } from "../../scheduler/required-feature.ts";
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
-import { testService } from "../testing/rows.ts";
+import type { ActionGroup } from "../../store/types.ts";
+import { requireManagerCandidate } from "../common/feature-levels.ts";
+import { checkServiceLabels } from "./service-labels.ts";
 import { listUsedImages } from "./used-images.ts";
 
-const specOf = (image: string) =>
-  aServiceSpec("web", { task: aTaskSpec({ container: { ...aTaskSpec().container, image } }) });
+function mounting(...sources: string[]) {
+  const task = rows.aTaskSpec();
+  const mounts = sources.map((source) => rows.aMount({ kind: "image", source }));
+  const container = { ...task.container, image: "r.example/app", registryAuth: "key", mounts };
+  return rows.aServiceSpec("web", { task: { ...task, container } });
+}
 
-test("a service without tasks uses its current, previous and stable images", () => {
-  const at = 0 as InstantMs;
-  const canary = {
-    phase: "aborting",
-    phaseStartedAt: at,
-    stableSpec: specOf("web:1"),
-    stableSpecVersion: 1,
-    check: null,
-    abortReason: null,
-  } as const;
-  const row = { ...testService("web", specOf("web:3")), previousSpec: specOf("web:2"), canary };
+function viewOf(group: ActionGroup) {
   const store = createStore();
-  store.apply(1, { proposalId: "web", at, groups: [[insertRow("services", row)]] });
-  expect(runToCompletion(listUsedImages(store.view()))).toEqual(
-    new Set(["web:1", "web:2", "web:3"]),
-  );
+  store.apply(1, { proposalId: "p", at: rows.instant(0), groups: [group] });
+  return store.view();
+}
+
+test("the mounted images of the current spec and of a rollback are kept", () => {
+  const service = rows.aService("s", {
+    spec: mounting("data:2"),
+    previousSpec: mounting("data:1"),
+  });
+  const used = runToCompletion(listUsedImages(viewOf([insertRow("services", service)])));
+  expect([...used]).toEqual(["r.example/app", "data:2", "data:1"]);
+});
+
+test("a service's credentials are not sent to the registry of a mounted image", () => {
+  expect(listImagePulls(mounting("r.example/data", "other.example/data").task.container)).toEqual([
+    { image: "r.example/app", registryAuth: "key" },
+    { image: "r.example/data", registryAuth: "key" },
+    { image: "other.example/data", registryAuth: null },
+  ]);
+});
+
+test("the source cannot be a template", () => {
+  const { mounts } = mounting("data:{{.Task.Slot}}").task.container;
+  expect(() => validateImageMounts(mounts)).toThrow("is not the name of an image");
+});
+
+test("earlier releases are kept away from image mounts", () => {
+  const spec = mounting("data");
+  const description = rows.aDescription({ featureLevel: featureLevels.teams });
+  const manager = rows.aNode("m", { manager: { raftId: "1", address: "" }, description });
+  const service = rows.aService("s", { spec });
+  const view = viewOf([insertRow("nodes", manager), insertRow("services", service)]);
+  expect(() => checkServiceLabels(view, spec, null)).toThrow("does not support image mounts");
+  expect(() => requireManagerCandidate(view, featureLevels.teams, "n")).toThrow("image mounts");
+  expect(findRequiredFeature(rows.aTask("t", { spec: spec.task }))?.name).toBe("image mounts");
 });

@@ -17,8 +17,8 @@ import {
   requireResponsive,
   stat,
 } from "../../../io/user-paths/user-paths.ts";
-import { failure } from "../../../lib/errors.ts";
 import type { Container, MountPoint } from "../../../model/container.ts";
+import { refuseSandbox } from "../../containers/runtimes.ts";
 import { type MountedImage, mountImage, unmountImages } from "./image-mounts.ts";
 import { volumeSubpath } from "./volume-store.ts";
 
@@ -58,13 +58,8 @@ export class ContainerRoots {
   }
 
   async open(container: Container): Promise<ContainerRoot> {
-    if (container.pid > 0 && container.sandboxed) {
-      throw failure(
-        "failed-precondition",
-        `cannot access the files of container ${container.name} while it runs in the sandbox of the runtime ${container.runtime}; stop the container first`,
-      );
-    }
     if (container.pid > 0) {
+      refuseSandbox(container, "access the files");
       // The trailing dot is needed because the core does not follow a symlink at the end of a
       // directory path.
       return { path: `/proc/${container.pid}/root/.`, close: () => Promise.resolve() };
