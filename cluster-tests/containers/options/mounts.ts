@@ -64,6 +64,12 @@ export const mountRows: readonly Row[] = [
     context({ Type: "volume", Source: "shared", Target: "/m" }),
   ),
   row(
+    mount({ "ImageOptions.Subpath": "bin" }),
+    "ls /m/busybox",
+    /^\/m\/busybox$/,
+    context({ Type: "image", Source: "other", Target: "/m" }),
+  ),
+  row(
     mount(under("TmpfsOptions.", { SizeBytes: 2 ** 21, Mode: 0o700, Options: [["exec"]] })),
     mountLine,
     /^(?!.*noexec).*size=2048k,mode=700/,

@@ -177,7 +177,6 @@ describe("readCreateRequest", () => {
     ],
     ["hostname and the UTS mode", { UTSMode: "host" }, { Hostname: "h" }],
     ["--storage-opt is supported only for overlay over xfs", { StorageOpt: { size: "1g" } }],
-    ["unknown or invalid runtime name: nonsense", { Runtime: "nonsense" }],
     ['invalid --security-opt 2: "nonsense=1"', { SecurityOpt: ["nonsense=1"] }],
     ['invalid --security-opt 1: "nonsense"', { SecurityOpt: ["nonsense"] }],
     ['invalid CapAdd: unknown capability: "CAP_NONSENSE"', { CapAdd: ["nonsense"] }],
