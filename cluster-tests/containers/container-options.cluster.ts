@@ -3,12 +3,14 @@
  * The test cases are in options/ and share one node. As a control, each case also runs with each of
  * its fields omitted.
  */
+
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { availableParallelism } from "node:os";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Fields, requestOf } from "../../conformance/request-fields/fields.ts";
+import { findProgramPaths } from "../../src/daemon/program-paths.ts";
 import { until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 import { cgroup, type Feature, hostDirectory, type Row, type Subject } from "./options/row.ts";
@@ -54,7 +56,8 @@ beforeAll(async () => {
     mount -t tmpfs none ${hostDirectory}; mount --make-shared ${hostDirectory}; cd ${hostDirectory}
     echo host >file; mknod device c 60 0; mkdir sub; mount -t tmpfs none sub`,
   );
-  await node.start();
+  // The core's own command line stands in for another OCI runtime.
+  await node.start("--add-runtime", `other=${findProgramPaths().core}`);
   await node.docker("import", "-c", "ENV IMAGE=other", await node.loadBusybox(), "other");
   await node.docker(
     "network",

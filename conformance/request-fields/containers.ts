@@ -120,7 +120,7 @@ const hostConfig: readonly Group[] = [
     Annotations: { a: "b" },
   }),
   refused("storage-opt", { StorageOpt: { size: "1g" } }),
-  refused("runtime", { Runtime: "other" }),
+  carriedOut({ Runtime: "other" }),
   refused("isolation", { Isolation: "hyperv" }),
 ];
 

@@ -3,16 +3,7 @@
  * their CDI specifications, and the scheduler gives each one to at most one task.
  */
 import type { LabelParser } from "./label-parsers.ts";
-import type { GenericResource } from "./resources.ts";
-
-/** One physical device of a node. */
-export interface NodeDevice {
-  /** The CDI kind, such as `nvidia.com/gpu`. */
-  readonly kind: string;
-  readonly name: string;
-  /** The other names that give access to the device, such as a GPU's index next to its UUID. */
-  readonly aliases: readonly string[];
-}
+import type { GenericResource, NodeDevice } from "./resources.ts";
 
 /** `kind` is a CDI kind or `anyGpu`. */
 export type DeviceReservation =

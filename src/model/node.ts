@@ -2,7 +2,7 @@
  * A node of the swarm: the description that it reports, and the state that the managers keep for
  * it.
  */
-import type { NodeDevice } from "./device-reservations.ts";
+import type { NodeDevice } from "./resources.ts";
 import { type GenericResource, noResources, type Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
 import type { VolumeDriverStatus } from "./volume-driver.ts";

@@ -21,6 +21,14 @@ export interface GenericReservation {
 export type GenericResource =
   | { readonly kind: string; readonly value: number; readonly name: null }
   | { readonly kind: string; readonly value: null; readonly name: string };
+/** One physical device of a node, from its Container Device Interface (CDI) specifications. */
+export interface NodeDevice {
+  /** The CDI kind, such as `nvidia.com/gpu`. */
+  readonly kind: string;
+  readonly name: string;
+  /** The other names that give access to the device, such as a GPU's index next to its UUID. */
+  readonly aliases: readonly string[];
+}
 export interface Limits extends Resources {
   /** The maximum number of processes and threads. 0 means unlimited. */
   readonly pids: number;

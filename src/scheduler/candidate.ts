@@ -2,10 +2,10 @@
  * The state of a node while a group of tasks is being placed. Its counts grow with each task that
  * is assigned to it.
  */
-import { claimDevices, type NodeDevice, toResource } from "../model/device-reservations.ts";
+import { claimDevices, toResource } from "../model/device-reservations.ts";
 import { claimResources, subtractResources } from "../model/generic-resources.ts";
 import { allocatableResources, type Node } from "../model/node.ts";
-import type { GenericResource, Resources } from "../model/resources.ts";
+import type { GenericResource, NodeDevice, Resources } from "../model/resources.ts";
 import type { NodeView } from "./node-view.ts";
 import type { TaskRequirements } from "./task-requirements.ts";
 

@@ -1,8 +1,9 @@
 // Checks the placement of tasks that reserve CDI devices or name a runtime.
 import { expect, test } from "vitest";
-import { listAssignedDevices, type NodeDevice, toResource } from "../model/device-reservations.ts";
+import { listAssignedDevices, toResource } from "../model/device-reservations.ts";
 import { currentLevel, featureLevels } from "../model/feature-level.ts";
 import type { NodeDescription } from "../model/node.ts";
+import type { NodeDevice } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
 import * as rows from "../model/testing/rows.ts";
 import { explainNodes } from "./explain.ts";

@@ -1,12 +1,12 @@
 /** The scheduler's view of a node, with its free resources and task counts. */
 
 import { after, type InstantMs } from "../lib/clock.ts";
-import { findFreeDevices, type NodeDevice } from "../model/device-reservations.ts";
+import { findFreeDevices } from "../model/device-reservations.ts";
 import { subtractResources } from "../model/generic-resources.ts";
 import { allocatableResources, type Node } from "../model/node.ts";
 import { parseAffinityRules } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
-import type { GenericResource, Resources } from "../model/resources.ts";
+import type { GenericResource, NodeDevice, Resources } from "../model/resources.ts";
 import { isSuspended, type Task } from "../model/task.ts";
 import { isBefore, stateRank } from "../model/task-state.ts";
 

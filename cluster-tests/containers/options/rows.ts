@@ -109,6 +109,12 @@ const configRows: readonly Row[] = [
 ];
 
 const hostRows: readonly Row[] = [
+  row(
+    { Runtime: "other" },
+    async ({ node, id }) =>
+      (await node.tryInside("ls", `${node.execRoot}/core/.bundle-${id}/state`)).out.trim(),
+    /^[0-9a-f]{64}$/,
+  ),
   row({ Init: true }, "cat /proc/1/cmdline", /docker-init/),
   row({ GroupAdd: ["77"] }, "id -G", /\b77\b/),
   row({ CapAdd: ["NET_ADMIN"] }, status("CapEff"), /a80435fb$/),

@@ -1,7 +1,8 @@
 /** Finds the CDI devices that this node offers to tasks, and keeps each one to a single task. */
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
-import { type NodeDevice, nodeDevicesMax } from "../../model/device-reservations.ts";
+import { nodeDevicesMax } from "../../model/device-reservations.ts";
+import type { NodeDevice } from "../../model/resources.ts";
 import { parseCdiDevices } from "../oci/cdi.ts";
 import { listPhysicalDevices } from "../oci/cdi-inventory.ts";
 import type { HostFacts } from "./records.ts";

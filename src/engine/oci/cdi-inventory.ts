@@ -2,7 +2,8 @@
  * Derives a node's physical devices from the names in its CDI specifications. One device often has
  * several names: `nvidia-ctk` lists each GPU by index and by UUID, and again as a part of `all`.
  */
-import { allDevices, type NodeDevice } from "../../model/device-reservations.ts";
+import { allDevices } from "../../model/device-reservations.ts";
+import type { NodeDevice } from "../../model/resources.ts";
 import type { CdiDevice } from "./cdi.ts";
 
 export interface PhysicalDevice extends NodeDevice {

@@ -169,10 +169,7 @@ const accepted: [string, Input, string][] = [
 const refused: [Input, string][] = [
   [keys("deploy: {placement: {constraint: [a]}}"), "Additional property constraint is not allowed"],
   [keys("deploy: {resources: {limit: {}}}"), "Additional property limit is not allowed"],
-  [
-    keys("deploy: {resources: {reservations: {devices: []}}}"),
-    "Additional property devices is not",
-  ],
+  [keys("deploy: {resources: {reservations: {device: []}}}"), "Additional property device is not"],
   [
     keys("volumes: [{type: bind, readonly: true}]"),
     "volumes.0 Additional property readonly is not",
