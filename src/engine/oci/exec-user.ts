@@ -18,7 +18,7 @@ export type ReadContainerFile = (containerId: string, path: string) => Promise<s
 export async function resolveExecUser(
   images: ImageStore,
   readFile: ReadContainerFile,
-  { id, imageId, spec, user }: Container,
+  { id, imageId, spec, user, sandboxed }: Container,
   requestedUser: string,
 ): Promise<ContainerUser> {
   const image = images.find(imageId);
@@ -27,6 +27,8 @@ export async function resolveExecUser(
     return await resolveImageUser(images, image, requestedUser || user, spec.groups);
   } catch (error) {
     if (!(error instanceof ShoalError && error.message.startsWith("unable to find"))) throw error;
+    // The host cannot read the current files of a sandbox.
+    if (sandboxed === true) throw error;
     const [passwd, group] = [await readFile(id, "/etc/passwd"), await readFile(id, "/etc/group")];
     return findUser(requestedUser || user, spec.groups, { passwd, group });
   }
