@@ -1,6 +1,9 @@
 /** The placement requirements of a group of identical tasks. They are computed once per group. */
+
 import { errorMessage } from "../lib/errors.ts";
 import { type Constraint, parseConstraints } from "../model/constraint.ts";
+import type { DeviceReservation } from "../model/device-reservations.ts";
+import { readLabel, shoalLabels } from "../model/labels.ts";
 import { type AffinityRules, parseAffinityRules } from "../model/placement-labels.ts";
 import { type GenericReservation, noResources, type Resources } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
@@ -16,6 +19,7 @@ export interface TaskRequirements {
   readonly affinity: AffinityRules;
   readonly reservations: Resources;
   readonly genericReservations: readonly GenericReservation[];
+  readonly devices: readonly DeviceReservation[];
   readonly constraints: readonly Constraint[];
   /** The error from parsing the constraints. If it is set, no node matches. */
   readonly constraintError: string | null;
@@ -39,6 +43,8 @@ export interface TaskRequirements {
   readonly skipsAvoidedNodes: boolean;
   /** The volume plugins that the task's mounts name. */
   readonly volumeDrivers: readonly string[];
+  /** The OCI runtime that the task names, or null. */
+  readonly runtime: string | null;
   /** The feature that the node's release must support, or null. */
   readonly feature: RequiredFeature | null;
   /** The number of recent failures of the task's slot, by node ID. */
@@ -73,6 +79,7 @@ export function taskRequirements(
     affinity: parseAffinityRules(task.serviceLabels),
     reservations: task.spec.reservations ?? noResources,
     genericReservations: task.spec.genericReservations,
+    devices: readLabel(shoalLabels.reserveDevices, task.serviceLabels) ?? [],
     ...tryParseConstraints(placement?.constraints ?? []),
     platforms: placement?.platforms ?? [],
     maxReplicas: placement?.maxReplicas ?? 0,
@@ -83,6 +90,7 @@ export function taskRequirements(
     skipsAvoidedNodes: false,
     feature: findRequiredFeature(task),
     volumeDrivers: listRequiredDrivers(task.spec.container.mounts),
+    runtime: readLabel(shoalLabels.runtime, task.serviceLabels),
     failuresByNode,
   };
 }
@@ -99,6 +107,8 @@ export function requirementsKey(requirements: TaskRequirements): string {
   const size = `${reservations.nanoCpus} ${reservations.memoryBytes}${level}${flags}`;
   const lists = [
     requirements.volumeDrivers,
+    requirements.devices,
+    requirements.runtime === null ? [] : [requirements.runtime],
     genericReservations,
     constraints,
     platforms,

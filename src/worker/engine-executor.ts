@@ -7,12 +7,15 @@ import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";
+import { listAssignedDevices } from "../model/device-reservations.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
+import { listImagePulls } from "../model/image-mounts.ts";
+import { readLabel, shoalLabels } from "../model/labels.ts";
 import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/probes.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
-import { parseTaskDevices } from "../model/task-devices.ts";
+import { resolveTaskDevices } from "../model/task-devices.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
@@ -60,12 +63,16 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       renew: (taskId, deadlineMs, graceMs) =>
         engine.deadlines.renewLease(taskContainerId(taskId), deadlineMs, graceMs),
     },
-    fetch: (task, onProgress, signal) =>
-      images.fetch(task.spec.container, onProgress, signal, {
+    async fetch(task, onProgress, signal) {
+      const owner = {
         kind: "task",
         id: task.id,
         scope: getStack(task.serviceLabels) ?? "",
-      }),
+      } as const;
+      for (const pull of listImagePulls(task.spec.container)) {
+        await images.fetch(pull, onProgress, signal, owner);
+      }
+    },
     async prepare(task, signal) {
       signal.throwIfAborted();
       await engine.check(toContainerRequest(task, noNetworking, () => []));
@@ -179,7 +186,9 @@ function toContainerRequest(
 ): ContainerRequest {
   const name = taskName(task);
   const { serviceLabels } = task;
-  const devices = parseTaskDevices(serviceLabels);
+  const reservedDevices = listAssignedDevices(task.genericResources);
+  const devices = resolveTaskDevices(serviceLabels, reservedDevices);
+  const runtime = readLabel(shoalLabels.runtime, serviceLabels);
   const volumeUse = {
     stack: getStack(serviceLabels) ?? null,
     isExclusive: isExclusive(serviceLabels),
@@ -202,7 +211,9 @@ function toContainerRequest(
     networks: networking.networks,
     hostNetwork: networking.host,
     ports: networking.ports,
+    ...(runtime !== null && { runtime }),
     ...(devices !== null && { devices }),
+    ...(reservedDevices.length > 0 && { reservedDevices }),
     ...(task.spec.container.mounts.length > 0 && { volumeUse }),
   };
 }

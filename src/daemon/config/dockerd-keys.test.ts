@@ -25,8 +25,11 @@ test.each([
   ["experimental", true],
   ["features", { buildkit: true }],
   ["builder", { gc: { enabled: true, policy: [{ all: true }] } }],
-  ["default-runtime", "runc"],
   ["userland-proxy", false],
+  ["firewall-backend", "nftables"],
+  ["min-api-version", "1.24"],
+  ["default-stop-timeout", 10],
+  ["nri-opts", { enable: false }],
   ["storage-opts", ["overlay2.override_kernel_check=true"]],
   ["fixed-cidr-v6", "fd00::/64"],
 ])("%s: %j is accepted with a log message", (key, value) => {
@@ -38,9 +41,10 @@ test.each([
 
 test.each([
   ["exec-opts", ["native.cgroupdriver=systemd"], "native.cgroupdriver=systemd"],
-  ["runtimes", { runsc: { path: "/usr/bin/runsc", runtimeArgs: [] } }, "runsc"],
+  ["runtimes", { kata: { runtimeType: "io.containerd.kata.v2" } }, "kata"],
   ["default-runtime", "crun", "crun"],
   ["storage-driver", "btrfs", "btrfs"],
+  ["min-api-version", "1.44", "1.44"],
   ["live-restore", false, "false"],
   ["userland-proxy", true, "true"],
   ["log-format", "text", "text"],
@@ -65,7 +69,7 @@ test("the nvidia runtime and the upload limit take effect", () => {
 
 test.each([
   [{ "ip-masq": false }, '"ip-masq": false is not supported, only true. Shoal always'],
-  [{ "default-runtime": "runsc" }, "without that runtime's isolation"],
+  [{ "default-runtime": "runsc" }, "specified default runtime 'runsc' does not exist"],
   [{ "storage-opts": ["overlay2.size=10G"] }, "To limit disk usage"],
   [{ "exec-opts": ["native.cgroupdriver=other"] }, "is not supported"],
   [{ "log-driver": "awslogs" }, "syslog or none"],
@@ -73,6 +77,9 @@ test.each([
   [{ features: { cdi: false } }, '"features": cdi=false is not supported'],
   [{ builder: { entitlements: { "network-host": false } } }, "Remove the entitlement"],
   [{ "userns-remap": "default", "selinux-enabled": true }, /"selinux-enabled".*\n"userns-remap"/],
+  [{ "nri-opts": { enable: true } }, "does not run Node Resource Interface"],
+  [{ "default-stop-timeout": 60 }, "--stop-timeout"],
+  [{ "bridge-accept-fwmark": "1" }, "publish the ports"],
   [{ features: true }, "features must be an object, not true"],
   [{ bip: "10.1.0.0/24" }, "such as 10.1.0.1/24"],
   [{ bip: "10.1.0.1" }, 'invalid bip "10.1.0.1"'],

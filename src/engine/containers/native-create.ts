@@ -4,7 +4,7 @@
  */
 
 import type { ImageStore } from "../../image/format/image-store.ts";
-import { failure } from "../../lib/errors.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container, MountPoint } from "../../model/container.ts";
 import { withoutInterfaceSysctls } from "../../model/endpoint-options.ts";
@@ -31,8 +31,10 @@ import type { Volumes } from "../volumes/volumes.ts";
 import type { ContainerDefaults } from "./defaults.ts";
 import { writeEtcFiles } from "./etc-writer.ts";
 import { nativeHealthcheck } from "./health.ts";
+import { describeMountedImage, hasImageMounts } from "./image-mounts.ts";
 import { type LogReceivers, receiverPaths } from "./log-receivers.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
+import { toNativeRuntime } from "./runtimes.ts";
 import { joinedContainerId } from "./shared-namespaces.ts";
 import { describePathWait, type WaitFor } from "./slow-steps.ts";
 import { supportedLimits } from "./unsupported-limits.ts";
@@ -76,7 +78,8 @@ export async function prepareCreate(
   const { id, spec, hostname, hostNetwork = false, devices } = container;
   const { limits, host: standaloneConfig } = enforceableLimits(context, container);
   const baseHostConfig = standaloneConfig ?? (devices && { ...plainHostConfig, ...devices });
-  const hostConfig = withRuntimeDevices(baseHostConfig, container.env, context.defaults);
+  const hostConfig = withRuntimeDevices(baseHostConfig, container, context.defaults);
+  const runtime = toNativeRuntime(container, context.defaults);
   const log = await buildLogConfig(container, host);
   const logForward = await prepareLogForward(container);
   for (const path of logForward === null ? [] : receiverPaths(logForward.receiver)) {
@@ -133,7 +136,22 @@ export async function prepareCreate(
     seccomp: spec.seccomp ?? "default",
     health: nativeHealthcheck(container.healthcheck, spec.shell),
     ...(envFile !== undefined && { envFile }),
+    ...runtime,
   };
+}
+
+/**
+ * Unmounts a container's images from the host, after the core has created or deleted the container.
+ * A failure is only logged, because the container's removal tries again.
+ */
+export async function releaseImageMounts(
+  { records, log }: CreateContext,
+  container: Container,
+): Promise<void> {
+  if (!hasImageMounts(container)) return;
+  await records.unmountImages(container.id).catch((error: unknown) => {
+    log.warn({ id: container.id, error: errorMessage(error) }, "unmounting an image failed");
+  });
 }
 
 /**
@@ -157,10 +175,10 @@ function enforceableLimits(
 /** Adds the GPUs of the nvidia runtime, unless the container requests devices itself. */
 function withRuntimeDevices(
   hostConfig: HostConfig | undefined,
-  env: readonly string[],
+  { env, runtime }: Container,
   defaults: ContainerDefaults | undefined,
 ): HostConfig | undefined {
-  const request = nvidiaDeviceRequest(hostConfig?.runtime ?? "", env, defaults);
+  const request = nvidiaDeviceRequest(runtime ?? hostConfig?.runtime ?? "", env, defaults);
   if (request === null || (hostConfig?.deviceRequests.length ?? 0) > 0) return hostConfig;
   return { ...(hostConfig ?? plainHostConfig), deviceRequests: [request] };
 }
@@ -213,11 +231,11 @@ function withEffectivePropagation(mount: MountPoint): Mount {
 }
 
 /**
- * Prepares the mounts for the core, so that the source of every volume and bind mount is an
+ * Prepares the mounts for the core, so that the source of every mount except a tmpfs is an
  * existing host path.
  */
 async function prepareMounts(
-  { host, volumes }: Pick<CreateContext, "host" | "volumes">,
+  { host, volumes, images, records }: CreateContext,
   container: Pick<Container, "id" | "host" | "mounts" | "volumeUse">,
   layers: readonly string[],
   waitFor: WaitFor,
@@ -239,6 +257,9 @@ async function prepareMounts(
         await host.requireResponsive(path);
         return path;
       });
+      preparedMounts.push({ ...mount, source });
+    } else if (mount.kind === "image") {
+      const source = await records.mountImage(container.id, describeMountedImage(mount, images));
       preparedMounts.push({ ...mount, source });
     } else {
       preparedMounts.push(mount);

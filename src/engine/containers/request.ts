@@ -1,6 +1,7 @@
 /**
  * Validates a request to create a container, resolves its image and user, and builds its record.
  */
+
 import { posix } from "node:path";
 import { platformProblem } from "../../image/format/config.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
@@ -9,6 +10,7 @@ import { failure } from "../../lib/errors.ts";
 import { signalName } from "../../lib/signals.ts";
 import type { Container, TaskVolumeUse } from "../../model/container.ts";
 import type { Image } from "../../model/image.ts";
+import { validateImageMounts } from "../../model/image-mounts.ts";
 import { parseLogOptions } from "../../model/log-options.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Limits } from "../../model/resources.ts";
@@ -22,7 +24,9 @@ import { buildMountPoints } from "../volumes/mount-points.ts";
 import type { VolumeStore } from "../volumes/volume-store.ts";
 import { type ContainerDefaults, withDefaults } from "./defaults.ts";
 import { mergeHealthcheck } from "./health.ts";
+import { withMountedImage } from "./image-mounts.ts";
 import type { ContainerFile, ContainerRecords, HostFacts } from "./records.ts";
+import { selectRuntime } from "./runtimes.ts";
 import { describePathWait, type WaitFor, waitInForeground } from "./slow-steps.ts";
 
 const defaultStopTimeoutSeconds = 10;
@@ -53,7 +57,10 @@ export interface ContainerRequest {
   readonly ports: readonly PublishedPort[];
   /** The node's devices that are assigned to the container, if any. */
   readonly devices?: TaskDevices;
+  readonly reservedDevices?: readonly string[];
   readonly volumeUse?: TaskVolumeUse;
+  /** The name of the OCI runtime. If absent or empty, the node's default is used. */
+  readonly runtime?: string;
 }
 
 /** The engine's dependencies and settings that are needed to process a request. */
@@ -99,6 +106,7 @@ export async function checkRequest(
   parseLogOptions(request.logDriver);
   // Reject an unknown stop signal now, because it would make a graceful stop impossible.
   resolveStopSignal(spec, image);
+  validateImageMounts(spec.mounts);
   await checkBinds(host, spec.mounts, waitFor);
 }
 
@@ -159,7 +167,7 @@ async function checkBinds(
  * are not in its spec.
  */
 export function buildContainerRecord(
-  { records, volumes, clock, host, defaults }: RequestContext,
+  { records, volumes, clock, host, defaults, images }: RequestContext,
   request: ContainerRequest,
   image: Image,
   inherited: readonly Mount[] = [],
@@ -167,6 +175,7 @@ export function buildContainerRecord(
   const { spec } = request;
   const hostname =
     spec.hostname || (request.hostNetwork ? host.hostname() : request.id.slice(0, shortIdDigits));
+  const runtime = selectRuntime(request.runtime ?? "", defaults);
   const keepsLog = parseLogOptions(request.logDriver) !== null;
   return {
     id: request.id,
@@ -191,7 +200,7 @@ export function buildContainerRecord(
       [...spec.mounts, ...inherited],
       image.config.volumes,
       volumes.getMountpoint,
-    ).map((mount) => withDefaultPropagation(mount, records.dataRoot)),
+    ).map((mount) => withDefaultPropagation(withMountedImage(mount, images), records.dataRoot)),
     limits: request.limits ?? { nanoCpus: 0, memoryBytes: 0, pids: 0 },
     readOnly: spec.readOnly,
     capabilityAdd: spec.capabilityAdd,
@@ -214,7 +223,9 @@ export function buildContainerRecord(
     networks: request.networks,
     hostNetwork: request.hostNetwork,
     ports: request.ports,
+    ...(runtime !== "" && { runtime }),
     ...(request.devices !== undefined && { devices: request.devices }),
+    ...(request.reservedDevices !== undefined && { reservedDevices: request.reservedDevices }),
     ...(request.volumeUse !== undefined && { volumeUse: request.volumeUse }),
   };
 }

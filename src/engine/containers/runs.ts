@@ -12,7 +12,7 @@ import { isNativeError, type NativeCore, NativeError } from "../../wire/native-c
 import { retryOnCoreCrash } from "../retrying-core.ts";
 import { requireCoreSupport } from "./core-support.ts";
 import { withLinks } from "./links.ts";
-import { type CreateContext, prepareCreate } from "./native-create.ts";
+import { type CreateContext, prepareCreate, releaseImageMounts } from "./native-create.ts";
 import type { ContainerNetworks } from "./networks.ts";
 import type { PendingAttachments } from "./pending-attachments.ts";
 import { resolveImageUser } from "./request.ts";
@@ -69,14 +69,15 @@ export class ContainerRuns {
       waitFor: waitInForeground,
     });
     await requireCoreSupport(native, request);
-    const { pid } = await this.#retryOnCoreCrash(async () => {
+    const { pid, sandboxed = false } = await this.#retryOnCoreCrash(async () => {
       if (entry.existsInCore) await this.delete(entry);
       entry.existsInCore = true;
       return await context.logReceivers.connect(request, waitInForeground, () =>
         native.call("create", request),
       );
     });
-    table.change(entry, { pid });
+    table.change(entry, { pid, ...(request.runtime !== undefined && { sandboxed }) });
+    await releaseImageMounts(context, entry.container);
     await this.#retryOnCoreCrash(() => this.openAttachments(id));
     await this.#retryOnCoreCrash(() => networks.attach(id)).catch(rethrowAsNetworkingError);
   }
@@ -155,6 +156,7 @@ export class ContainerRuns {
         "failed to release the resources of a container",
       );
     if (!staysInCore) await this.delete(entry).catch(logFailure);
+    if (!entry.existsInCore) await releaseImageMounts(context, entry.container);
     await networksReleased;
     await context.volumes.releaseAfterExit(entry.container);
     if (entry.container.host?.ipcMode === "shareable") {
