@@ -53,11 +53,11 @@ test.each([
   expect(() => convert(keys)).toThrow(message);
 });
 
-test("the advice for network_mode: host attaches the service to the host network", () => {
+test("the advice for network_mode: none attaches the service to that network", () => {
   const [own, topLevel] = [
     "networks: [outside]",
-    "networks: {outside: {external: true, name: host}}",
+    "networks: {outside: {external: true, name: none}}",
   ];
-  expect(() => convert("network_mode: host")).toThrow(`"${own}" and the top-level "${topLevel}"`);
-  expect(convert(own, topLevel).TaskTemplate?.Networks).toEqual([{ Target: "host" }]);
+  expect(() => convert("network_mode: none")).toThrow(`"${own}" and the top-level "${topLevel}"`);
+  expect(convert(own, topLevel).TaskTemplate?.Networks).toEqual([{ Target: "none" }]);
 });

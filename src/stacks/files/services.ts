@@ -374,10 +374,13 @@ function networks(
     .sort((a, b) => (a.Target < b.Target ? -1 : 1));
 }
 
-/** The Docker CLI ignores this key, and attaches the service to networks that its file does not name. */
+/**
+ * The Docker CLI ignores this key with a warning. Files with `host` or `bridge` often work all the
+ * same, so they get that warning too. The other modes isolate a service, which must not be dropped.
+ */
 function refuseNetworkMode(node: YamlNode): void {
   const mode = node.text();
-  if (mode === "" || mode === "default") return;
+  if (!/^(none$|service:|container:)/.test(mode)) return;
   const remedy = /^(service|container):/.test(mode)
     ? "a task cannot share the network namespace of another container; run both programs in one container, or remove the key and connect to the other service by its name"
     : `remove the key, and attach the service with "networks: [outside]" and the top-level "networks: {outside: {external: true, name: ${mode}}}"`;
