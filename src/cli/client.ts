@@ -120,7 +120,8 @@ export class EngineClient {
 
   async #negotiate(signal?: AbortSignal): Promise<string> {
     const response = await this.#send("HEAD", "/_ping", signal === undefined ? {} : { signal });
-    response.resume();
+    // The connection is free for the next request only after this. A new one costs an SSH login.
+    await new Promise((resolve) => response.resume().once("close", resolve));
     const serverVersion = response.headers["api-version"];
     return typeof serverVersion === "string" && compareVersions(serverVersion, apiVersion) < 0
       ? serverVersion

@@ -18,6 +18,15 @@ process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   throw error;
 });
 
+// Node.js exits with code 0 when nothing is left to wait for, even if the command has not finished.
+process.once("beforeExit", () => {
+  if (process.exitCode !== undefined) return;
+  process.stderr.write(
+    "shoal: The command ended before it had a result. This is a bug in Shoal.\n",
+  );
+  process.exitCode = 1;
+});
+
 // Not awaited at the top level: the packaged command is CommonJS, which starts faster.
 void runShoal(
   process.argv.slice(2),

@@ -13,21 +13,38 @@ import type { SshEndpoint } from "./host.ts";
 
 /** By default, sshd drops logins when ten are in progress. */
 const connectionsMax = 8;
+/** An idle connection is closed before the daemon closes it, which could cross with a request. */
+const idleMsMax = 30_000;
 const errorOutputLengthMax = 4_096;
 
 export function createSshAgent(endpoint: SshEndpoint): Agent {
   const agent = new Agent({ keepAlive: true, maxSockets: connectionsMax });
-  return Object.assign(agent, { createConnection: () => connect(endpoint) });
+  const idleTimers = new WeakMap<Duplex, NodeJS.Timeout>();
+  return Object.assign(agent, {
+    createConnection: () => connect(endpoint),
+    keepSocketAlive(connection: Duplex): boolean {
+      idleTimers.set(connection, setTimeout(() => connection.destroy(), idleMsMax).unref());
+      // Only a stream that is being read notices its end.
+      connection.resume();
+      return true;
+    },
+    reuseSocket: (connection: Duplex) => clearTimeout(idleTimers.get(connection)),
+  });
 }
 
 function connect({ destination, path, options }: SshEndpoint): Duplex {
   const command = remoteCommand(["sh", "-c", dialScript(path)]);
   const child = spawn("ssh", [...sshArguments(destination, options), "--", command]);
   const connection = new Duplex({
+    // The agent would reuse a connection that has ended only for reading.
+    allowHalfOpen: false,
     read: () => void child.stdout.resume(),
     // The exit of ssh reports why a write has failed.
     write: (chunk, _encoding, done) => void child.stdin.write(chunk, () => done()),
-    final: (done) => void child.stdin.end(() => done()),
+    final: (done) => {
+      child.stdin.end();
+      done();
+    },
     destroy: (error, done) => {
       child.kill();
       // A master of multiplexed connections may hold the pipes for longer.
