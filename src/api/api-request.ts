@@ -66,6 +66,6 @@ function decideTakeover(request: IncomingMessage): boolean {
 function normalizeTarget(url: string): string {
   if (!url.includes("//")) return url;
   return url
-    .replace(/^https?:\/\/[^/?]*\/?/i, "/")
+    .replace(/^[a-z]+:\/\/[^/?]*\/?/i, "/")
     .replace(/^[^?]*/, (path) => path.replace(/\/+/g, "/"));
 }

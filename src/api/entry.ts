@@ -64,6 +64,11 @@ export class RequestEntry {
     server.on("request", (request, response) =>
       this.handle(request, response, identify(request.socket)),
     );
+    // Go ignores an empty Expect header, with which some clients turn off `100 Continue`.
+    server.on("checkExpectation", (request, response) => {
+      if (request.headers.expect === "") server.emit("request", request, response);
+      else response.writeHead(417).end();
+    });
     server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
       const caller = identify(request.socket);
       this.#upgradedSockets.add(socket);

@@ -125,3 +125,42 @@ test("a body that is not JSON is the input of an attach without an upgrade", asy
   const response = await send(attach, [chunked], "5\r\nhello\r\n0\r\n\r\n");
   expect(response).toMatchObject({ status: 200, text: framedHello });
 });
+
+test.each([
+  ['{"Name":"data","Labels":{"a":null}}', { Name: "data", Labels: { a: "" } }],
+  ['{"NAME":"data","labels":null,"driveropts":null}', { Name: "data", Labels: null }],
+  ['{"Name":"data","name":null}', { Name: "data" }],
+])("reads %s as Go does", async (body, volume) => {
+  const response = await send("/volumes/create", [json], body);
+  expect(response.json()).toMatchObject(volume);
+});
+
+test("a null in a list is the zero value", async () => {
+  const body = '{"Cmd":["echo",null],"ConsoleSize":[null,null]}';
+  expect((await send("/containers/69bb/exec", [json], body)).status).toBe(201);
+  expect(JSON.stringify(served.state.calls.at(-1))).toContain('["echo",""]');
+});
+
+test.each([
+  ["/containers/json", [json], "{"],
+  ["/containers/json", [chunked], "0\r\n\r\n"],
+  ["/containers/json", ["Expect:"], ""],
+  ["/containers/json?limit=%2B1", [], ""],
+  ["unix://docker/containers/json", [], ""],
+])("accepts GET %s with %j and the body %j", async (path, headers, body) => {
+  expect((await send(path, headers, body, "GET")).status).toBe(200);
+});
+
+test("an expectation that the server cannot meet is refused", async () => {
+  expect((await send("/_ping", ["Expect: other"], "", "GET")).status).toBe(417);
+});
+
+test.each([
+  ["t", true],
+  ["True", true],
+  ["f", false],
+  ["FALSE", false],
+])("a parameter that dockerd reads with ParseBool takes %s as %s", async (text, isSet) => {
+  const response = await send(`/services?status=${text}`, [], "", "GET");
+  expect(response.text.includes("ServiceStatus")).toBe(isSet);
+});

@@ -4,6 +4,7 @@ import type { IncomingHttpHeaders } from "node:http";
 import type { FastifyRequest } from "fastify";
 import { failure } from "../lib/errors.ts";
 import { checkJsonLimits } from "../lib/json-limits.ts";
+import { parseBoolean } from "../model/network-options.ts";
 import { jsonSyntaxError } from "./json-syntax.ts";
 import { jsonBodyBytesMax } from "./limits.ts";
 
@@ -32,6 +33,22 @@ export function parseQuery(url: string): Query {
     has: (name) => parameters.has(name),
     flag: (name) => !["", "0", "no", "false", "none"].includes(get(name).trim().toLowerCase()),
   };
+}
+
+/** Reads a parameter like Go's strconv.ParseBool, for which `f` is false. An empty value is false. */
+export function strictFlag(query: Query, name: string): boolean {
+  const text = query.get(name);
+  const value = parseBoolean(text || "false");
+  if (value === null) throw failure("invalid", `invalid value for ${name}: ${text}`);
+  return value;
+}
+
+/** Reads a parameter like Go's strconv.Atoi. Returns null if it is empty. */
+export function integerParameter(query: Query, name: string): number | null {
+  const text = query.get(name);
+  if (text === "") return null;
+  if (/^[-+]?\d{1,9}$/.test(text)) return Number(text);
+  throw failure("invalid", `strconv.Atoi: parsing "${text}": invalid syntax`);
 }
 
 /** Returns a path parameter. It is always present if the route declares it. */

@@ -35,7 +35,8 @@ export class GoJsonReader {
     if (typeof value !== "object" || Array.isArray(value))
       throw typeMismatch(value, location, "object");
     for (const [name, item] of Object.entries(value)) {
-      this.#values.set(name.toLowerCase(), { name, value: item });
+      // A null leaves the field as it is, which matters if the field also occurs in another case.
+      if (item !== null) this.#values.set(name.toLowerCase(), { name, value: item });
     }
   }
 
@@ -94,7 +95,7 @@ export class GoJsonReader {
   }
 
   strings(name: string): readonly string[] {
-    const values = this.#list(name, "string");
+    const values = this.#list(name, "string").map((value): unknown => value ?? "");
     for (const value of values) {
       if (typeof value !== "string") throw typeMismatch(value, this.#fieldLocation(name), "string");
     }
@@ -119,7 +120,7 @@ export class GoJsonReader {
   }
 
   numbers(name: string): readonly number[] {
-    const values = this.#list(name, "uint");
+    const values = this.#list(name, "uint").map((value): unknown => value ?? 0);
     for (const value of values) {
       if (!Number.isInteger(value) || Number(value) < 0) {
         throw typeMismatch(value, this.#fieldLocation(name), "uint");
@@ -137,9 +138,12 @@ export class GoJsonReader {
     const values = Object.values(value);
     requireAtMost(mapEntriesMax, `entries in ${this.#fieldLocation(name).path}`, values.length);
     for (const item of values) {
-      if (typeof item !== "string") throw typeMismatch(item, this.#fieldLocation(name), "string");
+      if (item !== null && typeof item !== "string") {
+        throw typeMismatch(item, this.#fieldLocation(name), "string");
+      }
     }
-    return value as Readonly<Record<string, string>>;
+    if (!values.includes(null)) return value as Readonly<Record<string, string>>;
+    return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, item ?? ""]));
   }
 
   /** Reads a nested object. Returns null if it is unset. */

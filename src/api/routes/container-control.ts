@@ -20,7 +20,7 @@ import {
   withoutFrames,
 } from "../process-stream.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
-import { getQuery, pathParameter, type Query, readJson } from "../request.ts";
+import { getQuery, integerParameter, pathParameter, type Query, readJson } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { streamRoute, webSocketRoute } from "../stream-routes.ts";
@@ -193,14 +193,7 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
 }
 
 function readStop(query: Query): StopRequest {
-  const text = query.get("t");
-  if (text !== "" && !/^-?\d{1,9}$/.test(text)) {
-    throw failure("invalid", `strconv.Atoi: parsing "${text}": invalid syntax`);
-  }
-  return {
-    signal: query.get("signal") || null,
-    timeoutSeconds: text === "" ? null : Number(text),
-  };
+  return { signal: query.get("signal") || null, timeoutSeconds: integerParameter(query, "t") };
 }
 
 /** API 1.52 removed `Config.MacAddress`. */

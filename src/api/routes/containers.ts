@@ -22,7 +22,7 @@ import { sendJsonList } from "../json-list.ts";
 import { readContainerTail, readLogsQuery, writeLogs } from "../logs.ts";
 import { streamContentType } from "../process-stream.ts";
 import { clientSignal, openStream, sendJson } from "../reply.ts";
-import { getQuery, pathParameter } from "../request.ts";
+import { getQuery, integerParameter, pathParameter } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion, parseApiVersion } from "../version.ts";
@@ -40,7 +40,7 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
       const backend = getBackend(request);
       const query = getQuery(request);
       const filters = listFilters(query.get("filters"));
-      const limit = readLimit(query.get("limit"));
+      const limit = integerParameter(query, "limit") ?? 0;
       const containers = await matchingContainers(backend, filters);
       // As in Docker, a limit or a state filter implies `all`.
       const all = query.flag("all") || limit > 0 || filters.has("status") || filters.has("exited");
@@ -247,12 +247,4 @@ async function withSizes(backend: Backend, { id }: Container, json: object): Pro
     if (error instanceof ShoalError && error.code === "not-found") return json;
     throw error;
   }
-}
-
-function readLimit(text: string): number {
-  if (text === "") return 0;
-  if (!/^-?\d{1,9}$/.test(text)) {
-    throw failure("invalid", `strconv.Atoi: parsing "${text}": invalid syntax`);
-  }
-  return Number(text);
 }

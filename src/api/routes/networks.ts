@@ -32,7 +32,7 @@ import {
   requireValues,
 } from "../filters.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
-import { getQuery, pathParameter, readJson } from "../request.ts";
+import { getQuery, pathParameter, readJson, strictFlag } from "../request.ts";
 import { getBackend, getScope } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 import { clientVersion } from "../version.ts";
@@ -104,7 +104,7 @@ export function networkRoutes(routes: RouteTable, { clock, log }: ApiContext): v
           ...status,
         });
       const verbose =
-        query.flag("verbose") && backend.system.swarm().controlAvailable
+        strictFlag(query, "verbose") && backend.system.swarm().controlAvailable
           ? {
               services: await backend.services.list(),
               tasks: await backend.tasks.list(),

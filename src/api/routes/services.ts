@@ -29,6 +29,7 @@ import {
   getRegistryAuth,
   pathParameter,
   readJson,
+  strictFlag,
   versionParameter,
 } from "../request.ts";
 import { getBackend, getScope } from "../request-scope.ts";
@@ -49,11 +50,11 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
       const services = await runInSlices(
         filterInSteps(all, (service) => serviceMatches(service, filters)),
       );
-      const counts = query.flag("status")
+      const counts = strictFlag(query, "status")
         ? await backend.services.counts(services.map(({ id }) => id))
         : null;
       const zeroCounts = { running: 0, desired: 0, completed: 0 };
-      const defaults = query.flag("insertDefaults");
+      const defaults = strictFlag(query, "insertDefaults");
       return sendJsonList(reply, services, (service) =>
         writeService(service, {
           counts: counts === null ? null : (counts.get(service.id) ?? zeroCounts),
@@ -82,7 +83,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
     async (request, reply) => {
       const backend = getBackend(request);
       const service = await backend.services.get(pathParameter(request, "id"));
-      const defaults = getQuery(request).flag("insertDefaults");
+      const defaults = strictFlag(getQuery(request), "insertDefaults");
       return sendJson(reply, writeService(service, { defaults }));
     },
   );

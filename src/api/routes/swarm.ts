@@ -1,6 +1,5 @@
 /** Routes for swarm init, join, leave, inspect, update and unlock. */
 
-import { failure } from "../../lib/errors.ts";
 import {
   readClusterSpec,
   readInitRequest,
@@ -10,7 +9,7 @@ import {
 } from "../convert/cluster.ts";
 import { GoJsonReader } from "../convert/go-json-reader.ts";
 import { sendEmpty, sendJson } from "../reply.ts";
-import { getQuery, type Query, readJson, versionParameter } from "../request.ts";
+import { getQuery, readJson, strictFlag, versionParameter } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
@@ -86,12 +85,4 @@ export function swarmRoutes(routes: RouteTable): void {
       return sendEmpty(reply, 200);
     },
   );
-}
-
-/** Parses a boolean like Go's strconv.ParseBool. An empty value is false. */
-function strictFlag(query: Query, name: string): boolean {
-  const text = query.get(name);
-  if (["", "0", "f", "F", "false", "FALSE", "False"].includes(text)) return false;
-  if (["1", "t", "T", "true", "TRUE", "True"].includes(text)) return true;
-  throw failure("invalid", `invalid value for ${name}: ${text}`);
 }
