@@ -25,6 +25,8 @@ export interface EndpointConfig {
   readonly mac: string | null;
   /** Links in the form `CONTAINER:ALIAS`. */
   readonly links: readonly string[];
+  /** The links as the client wrote them, if that differs. Only `docker inspect` uses them. */
+  readonly requestedLinks?: readonly string[];
   readonly driverOptions: Readonly<Record<string, string>>;
   /** The network with the highest priority provides the default route. Defaults to 0. */
   readonly gatewayPriority?: number;
@@ -154,6 +156,10 @@ export interface HostConfig {
   readonly terminalSize?: { readonly rows: number; readonly columns: number };
   /** Fields of the API's `HostConfig` as the client wrote them. Only `docker inspect` uses them. */
   readonly requestedFields?: Readonly<Record<string, unknown>>;
+  /** The same for fields of the API's `Config`. */
+  readonly requestedConfig?: Readonly<Record<string, unknown>>;
+  /** The API's list fields that the client sent, which inspect shows as `[]` instead of null. */
+  readonly requestedLists?: readonly string[];
   /** The paths in the request's `Volumes`, including those that another mount covers. */
   readonly requestedVolumes?: readonly string[];
 }

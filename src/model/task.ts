@@ -36,6 +36,8 @@ export interface Mount {
     readonly target: string;
     readonly consistency?: string;
     readonly forcesRecursive?: true;
+    /** The request had the options of the mount's type, which may be empty. */
+    readonly hasOptions?: true;
   };
   /** Whether a bind mount excludes the submounts of its source. */
   readonly nonRecursive: boolean;

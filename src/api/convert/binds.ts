@@ -5,6 +5,7 @@
 
 import { posix } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import type { Container } from "../../model/container.ts";
 import { mountsMax, requireAtMost } from "../../model/spec-limits.ts";
 import type { Mount, VolumeOptions } from "../../model/task.ts";
 import { mergeTmpfsOptions } from "../../model/tmpfs-options.ts";
@@ -69,7 +70,8 @@ function readAnonymousVolume(path: string, volumeDriver: string): Mount {
   try {
     const volume = volumeOptions({}, volumeDriver);
     const written = { field: "Volumes", target: path } as const;
-    return validateMount({ ...mountDefaults, kind: "volume", target: path, volume, written });
+    const target = path === "" ? path : posix.resolve("/", path);
+    return validateMount({ ...mountDefaults, kind: "volume", target, volume, written });
   } catch (error) {
     throw failure("invalid", `invalid volume specification: '${path}': ${errorMessage(error)}`);
   }
@@ -129,7 +131,12 @@ export function bindModes(binds: readonly string[]): ReadonlyMap<string, string>
 }
 
 /** Returns whether the mount came from `--tmpfs`, which specifies its options as a string. */
-export function isTmpfsOption({ sizeBytes, mode, tmpfsOptions }: Mount): boolean {
+export function isTmpfsOption(
+  { host }: Container,
+  { written, sizeBytes, mode, tmpfsOptions }: Mount,
+): boolean {
+  if (host === undefined || written !== undefined) return written?.field === "Tmpfs";
+  // Earlier releases did not record the field.
   return tmpfsOptions !== undefined && sizeBytes === null && mode === null;
 }
 
@@ -161,9 +168,16 @@ function readContainerMount(fields: GoJsonReader): Mount {
   if (!knownTypes.includes(type)) throw invalidMountError(type, "mount type unknown");
   const [target, consistency] = [fields.text("Target"), fields.text("Consistency")];
   const forcesRecursive = fields.object("BindOptions")?.flag("ReadOnlyForceRecursive");
+  const hasOptions = fields.has(`${type}Options`);
   return {
     ...validateMount(readMount(fields)),
-    written: { field: "Mounts", target, consistency, ...(forcesRecursive && { forcesRecursive }) },
+    written: {
+      field: "Mounts",
+      target,
+      consistency,
+      ...(forcesRecursive && { forcesRecursive }),
+      ...(hasOptions && { hasOptions }),
+    },
   };
 }
 

@@ -266,7 +266,10 @@ function writeEndpointConfig(
   return {
     IPAMConfig: Object.keys(staticAddresses).length === 0 ? null : staticAddresses,
     // Links on the default network are shown in `HostConfig` only.
-    Links: links.length === 0 || networkName === defaultNetwork ? null : links,
+    Links:
+      links.length === 0 || networkName === defaultNetwork
+        ? null
+        : (configured.requestedLinks ?? links),
     Aliases: configured.aliases.length === 0 ? null : configured.aliases,
     MacAddress: mac || (configured.mac ?? ""),
     DriverOpts: Object.keys(driverOptions).length === 0 ? null : driverOptions,

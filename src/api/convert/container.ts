@@ -16,6 +16,7 @@ import {
 import { writeHealth } from "./container-spec.ts";
 import { getStatus, statusText, writeState } from "./container-state.ts";
 import { omitEmpty } from "./omit-empty.ts";
+import { withRequestedLists } from "./requested-fields.ts";
 import { formatTime } from "./time.ts";
 import { writeHostConfig } from "./write-host-config.ts";
 
@@ -90,15 +91,17 @@ export function writeContainer(
       Name: storageDriver,
     },
     Mounts: writeMountPoints(container),
-    Config: writeConfig(container),
+    Config: withRequestedLists(writeConfig(container), container.host),
     NetworkSettings: writeNetworkSettings(container, networkIds),
   };
 }
 
-function writeConfig(container: Container): object {
+function writeConfig(container: Container): Record<string, unknown> {
   const { host: hostConfig, spec, entrypoint, args } = container;
   // The default, SIGTERM, is reported only if it was set explicitly.
   const stopSignal = spec.stopSignal || container.stopSignal.replace(/^SIGTERM$/, "");
+  // A health check without a test does not run, but is reported.
+  const health = container.healthcheck ?? spec.health;
   const volumes = declaredVolumes(container);
   const toGoSet = (names: readonly string[]) => Object.fromEntries(names.map((name) => [name, {}]));
   return {
@@ -114,7 +117,7 @@ function writeConfig(container: Container): object {
     StdinOnce: hostConfig?.stdinOnce ?? false,
     Env: container.env.length === 0 ? null : container.env,
     Cmd: args.length === 0 ? null : args,
-    ...(container.healthcheck !== null && { Healthcheck: writeHealth(container.healthcheck) }),
+    ...(health !== null && { Healthcheck: writeHealth(health) }),
     Image: container.imageRef,
     Volumes: volumes.length === 0 ? null : toGoSet(volumes),
     WorkingDir: container.workingDir,
@@ -125,6 +128,7 @@ function writeConfig(container: Container): object {
     ...omitEmpty({ StopSignal: stopSignal, Shell: spec.shell }),
     ...(hostConfig !== undefined &&
       spec.stopGraceNs !== null && { StopTimeout: container.stopTimeoutSeconds }),
+    ...hostConfig?.requestedConfig,
   };
 }
 
@@ -139,7 +143,7 @@ function writeMountPoints(container: Container): readonly object[] {
       .map(({ target }) => target),
   );
   return mounts
-    .filter((mount) => !isTmpfsOption(mount))
+    .filter((mount) => !isTmpfsOption(container, mount))
     .map((mount) =>
       writeMountPoint(
         mount,

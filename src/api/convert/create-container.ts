@@ -45,9 +45,8 @@ export function readCreateRequest(
   validateEtcEntries(spec, parsed.host.domainname);
   const logDriver = readLogConfig(hostConfig);
   const warnings = [...parsed.warnings, ...readDeprecationWarnings(config, hostConfig)];
-  // These fields are for Windows, for builds, or for the client itself. dockerd also ignores them.
-  config.ignore("OnBuild", "ArgsEscaped", "PortSpecs");
-  config.ignore("name", "platform", "authconfig", "abortSignal");
+  // These fields are obsolete, or for the client itself. dockerd also ignores them.
+  config.ignore("PortSpecs", "name", "platform", "authconfig", "abortSignal");
   hostConfig.rejectUnknownFields();
   config.rejectUnknownFields();
   return {

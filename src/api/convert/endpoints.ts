@@ -16,10 +16,15 @@ import { throwFirstFailure } from "./refusals.ts";
 
 const defaultNetwork = "bridge";
 
-/** Reads `NetworkMode`, and resolves "default" to the name of the default network. */
+/** Returns the network mode that takes effect. */
 export function readNetworkMode(config: GoJsonReader, hostConfig: GoJsonReader): string {
+  const mode = readRequestedMode(hostConfig);
+  return config.flag("NetworkDisabled") ? "none" : mode;
+}
+
+/** Reads `NetworkMode`, and resolves "default" to the name of the default network. */
+export function readRequestedMode(hostConfig: GoJsonReader): string {
   const mode = hostConfig.text("NetworkMode");
-  if (config.flag("NetworkDisabled")) return "none";
   return mode === "" || mode === "default" ? defaultNetwork : mode;
 }
 
@@ -39,6 +44,8 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
   if (linkLocal.some((address) => address.includes(":"))) {
     throw settings.unsupported("IPv6 link-local addresses are not supported");
   }
+  const requestedLinks = settings.strings("Links");
+  const links = requestedLinks.map(readLink);
   const gatewayPriority = settings.number("GwPriority");
   const endpoint: EndpointConfig = {
     networkId: "",
@@ -48,7 +55,8 @@ export function readEndpoint(networkName: string, settings: GoJsonReader): Endpo
     ...(ipv6Address !== null && { ipv6Address: normalizeIpv6(ipv6Address) }),
     ...(linkLocal.length > 0 && { linkLocal }),
     mac: readMac(settings),
-    links: settings.strings("Links").map(readLink),
+    links,
+    ...(links.some((link, index) => link !== requestedLinks[index]) && { requestedLinks }),
     driverOptions: settings.textMap("DriverOpts"),
     ...(gatewayPriority !== 0 && { gatewayPriority }),
   };

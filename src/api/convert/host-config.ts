@@ -10,7 +10,7 @@ import type { GoJsonReader } from "./go-json-reader.ts";
 import { type HostCapabilities, type ParsedResources, readResources } from "./host-resources.ts";
 import { readExposedPorts, readPortBindings } from "./port-bindings.ts";
 import { throwFirstFailure } from "./refusals.ts";
-import { readRequestedFields } from "./requested-fields.ts";
+import { readRequested } from "./requested-fields.ts";
 
 const restartNames = ["no", "always", "on-failure", "unless-stopped"] as const;
 /** The name of the only runtime. */
@@ -66,13 +66,11 @@ export function readHostConfig(
       "--storage-opt is supported only for overlay over xfs with 'pquota' mount option.",
     ],
     [
-      !["", "default"].includes(hostFields.text("Isolation")),
+      !["", "default"].includes(hostFields.text("Isolation").toLowerCase()),
       `invalid --isolation: ${JSON.stringify(hostFields.text("Isolation"))} - linux only supports 'default'`,
     ],
   ]);
   const effectivePorts = discardsPorts ? [] : ports;
-  const requestedFields = readRequestedFields(hostFields, effectivePorts);
-  const requestedVolumes = config.keys("Volumes");
   const terminalSize = readConsoleSize(hostFields);
   const parsed: HostConfig = {
     restart,
@@ -109,8 +107,7 @@ export function readHostConfig(
     attachStderr: config.flag("AttachStderr"),
     stdinOnce: config.flag("StdinOnce"),
     ...(terminalSize !== null && { terminalSize }),
-    ...(Object.keys(requestedFields).length > 0 && { requestedFields }),
-    ...(requestedVolumes.length > 0 && { requestedVolumes }),
+    ...readRequested(config, hostFields, effectivePorts),
   };
   const discardWarning = "Published ports are discarded when using host network mode";
   return {

@@ -22,7 +22,7 @@ export function readMounts(fields: GoJsonReader): readonly Mount[] {
 /** Converts a mount to Docker's JSON. */
 export function writeMount(mount: Mount): object {
   const { volume } = mount;
-  return omitEmpty({
+  const fields = omitEmpty({
     Type: mount.kind,
     Source: mount.source,
     Target: mount.written?.target ?? mount.target,
@@ -42,6 +42,9 @@ export function writeMount(mount: Mount): object {
       Options: mount.tmpfsOptions?.map((option) => [option]),
     }),
   });
+  // Options that were sent empty are returned empty.
+  const name = `${mount.kind.charAt(0).toUpperCase()}${mount.kind.slice(1)}Options`;
+  return volume || mount.written?.hasOptions ? { ...fields, [name]: fields[name] ?? {} } : fields;
 }
 
 /** Preserves an empty `DriverConfig` from the request, because the Docker CLI sends one. */
@@ -53,8 +56,9 @@ function writeVolumeOptions({ noCopy, labels, subpath, driver }: VolumeOptions):
 }
 
 export function readMount(mount: GoJsonReader): Mount {
-  // Docker's default mount type is volume.
-  const text = mount.text("Type") || "volume";
+  // Only a service's mount can lack a type. Docker takes it for a bind mount, which needs a path.
+  const text =
+    mount.text("Type").toLowerCase() || (mount.text("Source").startsWith("/") ? "bind" : "volume");
   const kind = kinds.find((candidate) => candidate === text);
   if (kind === undefined) {
     if (!["image", "npipe", "cluster"].includes(text)) {
@@ -122,7 +126,7 @@ function readVolumeOptions(options: GoJsonReader): VolumeOptions {
 function readPropagation(bind: GoJsonReader): string | null {
   // This flag is redundant: a recursive read-only bind mount either succeeds completely or fails.
   bind.ignore("ReadOnlyForceRecursive");
-  const propagation = bind.textOrNull("Propagation");
+  const propagation = bind.textOrNull("Propagation")?.toLowerCase() ?? null;
   if (propagation !== null && !propagations.includes(propagation)) {
     throw failure("invalid", `invalid MountPropagation: "${propagation}"`);
   }

@@ -156,7 +156,7 @@ function readEndpointSpec(fields: GoJsonReader): Pick<ServiceSpec, "endpointMode
   const endpoint = fields.object("EndpointSpec");
   if (endpoint === null) return { endpointMode: null, ports: [] };
   const ports = endpoint.objects("Ports").map(readPort);
-  const mode = endpoint.text("Mode");
+  const mode = endpoint.text("Mode").toLowerCase();
   endpoint.rejectUnknownFields();
   // dockerd reports the default mode too, and Traefik ignores virtual IPs without it.
   const endpointMode =
@@ -181,7 +181,7 @@ function readPort(port: GoJsonReader): PublishedPort {
     target: port.number("TargetPort", "uint64"),
     published: port.number("PublishedPort", "uint64"),
     mode: parseChoice(
-      port.text("PublishMode"),
+      port.text("PublishMode").toLowerCase(),
       ["ingress", "host"],
       (text) => `invalid PublishMode "${text}"`,
     ),

@@ -16,6 +16,7 @@ import { defaultRuntime, readHostConfig } from "./host-config.ts";
 import { writeMount } from "./mount.ts";
 import { omitEmpty } from "./omit-empty.ts";
 import { writePortBindings } from "./port-bindings.ts";
+import { withRequestedLists } from "./requested-fields.ts";
 
 const shmBytesDefault: number = 64 * 1024 * 1024;
 
@@ -57,7 +58,7 @@ export function writeHostConfig(container: Container): object {
     SecurityOpt: nullIfEmpty(
       container.host === undefined ? securityOptions(spec) : hostConfig.securityOptions,
     ),
-    ...omitEmpty({ StorageOpt: hostConfig.storageOptions, Tmpfs: writeTmpfs(spec) }),
+    ...omitEmpty({ StorageOpt: hostConfig.storageOptions, Tmpfs: writeTmpfs(container) }),
     UTSMode: hostConfig.utsMode,
     UsernsMode: hostConfig.usernsMode,
     ShmSize: hostConfig.shmBytes || spec.defaultShmBytes || shmBytesDefault,
@@ -72,13 +73,12 @@ export function writeHostConfig(container: Container): object {
     ...(spec.init !== null && { Init: spec.init }),
     ...hostConfig.requestedFields,
   };
-  return container.host === undefined ? withoutEmptyLists(fields) : fields;
+  return container.host === undefined
+    ? withoutEmptyLists(fields)
+    : withRequestedLists(fields, hostConfig);
 }
 
-/**
- * Replaces empty lists with null, as dockerd reports for tasks. Other containers keep the empty
- * lists that the Docker CLI sent.
- */
+/** Replaces empty lists with null, as dockerd reports for tasks. */
 function withoutEmptyLists(fields: object): object {
   const isEmptyList = (name: string, value: unknown) =>
     name !== "Ulimits" && Array.isArray(value) && value.length === 0;
@@ -157,15 +157,19 @@ function writeExtraHosts(line: string): readonly string[] {
 }
 
 /** Formats links as Docker does: `/TARGET:/CONTAINER/ALIAS`. */
-function writeLinks(name: string, { endpoints }: HostConfig): readonly string[] {
-  const links = endpoints.flatMap((endpoint) => endpoint.links);
+function writeLinks(name: string, { endpoints, requestedLists }: HostConfig): readonly string[] {
+  // Links that were requested only for a user-defined network are shown in its endpoint.
+  const showsAll = requestedLists?.includes("Links") ?? true;
+  const links = endpoints.flatMap(({ networkName, links }) =>
+    showsAll || networkName === "bridge" ? links : [],
+  );
   return [...new Set(links)].map((link) => `/${link.replace(":", `:/${name}/`)}`);
 }
 
-function writeTmpfs({ mounts }: ContainerSpec): Readonly<Record<string, string>> {
+function writeTmpfs(container: Container): Readonly<Record<string, string>> {
   return Object.fromEntries(
-    mounts
-      .filter(isTmpfsOption)
+    container.spec.mounts
+      .filter((mount) => isTmpfsOption(container, mount))
       .map(({ target, written, tmpfsOptions = [] }) => [
         written?.target ?? target,
         tmpfsOptions.join(","),
@@ -178,7 +182,9 @@ function explicitMounts(container: Container): ContainerSpec["mounts"] {
   const bindTargets = bindModes(container.host?.binds ?? []);
   return container.spec.mounts.filter(
     (mount) =>
-      !bindTargets.has(mount.target) && !isTmpfsOption(mount) && !isVolumesEntry(container, mount),
+      !bindTargets.has(mount.target) &&
+      !isTmpfsOption(container, mount) &&
+      !isVolumesEntry(container, mount),
   );
 }
 
