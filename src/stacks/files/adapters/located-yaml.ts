@@ -3,6 +3,7 @@ import { isMap, isScalar, isSeq, LineCounter, parseDocument } from "yaml";
 import { failure } from "../../../lib/errors.ts";
 import type { Located } from "../../../lib/located.ts";
 import { normalizeLineEndings } from "../../../lib/yaml-text.ts";
+import { findPasteError } from "./yaml-paste-errors.ts";
 
 /**
  * Parses the text, and throws "invalid" with the file and line on error. Aliases are rejected,
@@ -10,8 +11,12 @@ import { normalizeLineEndings } from "../../../lib/yaml-text.ts";
  */
 export function readLocatedYaml(text: string, file: string): Located {
   const lines = new LineCounter();
-  const document = parseDocument(normalizeLineEndings(text), { lineCounter: lines });
+  const source = normalizeLineEndings(text);
+  const document = parseDocument(source, { lineCounter: lines });
   const lineAt = (offset: number | undefined): number => lines.linePos(offset ?? 0).line;
+  const pasted = findPasteError(document, source);
+  if (pasted !== null)
+    throw failure("invalid", `${file}:${lineAt(pasted.offset)}: ${pasted.problem}`);
   const [error] = document.errors;
   if (error !== undefined) {
     const [reason] = error.message.split(/ at line \d+|\n/);

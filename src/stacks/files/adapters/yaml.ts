@@ -19,6 +19,7 @@ import { failure } from "../../../lib/errors.ts";
 import { resolvePlainScalar, setMergeTags, YamlTimestamp } from "../../../lib/yaml-scalars.ts";
 import { normalizeLineEndings } from "../../../lib/yaml-text.ts";
 import { indentContinuationLines } from "./yaml-indentation.ts";
+import { findPasteError } from "./yaml-paste-errors.ts";
 
 /** The maximum size of a document with all aliases expanded. */
 const expandedBytesMax = 16 * 1024 * 1024;
@@ -40,6 +41,8 @@ export function readYaml(text: string, warn: (message: string) => void = () => {
   const composer = new Composer({ schema: "failsafe", resolveKnownTags: false, uniqueKeys: false });
   const [document, ...others] = composer.compose(parseTokens(source, lines, reader));
   if (document === undefined) return null;
+  const pasted = findPasteError(document, source);
+  if (pasted !== null) throw reader.errorAt(pasted.offset, pasted.problem);
   // The Docker CLI accepts a comment that directly follows a quote or a bracket.
   const error = document.errors.find(({ message }) => !message.startsWith("Comments must be"));
   if (error !== undefined) throw reader.errorAt(error.pos[0], error.message);
