@@ -375,16 +375,12 @@ describe("a heartbeat period of 5 s", () => {
   });
 });
 
-test("rejects changes to Raft timing and accepts the current values", async () => {
-  const { electionTick } = served.state.cluster.spec;
-  const update = async (ElectionTick: number) =>
-    await served.call("POST", "/swarm/update?version=12", { Raft: { ElectionTick } });
-  expect((await update(electionTick)).status).toBe(200);
-  const refused = await update(electionTick + 1);
-  expect(refused.status).toBe(501);
-  expect(refused.text).toContain("the election tick");
-  const init = await served.call("POST", "/swarm/init", { Spec: { Raft: { ElectionTick: 3 } } });
-  expect(init.status).toBe(501);
+test("passes Raft ticks to the swarm, as provisioning tools set them", async () => {
+  const Raft = { ElectionTick: 20, HeartbeatTick: 2 };
+  expect((await served.call("POST", "/swarm/update?version=12", { Raft })).status).toBe(200);
+  expect(JSON.stringify(served.state.calls.at(-1))).toContain(
+    '"electionTick":20,"heartbeatTick":2',
+  );
 });
 
 test("secret routes return Docker's 503 on a node that is not a manager", async () => {

@@ -22,6 +22,7 @@ import { swarmLabelWarnings } from "../manager/label-warnings.ts";
 import type { Manager } from "../manager/manager.ts";
 import { mtuWarnings } from "../manager/network-mtu.ts";
 import { raftDiskWarnings } from "../manager/raft-disk/messages.ts";
+import { raftTickWarnings } from "../manager/raft-tick-warnings.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
 import { thisHost } from "./advertised-addresses.ts";
 import { createClusterHandlers } from "./cluster-handlers.ts";
@@ -371,6 +372,7 @@ class DefaultSwarmNode implements SwarmNode {
           ...swarmLabelWarnings(view),
           ...encryptionWarnings(view),
           ...mtuWarnings(view),
+          ...(cluster ? raftTickWarnings(cluster.spec) : []),
         ];
       },
     };

@@ -14,6 +14,7 @@ export interface ClusterSpec {
   readonly snapshotInterval: number;
   readonly keepOldSnapshots: number;
   readonly logEntriesForSlowFollowers: number;
+  /** As in dockerd, the ticks are only stored. */
   readonly electionTick: number;
   readonly heartbeatTick: number;
   readonly heartbeatPeriodNs: number;

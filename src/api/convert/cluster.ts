@@ -17,15 +17,6 @@ import { writeMeta } from "./stored.ts";
 const defaultListenAddress = "0.0.0.0:2377";
 
 /**
- * Docker settings that Shoal does not use. The Docker CLI sends them back unchanged, and any other
- * value is rejected.
- */
-const fixedSettings = [
-  ["electionTick", "Raft timing is fixed: the election tick"],
-  ["heartbeatTick", "Raft timing is fixed: the heartbeat tick"],
-] as const;
-
-/**
  * The heartbeat period that GET /swarm reports until a user sets one. `docker swarm update` sends
  * back every value that it read, so the extra nanosecond distinguishes the default from an explicit
  * `--dispatcher-heartbeat 5s`.
@@ -35,10 +26,7 @@ const unsetHeartbeatNs = defaultClusterSpec.heartbeatPeriodNs + 1;
 /** Reads the body of `swarm init`. */
 export function readInitRequest(body: unknown): InitRequest {
   const fields = GoJsonReader.root(body, "swarm init", "InitRequest");
-  const spec = readSpec(
-    fields.object("Spec") ?? GoJsonReader.root(null, "swarm init", "Spec"),
-    defaultClusterSpec,
-  );
+  const spec = readSpec(fields.object("Spec") ?? GoJsonReader.root(null, "swarm init", "Spec"));
   const autoLock = fields.flag("AutoLockManagers") || (spec.autoLockManagers ?? false);
   const request: InitRequest = {
     listenAddress: fields.text("ListenAddr") || defaultListenAddress,
@@ -85,7 +73,7 @@ export function readJoinRequest(body: unknown): JoinSwarmRequest {
 
 /** Reads the body of `swarm update`. Omitted fields keep their current values. */
 export function readClusterSpec(body: unknown, current: ClusterSpec): ClusterSpec {
-  return { ...current, ...readSpec(GoJsonReader.root(body, "swarm update", "Spec"), current) };
+  return { ...current, ...readSpec(GoJsonReader.root(body, "swarm update", "Spec")) };
 }
 
 /**
@@ -107,7 +95,7 @@ export function readSigningCa(body: unknown): {
  * Returns only the fields that were specified. For most fields, zero means unspecified
  * (daemon/cluster/convert/swarm.go in moby).
  */
-function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSpec> {
+function readSpec(fields: GoJsonReader): Partial<ClusterSpec> {
   const orchestration = fields.object("Orchestration");
   const raft = fields.object("Raft");
   const dispatcher = fields.object("Dispatcher");
@@ -138,11 +126,6 @@ function readSpec(fields: GoJsonReader, current: ClusterSpec): Partial<ClusterSp
     forceRotate: ca?.number("ForceRotate", "uint64") || null,
     autoLockManagers: encryption?.flagOrNull("AutoLockManagers") ?? null,
   };
-  for (const [key, description] of fixedSettings) {
-    const requested = specified[key] ?? current[key];
-    if (requested !== current[key])
-      throw fields.unsupported(`${description} cannot be ${requested}`);
-  }
   for (const section of [orchestration, raft, dispatcher, ca, taskDefaults, encryption, fields]) {
     section?.rejectUnknownFields();
   }
