@@ -66,11 +66,11 @@ const containerSpec: readonly Group[] = [
       { "Seccomp.Mode": "custom", "Seccomp.Profile": base64("{}") },
     ),
     refused("CredentialSpec", under("CredentialSpec.", { Config: "a", File: "a", Registry: "a" })),
-    refused(
+    withoutEffect(
+      under("SELinuxContext.", { Disable: true, User: "a", Role: "a", Type: "a", Level: "a" }),
+      {},
       "SELinuxContext",
-      under("SELinuxContext.", { User: "a", Role: "a", Type: "a", Level: "a" }),
     ),
-    withoutEffect({ "SELinuxContext.Disable": true }, {}, "SELinuxContext.Disable"),
     carriedOut({ "AppArmor.Mode": "disabled" }),
   ]),
   ...nested("Mounts[].", mount),

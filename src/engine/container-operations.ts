@@ -331,11 +331,9 @@ export class ContainerOperations implements ContainerControl {
 
   async resize(reference: string, size: TerminalSize): Promise<void> {
     const entry = this.#findRunning(reference);
-    await this.#options.native.call("resize", {
-      containerId: entry.container.id,
-      execId: null,
-      ...size,
-    });
+    const { id: containerId, spec } = entry.container;
+    // As in dockerd, a container without a terminal is not an error.
+    if (spec.tty) await this.#options.native.call("resize", { containerId, execId: null, ...size });
     this.#publish(entry, "resize", { height: String(size.rows), width: String(size.columns) });
   }
 

@@ -2,9 +2,11 @@
  * A task is one run of a service's container on one node. It never moves to another node (swarmkit
  * design/task_model.md).
  */
+
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
+import type { SelinuxContext } from "./selinux.ts";
 import { compareCreation, type Labels, type Stored } from "./stored.ts";
 import { isTerminal, type TaskState } from "./task-state.ts";
 
@@ -134,6 +136,8 @@ export interface ContainerSpec {
    * containers.
    */
   readonly selinuxDisabled?: true;
+  /** The context that a service requests. It has no effect, and a node that uses SELinux rejects the task. */
+  readonly selinuxContext?: SelinuxContext;
   /** The service's tasks run without an AppArmor profile. */
   readonly appArmorDisabled?: true;
   readonly oomScoreAdj: number;

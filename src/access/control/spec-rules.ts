@@ -116,6 +116,8 @@ const containerRules: FieldRules<ContainerSpec> = {
   },
   noNewPrivileges: "free",
   selinuxDisabled: "free",
+  selinuxContext: (_value, context) =>
+    requireGrant(context, "unconfined", "set an SELinux context"),
   appArmorDisabled: (_value, context) => requireGrant(context, "unconfined", "disable AppArmor"),
   oomScoreAdj: (score, context) => {
     if (score < 0) requireGrant(context, "priority", "set a negative OOM score adjustment");

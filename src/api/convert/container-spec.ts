@@ -1,6 +1,7 @@
 /** Converts the container spec of a task to and from Docker's JSON. */
 import { failure } from "../../lib/errors.ts";
 import { defaultStopGraceNs } from "../../model/defaults.ts";
+import { contextLabels } from "../../model/selinux.ts";
 import type { ContainerSpec, FileReference, HealthConfig } from "../../model/task.ts";
 import type { GoJsonReader } from "./go-json-reader.ts";
 import { readMounts, writeMount } from "./mount.ts";
@@ -189,13 +190,20 @@ function writeDns(dns: ContainerSpec["dns"], includeDefaults: boolean): object |
 
 function readPrivileges(
   fields: GoJsonReader,
-): Pick<ContainerSpec, "noNewPrivileges" | "seccomp" | "selinuxDisabled" | "appArmorDisabled"> {
+): Pick<
+  ContainerSpec,
+  "noNewPrivileges" | "seccomp" | "selinuxDisabled" | "selinuxContext" | "appArmorDisabled"
+> {
   const privileges = fields.object("Privileges");
   if (privileges === null) return { noNewPrivileges: false, seccomp: null };
   privileges.rejectIfSet("CredentialSpec", "credential specs");
   const selinux = privileges.object("SELinuxContext");
-  for (const part of ["User", "Role", "Type", "Level"])
-    selinux?.rejectIfSet(part, "SELinux contexts");
+  const selinuxContext = {
+    user: selinux?.text("User") ?? "",
+    role: selinux?.text("Role") ?? "",
+    type: selinux?.text("Type") ?? "",
+    level: selinux?.text("Level") ?? "",
+  };
   const appArmor = privileges.object("AppArmor");
   const appArmorMode = appArmor?.text("Mode") ?? "";
   if (!["", "default", "disabled"].includes(appArmorMode)) {
@@ -207,6 +215,7 @@ function readPrivileges(
     noNewPrivileges: privileges.flag("NoNewPrivileges"),
     seccomp: seccomp === null ? null : readSeccomp(seccomp),
     ...(selinux?.flag("Disable") && { selinuxDisabled: true as const }),
+    ...(contextLabels(selinuxContext).length > 0 && { selinuxContext }),
     ...(appArmorMode === "disabled" && { appArmorDisabled: true as const }),
   };
   selinux?.rejectUnknownFields();
@@ -239,12 +248,18 @@ function writePrivileges({
   noNewPrivileges,
   seccomp,
   selinuxDisabled,
+  selinuxContext: context,
   appArmorDisabled,
-}: ContainerSpec): object | null {
-  if (!noNewPrivileges && seccomp === null && !selinuxDisabled && !appArmorDisabled) return null;
+}: ContainerSpec): object {
   return omitEmpty({
     NoNewPrivileges: noNewPrivileges,
-    SELinuxContext: selinuxDisabled ? { Disable: true } : null,
+    SELinuxContext: omitEmpty({
+      Disable: selinuxDisabled,
+      User: context?.user,
+      Role: context?.role,
+      Type: context?.type,
+      Level: context?.level,
+    }),
     AppArmor: appArmorDisabled ? { Mode: "disabled" } : null,
     Seccomp:
       seccomp === null

@@ -23,11 +23,11 @@ export function readSecurityOptions(
     noNewPrivileges: false,
     seccomp: privileged ? "unconfined" : null,
   };
-  for (const option of options) security = { ...security, ...readOption(option, hostConfig) };
+  for (const option of options) security = { ...security, ...readOption(option) };
   return { ...security, options };
 }
 
-function readOption(option: string, hostConfig: GoJsonReader): Partial<Security> {
+function readOption(option: string): Partial<Security> {
   if (option === "no-new-privileges") return { noNewPrivileges: true };
   // `writable-cgroups` is applied when the mounts are set up.
   if (option === "disable" || option === "writable-cgroups") return {};
@@ -42,10 +42,8 @@ function readOption(option: string, hostConfig: GoJsonReader): Partial<Security>
     case "no-new-privileges":
       return { noNewPrivileges: readFlag(value, option) };
     case "label":
-      if (value === "disable") return {};
-      throw hostConfig.unsupported(`SELinux labels are not supported (--security-opt ${option})`);
     case "apparmor":
-      // The engine reads the profile name from the original options.
+      // The engine reads the label and the profile name from the original options.
       return {};
     case "writable-cgroups":
       if (value === "true" || value === "false") return {};

@@ -195,7 +195,6 @@ const whole = (fields: Json) => ({ ...container({}), ...fields });
 const refusals: readonly (readonly [string, Json])[] = [
   ["isolation hyperv", container({ Isolation: "hyperv" })],
   ["credential specs", container({ Privileges: { CredentialSpec: { File: "x" } } })],
-  ["SELinux contexts", container({ Privileges: { SELinuxContext: { Type: "spc_t" } } })],
   ["AppArmor mode x", container({ Privileges: { AppArmor: { Mode: "x" } } })],
   ["mounts of type cluster", container({ Mounts: [{ Type: "cluster", Target: "/v" }] })],
   ["log driver awslogs", task({ LogDriver: { Name: "awslogs" } })],

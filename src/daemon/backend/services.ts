@@ -23,6 +23,7 @@ import { explainTask } from "../../manager/placement/explain-task.ts";
 import { restrictionText } from "../../manager/raft-disk/messages.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { parseConstraints } from "../../model/constraint.ts";
+import { contextLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -168,6 +169,7 @@ function collectWarnings(view: View, spec: ServiceSpec, group: ActionGroup): str
   return [
     ...serviceLabelWarnings(view, spec),
     ...constraintWarnings(constraints),
+    ...selinuxWarnings(contextLabels(spec.task.container.selinuxContext)),
     ...writerWarnings(spec, view),
     ...labelChangeWarnings(spec, view),
     ...missingSecretWarnings(spec, view),

@@ -13,6 +13,7 @@ import type { HostConfig } from "../../model/host-config.ts";
 import type { Image } from "../../model/image.ts";
 import { withDefaultLog } from "../../model/log-options.ts";
 import { randomName } from "../../model/random-name.ts";
+import { checkSelinuxLabels, optionLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { refusePrivateDataRoot } from "../oci/mount-propagation.ts";
@@ -83,7 +84,12 @@ export class ContainerCreator {
     refusePrivateDataRoot(spec.mounts, context.records.dataRoot);
     await checkRequest(context.host, { ...request, spec }, image);
     await checkWorkingDirectory(context.images, image, spec);
-    const appArmorWarnings = await this.#checkAppArmor(hostConfig);
+    const selinuxLabels = optionLabels(hostConfig.securityOptions);
+    checkSelinuxLabels(selinuxLabels, context.host.hasSelinux);
+    const securityWarnings = [
+      ...(await this.#checkAppArmor(hostConfig)),
+      ...selinuxWarnings(selinuxLabels),
+    ];
     // There is no `await` between these checks and the insert, so the image cannot be removed and
     // the name cannot be taken in between.
     if (context.images.find(image.id) === null) {
@@ -118,7 +124,7 @@ export class ContainerCreator {
     );
     return {
       id,
-      warnings: [...warnings, ...supported.warnings, ...ioLimits.warnings, ...appArmorWarnings],
+      warnings: [...warnings, ...supported.warnings, ...ioLimits.warnings, ...securityWarnings],
     };
   }
 

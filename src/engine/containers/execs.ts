@@ -124,8 +124,10 @@ export class Execs implements ExecBackend {
   }
 
   async resize(id: string, size: TerminalSize): Promise<void> {
-    const { containerId, state } = this.#require(id);
+    const { containerId, state, request } = this.#require(id);
     if (state !== "running") throw failure("conflict", `exec ${id} is not running`);
+    // As in dockerd, this is not an error, because web consoles resize every process.
+    if (!request.terminal) return;
     await this.#options.native.call("resize", { containerId, execId: id, ...size });
   }
 

@@ -118,6 +118,7 @@ export interface HostFacts {
   cgroupSupport(): CgroupSupport;
   /** Returns the AppArmor profile to apply, or "" for none. Throws "invalid" for a custom profile that is not loaded. */
   appArmorProfile(requested: string): Promise<string>;
+  hasSelinux(): boolean;
   /** Returns the paths at which the kernel reports the thermal throttling counters of each CPU. */
   thermalThrottlePaths(): Promise<readonly string[]>;
   /**

@@ -1,6 +1,7 @@
 /**
  * Validates a request to create a container, resolves its image and user, and builds its record.
  */
+
 import { posix } from "node:path";
 import { platformProblem } from "../../image/format/config.ts";
 import type { ImageStore } from "../../image/format/image-store.ts";
@@ -12,6 +13,7 @@ import type { Image } from "../../model/image.ts";
 import { parseLogOptions } from "../../model/log-options.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Limits } from "../../model/resources.ts";
+import { checkSelinuxLabels, contextLabels } from "../../model/selinux.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { TaskDevices } from "../../model/task-devices.ts";
@@ -97,6 +99,7 @@ export async function checkRequest(
   const { spec } = request;
   resolveCommand(image.config, spec);
   parseLogOptions(request.logDriver);
+  checkSelinuxLabels(contextLabels(spec.selinuxContext), host.hasSelinux);
   // Reject an unknown stop signal now, because it would make a graceful stop impossible.
   resolveStopSignal(spec, image);
   await checkBinds(host, spec.mounts, waitFor);

@@ -9,7 +9,7 @@ import type { Container } from "../../model/container.ts";
 import type { HostConfig } from "../../model/host-config.ts";
 import { aMount, aTaskSpec } from "../../model/testing/rows.ts";
 import { settle } from "../../worker/testing/fake-clock.ts";
-import { EngineFixture } from "../testing/engine-fixture.ts";
+import { aCreateRequest, EngineFixture } from "../testing/engine-fixture.ts";
 
 const anEndpoint = { aliases: [], address: null, mac: null, links: [], driverOptions: {} };
 const never = new AbortController().signal;
@@ -53,6 +53,29 @@ test.each<[Partial<HostConfig>, string]>([
   await fixture.engine.control.start(id);
   expect(fixture.core.containers.get(id)?.request.spec.process.apparmorProfile).toBe(profile);
   expect((await fixture.container(id))?.appArmorProfile).toBe(profile);
+});
+
+test("an SELinux label causes a warning, and is refused on a host that uses SELinux", async () => {
+  const fixture = await EngineFixture.open();
+  const create = (name: string, ...securityOptions: string[]) =>
+    fixture.engine.control.create(aCreateRequest(name, { securityOptions }));
+  expect((await create("one", "label=type:spc_t", "label:level:s0")).warnings).toEqual([
+    expect.stringContaining("label type:spc_t level:s0 has no effect"),
+  ]);
+  fixture.hasSelinux = true;
+  expect((await create("two", "label=disable")).warnings).toEqual([]);
+  await expect(create("three", "label=type:spc_t")).rejects.toThrow("this host uses SELinux");
+  const selinuxContext = { user: "", role: "", type: "spc_t", level: "" };
+  const spec = { ...aTaskSpec().container, image: "busybox", selinuxContext };
+  await expect(fixture.create({}, { spec })).rejects.toThrow("label type:spc_t: this host");
+});
+
+test("resizing a container without a terminal succeeds, and does not reach the core", async () => {
+  const fixture = await EngineFixture.open();
+  const id = await fixture.create();
+  await fixture.engine.control.start(id);
+  await fixture.engine.control.resize(id, { rows: 24, columns: 80 });
+  expect(JSON.stringify(fixture.core.calls)).not.toContain("resize");
 });
 
 test("a container can be started again, and is removed with its anonymous volume", async () => {

@@ -30,6 +30,7 @@ export class EngineFixture {
   readonly records: Map<string, Container> = new Map();
   /** If true, saving a container record fails. */
   diskFull = false;
+  hasSelinux = false;
   readonly volumes: Map<string, Volume> = new Map();
   /** If set, connecting a container to its networks fails with this error. */
   networkProblem: Error | null = null;
@@ -55,7 +56,7 @@ export class EngineFixture {
       images: fakeImageStore(),
       records: this.#recordStore(),
       volumes: this.#volumeStore(),
-      host: fakeHostFacts(),
+      host: { ...fakeHostFacts(), hasSelinux: () => this.hasSelinux },
       networks: this.#networks(),
       readFile: async () => null,
       logs: { read: async function* () {} },
@@ -179,7 +180,7 @@ function fakeImageStore(): ImageStore {
   return store as ImageStore;
 }
 
-function fakeHostFacts(): HostFacts {
+function fakeHostFacts(): Omit<HostFacts, "hasSelinux"> {
   return {
     resolvConf: async () => ({ nameservers: ["9.9.9.9"], search: [], options: [] }),
     hostsFile: async () => "",
@@ -200,7 +201,7 @@ function fakeHostFacts(): HostFacts {
   };
 }
 
-function aCreateRequest(name: string, hostConfig: Partial<HostConfig>): CreateRequest {
+export function aCreateRequest(name: string, hostConfig: Partial<HostConfig>): CreateRequest {
   const { container } = aTaskSpec();
   return {
     name,

@@ -64,6 +64,7 @@ export const hostFacts: StaticFacts = {
     return await readFile("/etc/hosts", "utf8").catch(() => "127.0.0.1\tlocalhost\n");
   },
   hostname,
+  hasSelinux: () => existsSync("/sys/fs/selinux/enforce"),
   async exists(path) {
     const stats = await stat(path).catch((error: NodeJS.ErrnoException) => {
       if (!disconnectedCodes.includes(error.code ?? "")) return nullUnlessBlocked(error);
