@@ -91,7 +91,7 @@ beforeAll(async () => {
   await create("-d", "overlay", "--attachable", "front");
   await node.docker("run", "-d", "--name=onhost", "--network=host", ...server(7100));
   await start("web", "-p", "7101:80", "-p", "172.17.0.1:7102:80", "--add-host=h:host-gateway");
-  await start("peer");
+  await start("peer", "-p", "[::1]:7105:80");
   await start("vpn", "--network=app", "--ip=172.30.0.50", "--cap-add=NET_ADMIN");
   await start("inner1", "--network=inner");
   await start("inner2", "--network=inner");
@@ -123,6 +123,10 @@ const paths = [
   ["another network reaches that gateway", "vpn", "172.17.0.1:7100", "172.30.0.50"],
   ["the host reaches a container", "host", "172.17.0.2", "172.17.0.1"],
   ["the host reaches a port on loopback", "host", "127.0.0.1:7101", "172.17.0.1"],
+  ["the host reaches a port on ::1", "host", "[::1]:7101", "172.17.0.1"],
+  ["a port is published on ::1", "host", "[::1]:7105", "172.17.0.1"],
+  ["a port on ::1 is not on 127.0.0.1", "host", "127.0.0.1:7105", "unreachable"],
+  ["a port on one address is not on ::1", "host", "[::1]:7102", "unreachable"],
   ["a port is published on the gateway", "vpn", "172.17.0.1:7102", "172.17.0.1"],
   ["a port shows an outside client", "router", `${nodeAddress}:7101`, "10.199.0.1"],
   ["a neighbour keeps its address", "peer", "172.17.0.2", "172.17.0.3"],
@@ -244,4 +248,24 @@ test("a saved nftables ruleset loads, and a restart after a flush restores every
   await expect.poll(() => allSeen(open), { timeout: 15_000 }).toEqual(open.map((path) => path[3]));
   expect(await allSeen(paths)).toEqual(paths.map((path) => path[3]));
   expect(await links()).toBe(before);
+}, 40_000);
+
+test("a connection to a port on ::1 survives the core, and the port stays reserved", async () => {
+  const [core = ""] = await node.processes(".*shoal-core serve .*");
+  const script = `
+    exec 3<>/dev/tcp/::1/7101
+    # Connections are accepted in order, so the first one is with the relay after this request.
+    curl -fsS --noproxy '*' -m5 '${url("[::1]:7101")}' >/dev/null
+    kill -9 ${core}
+    while kill -0 ${core} 2>/dev/null; do :; done
+    printf 'GET /cgi-bin/ip HTTP/1.0\\r\\n\\r\\n' >&3
+    tail -n 1 <&3`;
+  expect(await node.inside("bash", "-ec", script)).toBe("172.17.0.1");
+  for (const target of ["[::1]:7101", "[::1]:7105"]) {
+    await expect.poll(() => seenFrom(node, target), { timeout: 15_000 }).toBe("172.17.0.1");
+  }
+  const taken = await node.tryInside("busybox", "httpd", "-p", "0.0.0.0:7101");
+  expect(taken.err).toContain("Address already in use");
+  await node.docker("rm", "-f", "peer");
+  await node.inside("busybox", "httpd", "-p", "[::1]:7105");
 }, 40_000);

@@ -130,6 +130,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   });
   const networks: NodeNetworks = createNodeNetworks({
     firewall,
+    userlandProxy: config.userlandProxy,
     native,
     clock,
     log,

@@ -207,7 +207,7 @@ function bypassProblems(facts: ForwardingFacts): readonly Problem[] {
       certain: true,
       message: `${describeFilter(inputFilter)} does not protect published ports, although "${settingName}" is false.`,
       advice:
-        "Shoal has no userland proxy, so connections to published ports are forwarded, and rules for incoming traffic do not apply. Drop forwarded packets by default and allow each public port, or publish private ports on 127.0.0.1.",
+        "Connections from other hosts to published ports are forwarded, so rules for incoming traffic do not apply. Drop forwarded packets by default and allow each public port, or publish private ports on 127.0.0.1.",
       commands: detectFirewallManager(inputFilter) === "ufw" ? ["ufw default deny routed"] : [],
     },
   ];

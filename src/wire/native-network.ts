@@ -105,6 +105,8 @@ export type NetworkOp =
        * sandbox.
        */
       readonly direct?: true;
+      /** If true, this port on `::1` only adds that address to the same port on all addresses. */
+      readonly implied?: true;
     }
   | {
       readonly op: "port-remove";

@@ -47,7 +47,7 @@ export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
         published: host.first,
         ...(host.last !== host.first && { publishedMax: host.last }),
         mode: "host",
-        ...readHostAddress(address, binding),
+        ...readHostAddress(address, protocol, binding),
       };
     });
   });
@@ -85,13 +85,18 @@ export function writePortBindings(ports: readonly PublishedPort[]): Record<strin
 
 function readHostAddress(
   address: string,
+  protocol: PortRange["protocol"],
   binding: GoJsonReader,
 ): Pick<PublishedPort, "hostAddress"> {
   if (address === "" || address === "0.0.0.0") return {};
   if (isIPv4(address)) return { hostAddress: address };
   const ipv6 = parseIpv6(address);
-  // Packets with the source address ::1 cannot leave the loopback interface.
-  if (ipv6 === 1n) throw binding.unsupported("ports on the address ::1 are not supported");
+  // The kernel cannot forward ::1, and the core's proxy for it handles only TCP.
+  if (ipv6 === 1n && protocol !== "tcp") {
+    throw binding.unsupported(
+      `${protocol} ports on the address ::1 are not supported; use 127.0.0.1`,
+    );
+  }
   if (ipv6 !== null) return { hostAddress: formatIpv6(ipv6) };
   throw failure("invalid", `invalid IP address: ${address}`);
 }

@@ -92,6 +92,7 @@ export interface Config {
   readonly defaultAddressPools: readonly AddressPool[];
   readonly bridge: BridgeSettings;
   readonly firewall: FirewallSettings;
+  readonly userlandProxy: boolean;
   /** The default driver options of new bridge networks. */
   readonly defaultBridgeOptions: Readonly<Record<string, string>>;
   /** DNS settings for containers. Each non-empty field overrides the host's resolv.conf. */
@@ -241,6 +242,7 @@ function buildConfig(settings: Settings): Config {
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
     bridge: readBridgeSettings(settings),
     firewall: readFirewallSettings(settings),
+    userlandProxy: settings.switch("userland-proxy") ?? true,
     defaultBridgeOptions: readBridgeOptions(settings),
     dns: readDnsSettings(settings),
     notices: [...collectNotices(settings), ...collectNetworkNotices(settings)],

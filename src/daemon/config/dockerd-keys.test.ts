@@ -26,7 +26,7 @@ test.each([
   ["features", { buildkit: true }],
   ["builder", { gc: { enabled: true, policy: [{ all: true }] } }],
   ["default-runtime", "runc"],
-  ["userland-proxy", false],
+  ["userland-proxy-path", "/usr/bin/docker-proxy"],
   ["storage-opts", ["overlay2.override_kernel_check=true"]],
   ["fixed-cidr-v6", "fd00::/64"],
 ])("%s: %j is accepted with a log message", (key, value) => {
@@ -42,13 +42,17 @@ test.each([
   ["default-runtime", "crun", "crun"],
   ["storage-driver", "btrfs", "btrfs"],
   ["live-restore", false, "false"],
-  ["userland-proxy", true, "true"],
   ["log-format", "text", "text"],
   ["max-download-attempts", 10, "10"],
 ])("%s: %j is accepted with a warning in docker info", (key, value, shown) => {
   expect(parse({ [key]: value }).warnings).toEqual([
     expect.stringContaining(`"${key}": ${shown} has no effect`),
   ]);
+});
+
+test("the userland proxy is on unless it is turned off", () => {
+  expect(parse({}).userlandProxy).toBe(true);
+  expect(parse({ "userland-proxy": false })).toMatchObject({ userlandProxy: false, notices: [] });
 });
 
 test("the nvidia runtime and the upload limit take effect", () => {

@@ -50,7 +50,6 @@ function withToleratedValues(tolerates: RegExp, key: DockerdKey): DockerdKey {
 }
 
 const noContainerd = "Shoal does not use containerd.";
-const noProxy = "Shoal forwards published ports in the kernel and has no userland proxy.";
 const noRealtime = "Shoal does not give containers real-time CPU time.";
 const ownGateway = "Containers on the default bridge network always use its own gateway.";
 const useMacvlan = "Create a macvlan network with --gateway instead.";
@@ -262,8 +261,7 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   defineKey("swarm-raft-election-tick", "count", [0], raftTiming, useSlowdown),
   defineKey("swarm-raft-heartbeat-tick", "count", [0], raftTiming, useSlowdown),
-  withToleratedValues(/^true$/, defineKey("userland-proxy", "switch", [false], noProxy)),
-  defineKey("userland-proxy-path", "text", anyValue, noProxy),
+  defineKey("userland-proxy-path", "text", anyValue, "The proxy for ports on [::1] is built in."),
   defineKey("userns-remap", "text", [""], "Shoal does not remap user IDs.", rootOnly),
 ];
 

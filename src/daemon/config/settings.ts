@@ -173,6 +173,10 @@ const settings: readonly Setting[] = [
     ...text("tlsverify", "Verify client certificates (always enabled with TLS)"),
     kind: "switch",
   },
+  toggle(
+    "userland-proxy",
+    "Also serve the published TCP ports of containers at [::1] (default true)",
+  ),
 ];
 
 function text(key: string, help: string): Setting {

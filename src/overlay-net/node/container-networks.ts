@@ -21,7 +21,7 @@ import {
   type UserAttachment,
   withInterface,
 } from "../plan/network-user.ts";
-import { isIpv6 } from "../plan/published-ports.ts";
+import { needsIpv6Target } from "../plan/published-ports.ts";
 import { generatedMac } from "./generated-mac.ts";
 import { noFailures } from "./network-failures.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
@@ -355,7 +355,7 @@ export class UserContainerNetworks implements ContainerNetworks {
       ...hostConfig.ports,
       ...(hostConfig.publishAll ? unpublishedExposedPorts(hostConfig) : []),
     ].map((port) => (portAddress === null ? port : { hostAddress: portAddress, ...port }));
-    const ipv6Port = requested.find(({ hostAddress = "" }) => isIpv6(hostAddress));
+    const ipv6Port = requested.find(needsIpv6Target);
     if (
       ipv6Port !== undefined &&
       findIpv6Egress(user, ipv6EgressGateways(reconciler.assignment.networks, locals())) === null

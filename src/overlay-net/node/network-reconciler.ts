@@ -40,6 +40,7 @@ export interface NetworkReconcilerOptions {
   readonly log: Log;
   readonly users: NetworkUsers;
   readonly firewall?: HostFirewall;
+  readonly userlandProxy?: boolean;
   /** Returns the node-local networks. */
   readonly locals: () => readonly LocalNetwork[];
   /**
@@ -321,9 +322,15 @@ export class NetworkReconciler {
       const actual = this.#kernelState ?? (await this.#readKernelState());
       const users = this.#options.users.all();
       const locals = this.#options.locals();
-      const desired = planNetworks({ ...assignment, locals, users, existing: actual });
+      const { firewall, userlandProxy = false } = this.#options;
+      const desired = planNetworks({
+        ...assignment,
+        locals,
+        users,
+        userlandProxy,
+        existing: actual,
+      });
       this.#plannedState = desired;
-      const { firewall } = this.#options;
       if (forwardsIpv6(desired)) await firewall?.requireIpv6();
       const kernelFailures = await this.#applyNetworks(actual, desired);
       const policies = await this.#policy.apply({ ...assignment, users }, desired);

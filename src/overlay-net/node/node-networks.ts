@@ -61,6 +61,8 @@ export interface NodeNetworksOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly firewall?: HostFirewall;
+  /** If true, ports on all addresses are also opened on `::1`. */
+  readonly userlandProxy?: boolean;
   /** Returns the node-local networks. The first one is the default network. */
   readonly locals: () => readonly LocalNetwork[];
   /** Creates the local network `docker_gwbridge` with a subnet outside `avoid`. */

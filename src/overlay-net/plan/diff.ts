@@ -102,7 +102,7 @@ export function toKernelState(desired: NetworkState): KernelState {
       ports: ports.map(({ port }) => port),
     })),
     ports: [...desired.published.values()].map(
-      ({ sandbox: _sandbox, userId: _userId, direct: _direct, ...port }) => port,
+      ({ sandbox: _sandbox, userId: _userId, direct: _direct, implied: _implied, ...port }) => port,
     ),
     encryption: toKernelEncryption(desired.encryption),
   };

@@ -27,7 +27,12 @@ import {
   type NetworkUser,
   withIpv6,
 } from "./network-user.ts";
-import { type DesiredPublication, publishHost, publishIngress } from "./published-ports.ts";
+import {
+  type DesiredPublication,
+  publishHost,
+  publishIngress,
+  publishOnIpv6Loopback,
+} from "./published-ports.ts";
 
 export interface PlanInput {
   readonly nodeId: string;
@@ -45,6 +50,8 @@ export interface PlanInput {
   /** The node-local networks. */
   readonly locals: readonly LocalNetwork[];
   readonly users: readonly NetworkUser[];
+  /** If true, ports on all addresses are also opened on `::1`. */
+  readonly userlandProxy?: boolean;
   /** The secrets for encrypted networks. Absent if they are not known yet. */
   readonly secrets?: NetworkSecrets;
   /**
@@ -253,6 +260,7 @@ export function planNetworks(input: PlanInput): NetworkState {
     overlappingSandboxes,
     hostBridgeNetworkIds,
   );
+  if (input.userlandProxy) publishOnIpv6Loopback(published);
   const activeNetworks = input.networks.filter(({ vni }) => sandboxes.has(sandboxName(vni)));
   return {
     sandboxes,

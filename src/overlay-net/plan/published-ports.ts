@@ -15,6 +15,8 @@ export interface DesiredPublication extends NativePort {
   readonly sandbox?: string;
   /** True if the target is a container on a host bridge. */
   readonly direct?: true;
+  /** True for a port on `::1` that exists because the port is open on all addresses. */
+  readonly implied?: true;
 }
 
 /**
@@ -69,7 +71,7 @@ export function publishHost(
         conflictingPorts.set(id, port);
         continue;
       }
-      const isIpv6Port = isIpv6(port.hostAddress ?? "");
+      const isIpv6Port = needsIpv6Target(port);
       if (egress !== null && !isIpv6Port) {
         const target = { address: egress.attachment.address, port: port.target };
         const sandbox = sandboxes.get(egress.attachment.networkId);
@@ -92,11 +94,25 @@ export function publishHost(
   return conflictingPorts;
 }
 
+/**
+ * Also opens on `::1` the TCP ports of containers on host bridges that are open on all addresses.
+ * The kernel cannot forward that address, so the core proxies it.
+ */
+export function publishOnIpv6Loopback(published: Map<string, DesiredPublication>): void {
+  for (const port of [...published.values()]) {
+    if (port.protocol !== "tcp" || port.address !== undefined || !port.direct) continue;
+    const implied = { ...port, address: ipv6Loopback, implied: true } as const;
+    published.set(portKey(publishedPort(implied)), implied);
+  }
+}
+
+const ipv6Loopback = "::1";
 /** The IPv6 wildcard address. */
 const anyIpv6Address = "::";
 
-export function isIpv6(address: string): boolean {
-  return address.includes(":");
+/** Returns true if the port is on an IPv6 address other than `::1`, whose proxy connects over IPv4. */
+export function needsIpv6Target({ hostAddress = "" }: PublishedPort): boolean {
+  return hostAddress.includes(":") && hostAddress !== ipv6Loopback;
 }
 
 type OpenPort = Pick<PublishedPort, "protocol" | "published" | "hostAddress">;

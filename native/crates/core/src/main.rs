@@ -22,8 +22,10 @@ mod validate;
 mod watcher;
 mod zygote;
 
+use shoal_net::loopback_proxy::relay;
 use shoal_net::resolver::hold_lookups;
 use shoal_protocol::Failure;
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -50,6 +52,7 @@ enum Mode {
     Serve(serve::Options),
     Init(init_command::Options),
     Zygote(Option<u64>),
+    Relay,
     BackupFiles(backup_files::Command),
     HoldLookups(Vec<PathBuf>),
     CheckPaths(check_paths::Options),
@@ -69,6 +72,7 @@ fn main() -> ExitCode {
             "serve",
             "init",
             "zygote",
+            "relay",
             "backup-files",
             "hold-lookups",
             "check-paths",
@@ -87,6 +91,7 @@ fn main() -> ExitCode {
         .collect();
     match parse(&args) {
         Ok(Mode::Zygote(open_files)) => zygote::run(open_files),
+        Ok(Mode::Relay) => exit_code(run_relay()),
         Ok(Mode::BackupFiles(command)) => backup_files::run(&command),
         Ok(Mode::Serve(options)) => exit_code(serve::run(&options)),
         Ok(Mode::HoldLookups(paths)) => {
@@ -126,6 +131,13 @@ fn check_storage(directory: &std::path::Path) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Serves the channel that the core passes as standard input.
+fn run_relay() -> Result<(), Failure> {
+    let channel = std::io::stdin().as_fd().try_clone_to_owned();
+    let outcome = channel.and_then(relay::run);
+    outcome.map_err(|error| Failure::io("relaying connections to ports on [::1]", &error))
+}
+
 fn exit_code(outcome: Result<(), Failure>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -148,6 +160,7 @@ fn parse(args: &[String]) -> Result<Mode, String> {
         "zygote" => Ok(Mode::Zygote(
             rest.first().and_then(|text| text.parse().ok()),
         )),
+        "relay" => Ok(Mode::Relay),
         "check-paths" => check_paths::parse(rest)
             .map(Mode::CheckPaths)
             .ok_or("check-paths needs the mode resolve or nofollow".into()),

@@ -6,6 +6,7 @@ use crate::error::SandboxError;
 use crate::host_bridge::{self, HostBridgeSnapshot};
 use crate::ipv6;
 use crate::link::{self, BRIDGE, Vxlan};
+use crate::loopback_proxy::LoopbackPorts;
 use crate::macvlan;
 use crate::mtu;
 use crate::named_netns::{self, NamedNetns};
@@ -43,6 +44,7 @@ pub struct Networks {
     host: Host,
     ports: Ports,
     ipv6_ports: Ipv6Ports,
+    loopback_ports: LoopbackPorts,
     encryption: Encryption,
 }
 
@@ -66,6 +68,7 @@ impl Networks {
             host,
             ports,
             ipv6_ports,
+            loopback_ports: LoopbackPorts::default(),
             encryption: Encryption::default(),
         })
     }
@@ -89,6 +92,7 @@ impl Networks {
                     sandboxes: &mut self.sandboxes,
                     ipv4: &mut self.ports,
                     ipv6: &mut self.ipv6_ports,
+                    loopback: &mut self.loopback_ports,
                     stale: &mut stale,
                 };
                 failures.append(&mut batch.apply(&ports));
@@ -147,6 +151,7 @@ impl Networks {
             .all(&mut self.host, &mut self.sandboxes, &uplinks)
             .map_err(read_error)?;
         ports.extend(self.ipv6_ports.all(&mut self.host).map_err(read_error)?);
+        ports.extend(self.loopback_ports.all());
         Ok((snapshots, ports))
     }
 

@@ -176,6 +176,9 @@ pub struct PortPut {
     /// Whether the single target is a container on a host bridge.
     #[serde(default)]
     pub direct: bool,
+    /// Whether this port on `::1` only adds that address to the same port on all addresses.
+    #[serde(default)]
+    pub implied: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]

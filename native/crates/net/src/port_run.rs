@@ -1,6 +1,7 @@
 //! Applies consecutive operations on published ports as one batch, so that a large port range takes a few reads and transactions.
 
 use crate::error::SandboxError;
+use crate::loopback_proxy::{LoopbackPorts, is_loopback};
 use crate::operations::{Operation, PortPut, PortRemove};
 use crate::ports::Ports;
 use crate::ports_ipv6::Ipv6Ports;
@@ -25,6 +26,7 @@ pub struct PortBatch<'a> {
     pub sandboxes: &'a mut Sandboxes,
     pub ipv4: &'a mut Ports,
     pub ipv6: &'a mut Ipv6Ports,
+    pub loopback: &'a mut LoopbackPorts,
     pub stale: &'a mut StaleFlows,
 }
 
@@ -86,13 +88,14 @@ impl PortBatch<'_> {
     }
 
     fn batch(&mut self, port_operations: &[&Operation]) -> BatchResult {
-        // Both are indexed by address family: IPv4, then IPv6.
-        let mut puts = [Vec::new(), Vec::new()];
-        let mut removals = [Vec::new(), Vec::new()];
+        // Both are indexed by address family: IPv4, IPv6, and `::1`, which needs a proxy.
+        let mut puts = [Vec::new(), Vec::new(), Vec::new()];
+        let mut removals = [Vec::new(), Vec::new(), Vec::new()];
         let mut families = Vec::with_capacity(port_operations.len());
         for operation in port_operations {
             let family = |address: &Option<String>| {
                 usize::from(address.as_ref().is_some_and(|text| text.contains(':')))
+                    + usize::from(is_loopback(address.as_deref()))
             };
             match operation {
                 Operation::PortPut(put) => {
@@ -111,6 +114,7 @@ impl PortBatch<'_> {
             sandboxes,
             ipv4,
             ipv6,
+            loopback,
             stale,
         } = self;
         // IPv4 goes first, because its wildcard socket reserves the port for both families.
@@ -118,11 +122,13 @@ impl PortBatch<'_> {
             [
                 ipv4.remove(host, sandboxes, &removals[0], stale)?,
                 ipv6.remove(host, &removals[1])?,
+                loopback.remove(&removals[2]),
             ]
         } else {
             [
                 ipv4.put(host, sandboxes, &puts[0], stale)?,
                 ipv6.put(host, &puts[1], ipv4)?,
+                loopback.put(host, &puts[2], ipv4)?,
             ]
         };
         let mut results = results.map(Vec::into_iter);

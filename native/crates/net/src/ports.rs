@@ -140,9 +140,9 @@ impl Ports {
         Ok(results)
     }
 
-    /// Returns whether this port is reserved on all addresses.
-    pub fn has_wildcard(&self, protocol: Protocol, number: u16) -> bool {
-        self.reserved.contains_key(&Port {
+    /// Returns the reservation of this port on all addresses.
+    pub fn wildcard(&self, protocol: Protocol, number: u16) -> Option<&Reservation> {
+        self.reserved.get(&Port {
             protocol,
             number,
             address: None,

@@ -62,7 +62,7 @@ impl Ipv6Ports {
             };
             if let Entry::Vacant(slot) = self.reserved.entry(port) {
                 let is_covered_by_ipv4 =
-                    port.address.is_none() && ipv4.has_wildcard(port.protocol, port.number);
+                    port.address.is_none() && ipv4.wildcard(port.protocol, port.number).is_some();
                 slot.insert(if is_covered_by_ipv4 {
                     None
                 } else {

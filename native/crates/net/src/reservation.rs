@@ -7,13 +7,13 @@ use rustix::io::Errno;
 use rustix::net::sockopt::{set_ipv6_v6only, set_socket_recv_buffer_size, set_socket_reuseaddr};
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType, ipproto};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 
 /// Holds a port until it is dropped. It has no socket if the kernel does not support the protocol,
 /// in which case no process can use the port either.
 pub struct Reservation {
-    _socket: Option<OwnedFd>,
+    socket: Option<OwnedFd>,
 }
 
 /// Reserves a port in the calling thread's namespace. Fails with EADDRINUSE if a process is using
@@ -32,13 +32,40 @@ pub fn reserve(port: Port) -> io::Result<Reservation> {
         }
         other => other?,
     };
-    Ok(Reservation { _socket: socket })
+    Ok(Reservation { socket })
 }
 
 /// Reserves a port on one IPv6 address, or on all of them.
 pub fn reserve_ipv6(protocol: Protocol, address: Ipv6Addr, port: u16) -> io::Result<Reservation> {
     let socket = bind_to(protocol, (address, port).into(), false, true)?;
-    Ok(Reservation { _socket: socket })
+    Ok(Reservation { socket })
+}
+
+/// Listens on `[::1]`. `wildcard` is the reservation of the same port on all addresses, if any.
+pub fn listen_on_ipv6_loopback(
+    port: u16,
+    wildcard: Option<&Reservation>,
+) -> io::Result<TcpListener> {
+    // Both sockets must allow reuse while the second one is bound.
+    let allow_reuse = |reuse| match wildcard.and_then(|reserved| reserved.socket.as_ref()) {
+        Some(socket) => set_socket_reuseaddr(socket, reuse),
+        None => Ok(()),
+    };
+    allow_reuse(true)?;
+    let listener = TcpListener::bind((Ipv6Addr::LOCALHOST, port));
+    allow_reuse(false)?;
+    let listener = listener?;
+    // The kernel lowers the backlog to its own maximum.
+    net::listen(&listener, i32::MAX)?;
+    Ok(listener)
+}
+
+/// Returns whether binding an IPv6 address failed because the host has IPv6 disabled.
+pub fn lacks_ipv6(error: &io::Error) -> bool {
+    matches!(
+        error.raw_os_error(),
+        Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)
+    )
 }
 
 fn is_address_in_use(error: &io::Error) -> bool {
@@ -53,11 +80,7 @@ fn bind(port: Port, reuse: bool) -> io::Result<Option<OwnedFd>> {
     }
     let wildcard = (Ipv6Addr::UNSPECIFIED, port.number).into();
     match bind_to(port.protocol, wildcard, reuse, false) {
-        Err(error)
-            if matches!(
-                error.raw_os_error(),
-                Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)
-            ) => {}
+        Err(error) if lacks_ipv6(&error) => {}
         other => return other,
     }
     bind_to(

@@ -2,7 +2,6 @@
 //! sockets from any thread, and a single server thread answers the queries.
 
 pub mod packet;
-mod poll;
 mod server;
 mod sockets;
 mod state_file;

@@ -3,12 +3,12 @@
 
 use super::lock;
 use super::packet::{MESSAGE_BYTES_MAX, ParseResult, parse};
-use super::poll::{Poll, Readiness, Waker};
 use super::sockets;
 use super::upstream::{
     PendingQuery, Progress, ReplyTo, UpstreamQuery, add_length_prefix, first_message,
 };
 use super::zones::{Answer, Upstreams, Zones};
+use crate::poll::{Poll, Readiness, Waker};
 use rustix::event::epoll::EventFlags;
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Read, Write};

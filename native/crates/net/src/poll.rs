@@ -41,6 +41,10 @@ impl Poll {
         Ok(epoll::modify(&self.epoll, socket, token, interest)?)
     }
 
+    pub fn remove(&self, socket: &impl AsFd) -> io::Result<()> {
+        Ok(epoll::delete(&self.epoll, socket)?)
+    }
+
     /// Waits until a socket is ready or the timeout expires. `None` waits indefinitely.
     pub fn wait(&self, timeout: Option<Duration>) -> io::Result<Vec<Readiness>> {
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
