@@ -5,7 +5,6 @@
 import { present } from "../../lib/assert.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster, ClusterSpec } from "../../model/cluster.ts";
-import { defaultClusterSpec } from "../../model/defaults.ts";
 import type { Network } from "../../model/network.ts";
 import type { Availability, Node, NodeRole } from "../../model/node.ts";
 import type { Labels } from "../../model/stored.ts";
@@ -40,7 +39,6 @@ export function createCluster(
   random: Random,
 ): ActionGroup {
   validateClusterSpec(cluster.spec);
-  rejectTickChanges(cluster.spec, defaultClusterSpec);
   const row: Omit<Cluster, "meta"> = {
     id: cluster.id,
     spec: cluster.spec,
@@ -130,19 +128,6 @@ export function nodeRow(node: JoiningNode, index: number): Omit<Node, "meta"> {
   };
 }
 
-/**
- * Rejects changes to the Raft ticks, because election timing is not configurable through the spec.
- */
-function rejectTickChanges(spec: ClusterSpec, current: ClusterSpec): void {
-  for (const name of ["electionTick", "heartbeatTick"] as const) {
-    if (spec[name] === current[name] || spec[name] === defaultClusterSpec[name]) continue;
-    throw rpcError(
-      "invalid",
-      `Raft's ${name} ${spec[name]} is not supported: it is always ${defaultClusterSpec[name]}`,
-    );
-  }
-}
-
 /** Returns the actions that update the cluster spec and rotate the requested tokens and keys. */
 export function updateCluster(
   view: View,
@@ -159,7 +144,6 @@ export function updateCluster(
   const cluster = requireCluster(view);
   if (cluster.meta.version !== version) throw rpcError("out-of-sequence", "update out of sequence");
   validateClusterSpec(spec);
-  rejectTickChanges(spec, cluster.spec);
   if (spec.name !== cluster.spec.name)
     throw rpcError("invalid", "renaming clusters is not supported");
   const { worker, manager } = cluster.joinTokens;
