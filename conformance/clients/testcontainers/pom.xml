@@ -1,0 +1,19 @@
+<!-- The libraries that Suite.java needs. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>shoal</groupId>
+  <artifactId>testcontainers-suite</artifactId>
+  <version>0</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.testcontainers</groupId>
+      <artifactId>testcontainers</artifactId>
+      <version>2.0.5</version>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-nop</artifactId>
+      <version>1.7.36</version>
+    </dependency>
+  </dependencies>
+</project>
