@@ -35,7 +35,11 @@ import {
   missingSecretWarnings,
 } from "../../volumes/control/protection-warnings.ts";
 import { writerWarnings } from "../../volumes/control/writer-warnings.ts";
-import { type LocalNetworks, refuseLocalNetworks } from "../common/local-networks.ts";
+import {
+  type LocalNetworks,
+  refuseLocalNetworks,
+  withNodeNetworkNames,
+} from "../common/local-networks.ts";
 import type { SwarmLogs } from "./logs.ts";
 
 export interface ServiceBackendOptions {
@@ -79,11 +83,12 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       );
       return { id, warnings };
     },
-    async update(reference, version, spec, { rollback, registryAuthFrom }) {
+    async update(reference, version, requested, { rollback, registryAuthFrom }) {
       const { warnings } = await change(reference, (view) => {
         const now = clock.now();
         if (rollback) return { ...rollBackService(view, reference, version, now), warnings: [] };
-        if (spec === null) throw failure("invalid", "service update: the spec is missing");
+        if (requested === null) throw failure("invalid", "service update: the spec is missing");
+        const spec = withNodeNetworkNames(options.localNetworks, requested);
         refuseLocalNetworks(options.localNetworks, view, spec);
         const updated = updateService(view, reference, version, spec, now, registryAuthFrom);
         return {
@@ -129,13 +134,14 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
 /** Returns the actions and the warnings of `service create`. Its dry run uses them too. */
 export function decideCreation(
   view: View,
-  spec: ServiceSpec,
+  requested: ServiceSpec,
   {
     localNetworks,
     random,
     clock,
   }: Pick<ServiceBackendOptions, "localNetworks" | "random" | "clock">,
 ): { readonly id: string; readonly group: ActionGroup; readonly warnings: string[] } {
+  const spec = withNodeNetworkNames(localNetworks, requested);
   refuseLocalNetworks(localNetworks, view, spec);
   const created = createService(view, withName(view, spec, random), random, clock.now());
   return { ...created, warnings: collectWarnings(view, spec, created.group) };

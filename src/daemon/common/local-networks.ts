@@ -2,9 +2,11 @@
  * The networks that this node knows without a manager: Docker's predefined networks, user-created
  * local networks, and the swarm networks of its tasks.
  */
+
 import type { LocalNetwork } from "../../backend/networks.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Container } from "../../model/container.ts";
+import { nodeNetworks } from "../../model/endpoint.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import type { LocalNetworkSpec, Network } from "../../model/network.ts";
 import type { ServiceSpec } from "../../model/service.ts";
@@ -109,6 +111,23 @@ export function createLocalNetworks(options: LocalNetworksOptions): LocalNetwork
     },
     listTaskNetworks: options.listTaskNetworks,
   };
+}
+
+/**
+ * Replaces this node's IDs of `host` and `bridge` with their names, which are valid on every node.
+ * Clients such as Ansible look up every network's ID in the list of networks.
+ */
+export function withNodeNetworkNames(
+  localNetworks: Pick<LocalNetworks, "all">,
+  spec: ServiceSpec,
+): ServiceSpec {
+  const all = localNetworks.all();
+  const networks = spec.task.networks.map((attachment) => {
+    const local = all.find(({ id }) => id === attachment.target);
+    const name = nodeNetworks.find((candidate) => candidate === local?.name);
+    return name === undefined ? attachment : { ...attachment, target: name };
+  });
+  return { ...spec, task: { ...spec.task, networks } };
 }
 
 /**
