@@ -163,6 +163,8 @@
         { name: settings, data: "{{ '{{ .Service.Name }}' }}", template_driver: golang }
     - name: service with defaults
       docker_swarm_service: { name: plain, image: busybox, command: sleep 3600 }
+    - name: job
+      docker_swarm_service: { name: job, image: busybox, command: "true", mode: replicated-job }
     - name: service with settings
       docker_swarm_service:
         name: api

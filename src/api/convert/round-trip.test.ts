@@ -3,11 +3,15 @@
  * compare the two, and replace an object that differs.
  */
 import { expect, test } from "vitest";
+import type { InstantMs } from "../../lib/clock.ts";
+import { aNetwork } from "../../model/testing/rows.ts";
 import { aUserContainer } from "../testing/fake-containers.ts";
 import { aFakeState } from "../testing/fake-state.ts";
 import { writeContainer } from "./container.ts";
 import { readCreateRequest } from "./create-container.ts";
+import { readNetworkSpec, writeNetwork } from "./network.ts";
 import { readServiceSpec, writeServiceSpec } from "./service-spec.ts";
+import { readVolumeSpec, writeVolume } from "./volume.ts";
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -137,4 +141,27 @@ test.each<readonly [Json, Json]>([
   ],
 ])("as in Docker, the service %j is the same as %j", (sent, normal) => {
   expect(inspectService(sent)).toEqual(inspectService(normal));
+});
+
+const pool = { Subnet: "10.0.1.0/24", Gateway: "10.0.1.9" };
+
+test.each<Json>([
+  { Labels: { a: "" }, Internal: true, Attachable: true },
+  { Options: { "com.docker.network.driver.mtu": "1400", encrypted: "" } },
+  { IPAM: { Driver: "default", Options: { a: "b" }, Config: [pool] } },
+  {
+    IPAM: { Config: [{ ...pool, IPRange: "10.0.1.0/25", AuxiliaryAddresses: { a: "10.0.1.5" } }] },
+  },
+])("a network keeps %j", (sent) => {
+  const spec = readNetworkSpec({ Name: "a", Driver: "overlay", ...sent });
+  if (spec.driver !== "overlay") throw new Error("the network is not an overlay network");
+  const network = { ...aNetwork("a"), spec, subnet: pool.Subnet, gateway: pool.Gateway };
+  expect(writeNetwork(network, null)).toMatchObject(sent);
+});
+
+test("a volume keeps its labels and options", () => {
+  const [Labels, Options] = [{ a: "" }, { type: "tmpfs", device: "tmpfs", o: "size=1M, ro" }];
+  const { spec } = readVolumeSpec({ Name: "data", Labels, DriverOpts: Options });
+  const volume = { ...spec, mountpoint: "/data", containerId: null, createdAt: 0 as InstantMs };
+  expect(writeVolume(volume)).toMatchObject({ Name: "data", Labels, Options });
 });
