@@ -6,6 +6,7 @@ import { execFile, execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { dockerMajorVersion } from "../cli/testing/docker-command.ts";
 import { defaultUpdate } from "../model/defaults.ts";
 import { aHostConfig } from "../model/testing/host-config.ts";
 import { aUserContainer } from "./testing/fake-containers.ts";
@@ -103,7 +104,7 @@ test.skipIf(clientVersion === null)(
   },
 );
 
-test.skipIf(clientVersion === null)(
+test.skipIf(dockerMajorVersion() === 0)(
   `docker service create, update, scale and rollback send specs that we take${needsDocker}`,
   async () => {
     const flags =
@@ -137,7 +138,7 @@ test.skipIf(clientVersion === null)(
   },
 );
 
-test.skipIf(clientVersion === null)(
+test.skipIf(dockerMajorVersion() === 0)(
   `docker create sends requests that we take${needsDocker}`,
   async () => {
     const flags =
@@ -310,7 +311,7 @@ test.skipIf(clientVersion === null)(
   },
 );
 
-test.skipIf(clientVersion === null)(
+test.skipIf(dockerMajorVersion() === 0)(
   `docker service create waits until the tasks run and then ends${needsDocker}`,
   async () => {
     const { state } = served;

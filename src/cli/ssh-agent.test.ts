@@ -16,7 +16,9 @@ async function setUp(script: string) {
   writeFileSync(join(directory, "ssh"), program, { mode: 0o755 });
   vi.stubEnv("PATH", directory);
   const body = JSON.stringify("x".repeat(1_000_000));
-  const server = createServer((_request, response) => response.end(body));
+  const server = createServer((_request, response) =>
+    response.setHeader("content-length", body.length).end(body),
+  );
   await once(server.listen(path), "listening");
   const destination = { user: null, host: "a", port: null };
   const endpoint: SshEndpoint = { kind: "ssh", host: "ssh://a", destination, path, options: [] };

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { systemClock } from "../../../io/host/system-clock.ts";
+import { hasCore } from "../../../io/testing/host.ts";
 import { VolumeDriver } from "../../plugins/volume-driver.ts";
 import { createPluginTransport } from "./plugin-transport.ts";
 import { createPluginVolumeStore } from "./plugin-volume-store.ts";
@@ -79,14 +80,19 @@ test.each([
   expect(await driver.mount("data", "1").catch((error: Error) => error.message)).toMatch(expected);
 });
 
-test("a mount point cannot lead out of the plugin's directory through a symlink", async () => {
-  const [dataRoot, pluginRoot] = [join(directory, "data"), join(directory, "mounts")];
-  await Promise.all([mkdir(dataRoot), mkdir(pluginRoot)]);
-  const link = join(pluginRoot, "link");
-  await symlink(dataRoot, link);
-  const store = createPluginVolumeStore(dataRoot, dataRoot, "native/target/release/shoal-core");
-  await expect(store.resolveMountpoint(link, pluginRoot)).rejects.toThrow(
-    "outside its propagated mount",
-  );
-  await expect(store.resolveMountpoint(link, null)).rejects.toThrow("outside its own directories");
-});
+test.runIf(hasCore)(
+  "a mount point cannot lead out of the plugin's directory through a symlink",
+  async () => {
+    const [dataRoot, pluginRoot] = [join(directory, "data"), join(directory, "mounts")];
+    await Promise.all([mkdir(dataRoot), mkdir(pluginRoot)]);
+    const link = join(pluginRoot, "link");
+    await symlink(dataRoot, link);
+    const store = createPluginVolumeStore(dataRoot, dataRoot, "native/target/release/shoal-core");
+    await expect(store.resolveMountpoint(link, pluginRoot)).rejects.toThrow(
+      "outside its propagated mount",
+    );
+    await expect(store.resolveMountpoint(link, null)).rejects.toThrow(
+      "outside its own directories",
+    );
+  },
+);

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { mkdirSync, readdirSync, watch } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { hasRootAndCore } from "../../../io/testing/host.ts";
 import { backupTimeouts } from "./limits.ts";
 import { resticProgram, testPassword } from "./testing/repository.ts";
 import { type StoreFixture, setUpStore, signal } from "./testing/store-fixture.ts";
@@ -33,27 +34,33 @@ async function holdLock(
   return async (signalName) => await end(signalName);
 }
 
-test("a backup counts despite the lock of a dead host, and is removed like any other", async () => {
-  const fixture = setUpStore();
-  const { root, store, request, shell, listTags } = fixture;
-  await (await holdLock(fixture, "shared", "dead-host"))("SIGKILL");
-  shell("echo rows >db/file");
-  const { snapshot, warning } = await store.backup({ ...request, retention: { last: 1 } }, signal);
-  expect(warning).toMatch(/removing old snapshots failed.*locked.*dead-host/);
-  expect(listTags()).toEqual(["shoal-unconfirmed", "shoal-unconfirmed", "shoal-confirms"]);
-  expect(await store.snapshots(request.repository, "db")).toEqual([snapshot]);
-  expect(snapshot).toMatchObject({ sizeBytes: 5, mode: "pause", origin: { lineage: "first" } });
-  mkdirSync(join(root, "restored"));
-  await store.restore({ ...request, snapshot, directory: join(root, "restored") }, signal);
-  expect(shell("cat restored/file; rm repo/locks/*")).toBe("rows\n");
+test.runIf(hasRootAndCore)(
+  "a backup counts despite the lock of a dead host, and is removed like any other",
+  async () => {
+    const fixture = setUpStore();
+    const { root, store, request, shell, listTags } = fixture;
+    await (await holdLock(fixture, "shared", "dead-host"))("SIGKILL");
+    shell("echo rows >db/file");
+    const { snapshot, warning } = await store.backup(
+      { ...request, retention: { last: 1 } },
+      signal,
+    );
+    expect(warning).toMatch(/removing old snapshots failed.*locked.*dead-host/);
+    expect(listTags()).toEqual(["shoal-unconfirmed", "shoal-unconfirmed", "shoal-confirms"]);
+    expect(await store.snapshots(request.repository, "db")).toEqual([snapshot]);
+    expect(snapshot).toMatchObject({ sizeBytes: 5, mode: "pause", origin: { lineage: "first" } });
+    mkdirSync(join(root, "restored"));
+    await store.restore({ ...request, snapshot, directory: join(root, "restored") }, signal);
+    expect(shell("cat restored/file; rm repo/locks/*")).toBe("rows\n");
 
-  await store.backup({ ...request, retention: { last: 2 } }, signal);
-  expect(listTags()).toEqual(["shoal-unconfirmed", "shoal-confirms", "shoal"]);
-  await store.backup({ ...request, retention: { last: 2 } }, signal);
-  expect(listTags()).toEqual(["shoal", "shoal"]);
-});
+    await store.backup({ ...request, retention: { last: 2 } }, signal);
+    expect(listTags()).toEqual(["shoal-unconfirmed", "shoal-confirms", "shoal"]);
+    await store.backup({ ...request, retention: { last: 2 } }, signal);
+    expect(listTags()).toEqual(["shoal", "shoal"]);
+  },
+);
 
-test("a snapshot is kept while its confirmation cannot be read", async () => {
+test.runIf(hasRootAndCore)("a snapshot is kept while its confirmation cannot be read", async () => {
   const fixture = setUpStore();
   const { store, request, shell } = fixture;
   await (await holdLock(fixture, "shared", "dead-host"))("SIGKILL");
@@ -65,18 +72,23 @@ test("a snapshot is kept while its confirmation cannot be read", async () => {
   expect(await store.snapshots(request.repository, "db")).toContainEqual(snapshot);
 });
 
-test("the lock of a running process stays, and prevents only the prune", async () => {
-  const fixture = setUpStore();
-  const { store, request, shell } = fixture;
-  await holdLock(fixture, "shared");
-  const locks = shell("ls repo/locks");
-  await store.backup({ ...request, quiesce: null }, signal);
-  const part = { number: 1, count: 1 };
-  expect(await store.maintain({ ...request, part }, signal)).toContain("the repository is locked");
-  expect(shell("ls repo/locks")).toBe(locks);
-});
+test.runIf(hasRootAndCore)(
+  "the lock of a running process stays, and prevents only the prune",
+  async () => {
+    const fixture = setUpStore();
+    const { store, request, shell } = fixture;
+    await holdLock(fixture, "shared");
+    const locks = shell("ls repo/locks");
+    await store.backup({ ...request, quiesce: null }, signal);
+    const part = { number: 1, count: 1 };
+    expect(await store.maintain({ ...request, part }, signal)).toContain(
+      "the repository is locked",
+    );
+    expect(shell("ls repo/locks")).toBe(locks);
+  },
+);
 
-test.for(["shared", "exclusive"] as const)(
+test.runIf(hasRootAndCore).for(["shared", "exclusive"] as const)(
   "the %s lock of a killed process is removed",
   async (kind) => {
     const fixture = setUpStore();
@@ -86,22 +98,25 @@ test.for(["shared", "exclusive"] as const)(
   },
 );
 
-test("a backup waits for an exclusive lock without a pause, and gives up at its limit", async () => {
-  const fixture = setUpStore();
-  const { store, request, createStore, shell } = fixture;
-  await holdLock(fixture, "exclusive");
-  const events: string[] = [];
-  const quiesce = async () => {
-    events.push("pause");
-    return { signal, release: async () => ({ held: true }) as const };
-  };
-  const impatient = createStore({ timeouts: { ...backupTimeouts, exclusiveLockMs: 0 } });
-  await expect(impatient.backup({ ...request, quiesce }, signal)).rejects.toThrow("is locked");
-  const onActivity = (state: string) => {
-    if (state !== "locked" || events.length > 0) return;
-    events.push(state);
-    shell(`echo '${testPassword}' >input`);
-  };
-  await store.backup({ ...request, quiesce, onActivity }, signal);
-  expect(events).toEqual(["locked", "pause"]);
-});
+test.runIf(hasRootAndCore)(
+  "a backup waits for an exclusive lock without a pause, and gives up at its limit",
+  async () => {
+    const fixture = setUpStore();
+    const { store, request, createStore, shell } = fixture;
+    await holdLock(fixture, "exclusive");
+    const events: string[] = [];
+    const quiesce = async () => {
+      events.push("pause");
+      return { signal, release: async () => ({ held: true }) as const };
+    };
+    const impatient = createStore({ timeouts: { ...backupTimeouts, exclusiveLockMs: 0 } });
+    await expect(impatient.backup({ ...request, quiesce }, signal)).rejects.toThrow("is locked");
+    const onActivity = (state: string) => {
+      if (state !== "locked" || events.length > 0) return;
+      events.push(state);
+      shell(`echo '${testPassword}' >input`);
+    };
+    await store.backup({ ...request, quiesce, onActivity }, signal);
+    expect(events).toEqual(["locked", "pause"]);
+  },
+);

@@ -15,6 +15,7 @@ import type { AddressInfo } from "node:net";
 import { dirname, join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
+import { hasRootAndCore } from "../../../io/testing/host.ts";
 import { noProxies } from "../../../model/proxies.ts";
 import { runConfined } from "./confined-process.ts";
 import { backupTimeouts } from "./limits.ts";
@@ -62,19 +63,22 @@ function failS3(status: number, code: string, message: string, requests: string[
   });
 }
 
-test("a rejected S3 key is not mistaken for a missing repository", async () => {
-  const { store, request } = setUpStore();
-  const requests: string[] = [];
-  const message = "The Access Key Id you provided does not exist in our records.";
-  const address = await listen(failS3(403, "InvalidAccessKeyId", message, requests));
-  const repository = aRepository(`s3:http://${address}/bucket`, ...s3Keys);
-  await expect(store.backup({ ...request, repository }, signal)).rejects.toThrow(
-    /^the server rejects the credentials in the secret \(restic snapshots: .*Access Key Id/,
-  );
-  expect(requests.filter((line) => line.startsWith("PUT"))).toEqual([]);
-});
+test.runIf(hasRootAndCore)(
+  "a rejected S3 key is not mistaken for a missing repository",
+  async () => {
+    const { store, request } = setUpStore();
+    const requests: string[] = [];
+    const message = "The Access Key Id you provided does not exist in our records.";
+    const address = await listen(failS3(403, "InvalidAccessKeyId", message, requests));
+    const repository = aRepository(`s3:http://${address}/bucket`, ...s3Keys);
+    await expect(store.backup({ ...request, repository }, signal)).rejects.toThrow(
+      /^the server rejects the credentials in the secret \(restic snapshots: .*Access Key Id/,
+    );
+    expect(requests.filter((line) => line.startsWith("PUT"))).toEqual([]);
+  },
+);
 
-test.for([
+test.runIf(hasRootAndCore).for([
   ["dns", "bucket.s3.invalid/"],
   ["path", "s3.invalid/bucket/"],
 ])("restic uses the daemon's proxy, and the bucket lookup %s", async ([lookup, prefix]) => {
@@ -89,69 +93,86 @@ test.for([
   expect(requests).toContain(`HEAD http://${prefix}config`);
 });
 
-test("a REST server with a login and a private certificate authority receives a backup", async () => {
-  const { root, store, request, shell } = setUpStore();
-  shell(`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test \\
+test.runIf(hasRootAndCore)(
+  "a REST server with a login and a private certificate authority receives a backup",
+  async () => {
+    const { root, store, request, shell } = setUpStore();
+    shell(`openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test \\
     -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out cert.pem 2>/dev/null; echo rows >db/file`);
-  const [key, cert] = ["key.pem", "cert.pem"].map((name) => readFileSync(join(root, name), "utf8"));
-  const serve = serveRest(root);
-  const server = createTlsServer({ key, cert }, (incoming, response) => {
-    const isKnown = incoming.headers.authorization === `Basic ${btoa("ana:p@ss/word")}`;
-    return isKnown ? serve(incoming, response) : response.writeHead(401).end();
-  });
-  const location = `rest:https://${await listen(server)}/repo/`;
-  const settings = [`CA_CERTIFICATE="${cert}"`, "RESTIC_REST_USERNAME=ana"];
-  const repository = aRepository(location, ...settings, "RESTIC_REST_PASSWORD=p@ss/word");
-  const { snapshot } = await store.backup({ ...request, repository }, signal);
-  expect(await store.verify({ ...request, repository, snapshot }, signal)).toBeNull();
+    const [key, cert] = ["key.pem", "cert.pem"].map((name) =>
+      readFileSync(join(root, name), "utf8"),
+    );
+    const serve = serveRest(root);
+    const server = createTlsServer({ key, cert }, (incoming, response) => {
+      const isKnown = incoming.headers.authorization === `Basic ${btoa("ana:p@ss/word")}`;
+      return isKnown ? serve(incoming, response) : response.writeHead(401).end();
+    });
+    const location = `rest:https://${await listen(server)}/repo/`;
+    const settings = [`CA_CERTIFICATE="${cert}"`, "RESTIC_REST_USERNAME=ana"];
+    const repository = aRepository(location, ...settings, "RESTIC_REST_PASSWORD=p@ss/word");
+    const { snapshot } = await store.backup({ ...request, repository }, signal);
+    expect(await store.verify({ ...request, repository, snapshot }, signal)).toBeNull();
 
-  const wrong = store.snapshots(
-    aRepository(location, ...settings, "RESTIC_REST_PASSWORD=hunter2"),
-    "db",
-  );
-  await expect(wrong).rejects.toThrow("the server rejects the credentials");
-  await expect(wrong).rejects.not.toThrow("hunter2");
-});
+    const wrong = store.snapshots(
+      aRepository(location, ...settings, "RESTIC_REST_PASSWORD=hunter2"),
+      "db",
+    );
+    await expect(wrong).rejects.toThrow("the server rejects the credentials");
+    await expect(wrong).rejects.not.toThrow("hunter2");
+  },
+);
 
-test("a list fails if the server accepts the connection and stays silent", async () => {
-  const store = setUpStore().createStore({ timeouts: { ...backupTimeouts, listMs: 500 } });
-  const repository = aRepository(`rest:http://${await listen(createServer(() => {}))}/`);
-  await expect(store.snapshots(repository, "db")).rejects.toThrow("no response within 500ms");
-});
+test.runIf(hasRootAndCore)(
+  "a list fails if the server accepts the connection and stays silent",
+  async () => {
+    const store = setUpStore().createStore({ timeouts: { ...backupTimeouts, listMs: 500 } });
+    const repository = aRepository(`rest:http://${await listen(createServer(() => {}))}/`);
+    await expect(store.snapshots(repository, "db")).rejects.toThrow("no response within 500ms");
+  },
+);
 
-test("a backup, a restore and a check fail if the server falls silent", async () => {
-  const { root, store, request, createStore, shell } = setUpStore();
-  let isSilent = false;
-  const server = createServer(
-    serveRest(root, ({ url }) => isSilent && /\/data\/./.test(url ?? "")),
-  );
-  const job = { ...request, repository: aRepository(`rest:http://${await listen(server)}/repo/`) };
-  shell("echo rows >db/file; mkdir restored");
-  const { snapshot } = await store.backup(job, signal);
-  shell("echo more >db/file");
-  isSilent = true;
-  const impatient = createStore({ timeouts: { ...backupTimeouts, stallMs: 2_000 } });
-  const results = await Promise.allSettled([
-    impatient.backup(job, signal),
-    impatient.restore({ ...job, snapshot, directory: join(root, "restored") }, signal),
-    impatient.maintain({ ...job, part: { number: 1, count: 1 } }, signal),
-  ]);
-  expect(results).toMatchObject(
-    ["backup", "restore", "check"].map((command) => ({
-      reason: { message: `restic ${command}: no progress for 2s` },
-    })),
-  );
-});
+test.runIf(hasRootAndCore)(
+  "a backup, a restore and a check fail if the server falls silent",
+  async () => {
+    const { root, store, request, createStore, shell } = setUpStore();
+    let isSilent = false;
+    const server = createServer(
+      serveRest(root, ({ url }) => isSilent && /\/data\/./.test(url ?? "")),
+    );
+    const job = {
+      ...request,
+      repository: aRepository(`rest:http://${await listen(server)}/repo/`),
+    };
+    shell("echo rows >db/file; mkdir restored");
+    const { snapshot } = await store.backup(job, signal);
+    shell("echo more >db/file");
+    isSilent = true;
+    const impatient = createStore({ timeouts: { ...backupTimeouts, stallMs: 2_000 } });
+    const results = await Promise.allSettled([
+      impatient.backup(job, signal),
+      impatient.restore({ ...job, snapshot, directory: join(root, "restored") }, signal),
+      impatient.maintain({ ...job, part: { number: 1, count: 1 } }, signal),
+    ]);
+    expect(results).toMatchObject(
+      ["backup", "restore", "check"].map((command) => ({
+        reason: { message: `restic ${command}: no progress for 2s` },
+      })),
+    );
+  },
+);
 
-test("a program that only prints has stalled, and one that works has not", async () => {
-  let activities = 0;
-  const watch = { stallMs: 1_000, onActivity: () => activities++ };
-  const run = (script: string) =>
-    runConfined({ argv: [process.execPath, "-e", script], signal, watch });
-  const printing = await run("setInterval(() => console.log('status'.repeat(1000)), 200)");
-  expect(printing).toEqual({ exitCode: 1, errorOutput: "no progress for 1s" });
-  activities = 0;
-  const write = "fs.writeFileSync('/dev/null', Buffer.alloc(9999))";
-  const working = await run(`setInterval(() => ${write}, 100); setTimeout(process.exit, 2500)`);
-  expect([working.exitCode, activities > 1]).toEqual([0, true]);
-});
+test.runIf(hasRootAndCore)(
+  "a program that only prints has stalled, and one that works has not",
+  async () => {
+    let activities = 0;
+    const watch = { stallMs: 1_000, onActivity: () => activities++ };
+    const run = (script: string) =>
+      runConfined({ argv: [process.execPath, "-e", script], signal, watch });
+    const printing = await run("setInterval(() => console.log('status'.repeat(1000)), 200)");
+    expect(printing).toEqual({ exitCode: 1, errorOutput: "no progress for 1s" });
+    activities = 0;
+    const write = "fs.writeFileSync('/dev/null', Buffer.alloc(9999))";
+    const working = await run(`setInterval(() => ${write}, 100); setTimeout(process.exit, 2500)`);
+    expect([working.exitCode, activities > 1]).toEqual([0, true]);
+  },
+);

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { findProgramPaths } from "../../../daemon/program-paths.ts";
 import type { VolumeFreeze } from "../../../engine/volumes/freeze.ts";
+import { hasRootAndCore } from "../../../io/testing/host.ts";
 import { instant } from "../../../model/testing/rows.ts";
 import { relateSnapshots } from "../../model/backup-history.ts";
 import { formatOwner } from "../../model/backup-tags.ts";
@@ -26,75 +27,88 @@ async function restoreNewest({ root, store, request }: StoreFixture): Promise<vo
   await store.restore({ ...request, snapshot, directory: join(root, "restored") }, signal);
 }
 
-test("a restore returns the state during the pause, and retention keeps other snapshots", async () => {
-  const fixture = setUpStore();
-  const { store, request, shell, listTags } = fixture;
-  shell(
-    `echo running >file; ln file hard; ln -s /etc/passwd link; mkfifo fifo; mkdir empty
-    chown 70:71 . file; chmod 700 .; chmod 4750 file`,
-    "db",
-  );
-  await store.backup({ ...request, ...live }, signal);
-  shell("restic backup --quiet --host db db");
-  const quiesce = async () => {
-    shell("echo paused >db/file");
-    return held;
-  };
-  const result = await store.backup({ ...request, retention: { last: 1 }, quiesce }, signal);
-  expect([result.warning, result.snapshot.mode]).toEqual([null, "pause"]);
-  expect(listTags()).toEqual(["untagged", "shoal"]);
-
-  await restoreNewest(fixture);
-  const describeTree = "find . -printf '%p %y %m %U:%G %n %l\\n' | sort; cat hard";
-  expect(shell(describeTree, "restored")).toBe(shell(describeTree, "db"));
-  expect(shell("cat restored/hard")).toBe("paused\n");
-});
-
-test("snapshots without a lineage are listed, restored and retained, and earlier data stays", async () => {
-  const fixture = setUpStore();
-  const { store, request, shell } = fixture;
-  // These are the tags of the release that did not record a lineage.
-  const flags = "--quiet --host db --tag shoal,shoal-swarm=cluster,shoal-mode=pause,shoal-size=3";
-  for (const day of ["01", "03"]) {
+test.runIf(hasRootAndCore)(
+  "a restore returns the state during the pause, and retention keeps other snapshots",
+  async () => {
+    const fixture = setUpStore();
+    const { store, request, shell, listTags } = fixture;
     shell(
-      `mkdir -p data; echo ${day} >data/file; restic backup ${flags} --time "2020-01-${day} 12:00:00" data`,
+      `echo running >file; ln file hard; ln -s /etc/passwd link; mkfifo fifo; mkdir empty
+    chown 70:71 . file; chmod 700 .; chmod 4750 file`,
+      "db",
     );
-  }
-  await restoreNewest(fixture);
-  expect(shell("cat restored/file; echo rows >db/file")).toBe("03\n");
+    await store.backup({ ...request, ...live }, signal);
+    shell("restic backup --quiet --host db db");
+    const quiesce = async () => {
+      shell("echo paused >db/file");
+      return held;
+    };
+    const result = await store.backup({ ...request, retention: { last: 1 }, quiesce }, signal);
+    expect([result.warning, result.snapshot.mode]).toEqual([null, "pause"]);
+    expect(listTags()).toEqual(["untagged", "shoal"]);
 
-  const backUp = { ...request, ...live, retention: { last: 1 } };
-  const untaggedSince = instant(Date.parse("2020-01-02T12:00Z"));
-  await store.backup({ ...backUp, owner: anOwner({ untaggedSince }) }, signal);
-  shell("rm db/file");
-  const owner = anOwner({ lineage: "empty" });
-  await store.backup({ ...backUp, owner }, signal);
-  const snapshots = relateSnapshots(await store.snapshots(request.repository, "db"), owner, owner);
-  expect(
-    snapshots.map(({ relation, lineage, sizeBytes }) => [relation, lineage, sizeBytes]),
-  ).toEqual([
-    ["earlier", null, 3],
-    ["earlier", "first", 5],
-    ["current", "empty", 0],
-  ]);
-  expect(snapshots[0]?.time).toBeLessThan(untaggedSince);
-});
+    await restoreNewest(fixture);
+    const describeTree = "find . -printf '%p %y %m %U:%G %n %l\\n' | sort; cat hard";
+    expect(shell(describeTree, "restored")).toBe(shell(describeTree, "db"));
+    expect(shell("cat restored/hard")).toBe("paused\n");
+  },
+);
 
-test("a node and a leader of an earlier release remove no snapshot of other data", async () => {
-  const { store, request, shell } = setUpStore();
-  const backUp = { ...request, ...live, retention: { last: 1 } };
-  await store.backup(backUp, signal);
-  const tags = `shoal,shoal-swarm=${formatOwner(anOwner({ lineage: "second" }))}`;
-  const earlierNode = `restic backup --quiet --host db --tag ${tags} db
+test.runIf(hasRootAndCore)(
+  "snapshots without a lineage are listed, restored and retained, and earlier data stays",
+  async () => {
+    const fixture = setUpStore();
+    const { store, request, shell } = fixture;
+    // These are the tags of the release that did not record a lineage.
+    const flags = "--quiet --host db --tag shoal,shoal-swarm=cluster,shoal-mode=pause,shoal-size=3";
+    for (const day of ["01", "03"]) {
+      shell(
+        `mkdir -p data; echo ${day} >data/file; restic backup ${flags} --time "2020-01-${day} 12:00:00" data`,
+      );
+    }
+    await restoreNewest(fixture);
+    expect(shell("cat restored/file; echo rows >db/file")).toBe("03\n");
+
+    const backUp = { ...request, ...live, retention: { last: 1 } };
+    const untaggedSince = instant(Date.parse("2020-01-02T12:00Z"));
+    await store.backup({ ...backUp, owner: anOwner({ untaggedSince }) }, signal);
+    shell("rm db/file");
+    const owner = anOwner({ lineage: "empty" });
+    await store.backup({ ...backUp, owner }, signal);
+    const snapshots = relateSnapshots(
+      await store.snapshots(request.repository, "db"),
+      owner,
+      owner,
+    );
+    expect(
+      snapshots.map(({ relation, lineage, sizeBytes }) => [relation, lineage, sizeBytes]),
+    ).toEqual([
+      ["earlier", null, 3],
+      ["earlier", "first", 5],
+      ["current", "empty", 0],
+    ]);
+    expect(snapshots[0]?.time).toBeLessThan(untaggedSince);
+  },
+);
+
+test.runIf(hasRootAndCore)(
+  "a node and a leader of an earlier release remove no snapshot of other data",
+  async () => {
+    const { store, request, shell } = setUpStore();
+    const backUp = { ...request, ...live, retention: { last: 1 } };
+    await store.backup(backUp, signal);
+    const tags = `shoal,shoal-swarm=${formatOwner(anOwner({ lineage: "second" }))}`;
+    const earlierNode = `restic backup --quiet --host db --tag ${tags} db
     restic forget --host=db --tag=${tags} --group-by=host --keep-last=1`;
-  shell(`touch db/file\n${earlierNode}\n${earlierNode}`);
-  const { warning } = await store.backup({ ...backUp, owner: "cluster" }, signal);
-  expect(warning).toBe("old snapshots are kept until the managers are upgraded");
-  const snapshots = await store.snapshots(request.repository, "db");
-  expect(snapshots.map(({ origin }) => origin?.lineage)).toEqual(["first", "second", null]);
-});
+    shell(`touch db/file\n${earlierNode}\n${earlierNode}`);
+    const { warning } = await store.backup({ ...backUp, owner: "cluster" }, signal);
+    expect(warning).toBe("old snapshots are kept until the managers are upgraded");
+    const snapshots = await store.snapshots(request.repository, "db");
+    expect(snapshots.map(({ origin }) => origin?.lineage)).toEqual(["first", "second", null]);
+  },
+);
 
-test("the documented command removes one lineage of one swarm", async () => {
+test.runIf(hasRootAndCore)("the documented command removes one lineage of one swarm", async () => {
   const { store, request, shell } = setUpStore();
   for (const owner of [anOwner(), anOwner({ lineage: "second" }), anOwner({ recoveryId: "r" })]) {
     await store.backup({ ...request, ...live, owner }, signal);
@@ -117,7 +131,7 @@ test("the documented command removes one lineage of one swarm", async () => {
   ]);
 });
 
-test("a pause that does not hold leaves no snapshot", async () => {
+test.runIf(hasRootAndCore)("a pause that does not hold leaves no snapshot", async () => {
   const { store, request, listTags } = setUpStore();
   const release = async () => ({ held: false, reason: "container web was started" });
   const backup = store.backup({ ...request, quiesce: async () => ({ signal, release }) }, signal);
@@ -125,21 +139,26 @@ test("a pause that does not hold leaves no snapshot", async () => {
   expect(listTags()).toEqual([]);
 });
 
-test("a backup fails with a reason, and succeeds after the advised restic init", async () => {
-  const { root, store, request, shell } = setUpStore();
-  const backUp = (path: string, createsRepository: boolean, ...lines: string[]) => {
-    const repository = aRepository(join(root, path), ...lines);
-    return store.backup({ ...request, ...live, repository, createsRepository }, signal);
-  };
-  shell("touch db/file");
-  await expect(backUp("repo", true, "RESTIC_PASSWORD=tr0ub4dor")).rejects.toThrow("wrong password");
-  await expect(backUp("db", true)).rejects.toThrow("the directory contains other files");
-  await expect(backUp("gone", false)).rejects.toThrow("create a new one with restic init");
-  shell("restic init --repo gone");
-  expect((await backUp("gone", false)).warning).toBeNull();
-});
+test.runIf(hasRootAndCore)(
+  "a backup fails with a reason, and succeeds after the advised restic init",
+  async () => {
+    const { root, store, request, shell } = setUpStore();
+    const backUp = (path: string, createsRepository: boolean, ...lines: string[]) => {
+      const repository = aRepository(join(root, path), ...lines);
+      return store.backup({ ...request, ...live, repository, createsRepository }, signal);
+    };
+    shell("touch db/file");
+    await expect(backUp("repo", true, "RESTIC_PASSWORD=tr0ub4dor")).rejects.toThrow(
+      "wrong password",
+    );
+    await expect(backUp("db", true)).rejects.toThrow("the directory contains other files");
+    await expect(backUp("gone", false)).rejects.toThrow("create a new one with restic init");
+    shell("restic init --repo gone");
+    expect((await backUp("gone", false)).warning).toBeNull();
+  },
+);
 
-test("a program cannot follow a symlink out of the volume", async () => {
+test.runIf(hasRootAndCore)("a program cannot follow a symlink out of the volume", async () => {
   const { root, shell } = setUpStore();
   shell("mkdir outside; echo private >outside/file; ln -s $PWD/outside db/directory");
   const mount = {
@@ -153,17 +172,20 @@ test("a program cannot follow a symlink out of the volume", async () => {
   expect(write.errorOutput).toContain("Read-only file system");
 });
 
-test("a symbolic link that is not UTF-8 is restored exactly, or else the backup warns", async () => {
-  const fixture = setUpStore();
-  const { store, request, shell } = fixture;
-  shell("ln -s $'caf\\xe9' db/link");
-  const { warning } = await store.backup({ ...request, ...live }, signal);
-  await restoreNewest(fixture);
-  const isExact = shell("readlink restored/link | od -c") === shell("readlink db/link | od -c");
-  expect(warning).toEqual(isExact ? null : expect.stringContaining("links such as ./link"));
-});
+test.runIf(hasRootAndCore)(
+  "a symbolic link that is not UTF-8 is restored exactly, or else the backup warns",
+  async () => {
+    const fixture = setUpStore();
+    const { store, request, shell } = fixture;
+    shell("ln -s $'caf\\xe9' db/link");
+    const { warning } = await store.backup({ ...request, ...live }, signal);
+    await restoreNewest(fixture);
+    const isExact = shell("readlink restored/link | od -c") === shell("readlink db/link | od -c");
+    expect(warning).toEqual(isExact ? null : expect.stringContaining("links such as ./link"));
+  },
+);
 
-test("a live backup succeeds while files are being deleted", async () => {
+test.runIf(hasRootAndCore)("a live backup succeeds while files are being deleted", async () => {
   const { root, store, request, shell } = setUpStore();
   // restic lists the directory, and reaches the last files only after it has read the others.
   shell("for i in $(seq 2000); do echo $i >a$i; done", "db");
@@ -174,7 +196,7 @@ test("a live backup succeeds while files are being deleted", async () => {
   expect((await backup).snapshot.sizeBytes).toBeGreaterThan(8_000);
 });
 
-test.for<[string, object, boolean]>([
+test.runIf(hasRootAndCore).for<[string, object, boolean]>([
   ["gone", {}, true],
   ["file", { Err: 2 }, true],
   ["file", { message: "lstat data/file: no such file or directory" }, true],
@@ -191,7 +213,7 @@ test.for<[string, object, boolean]>([
   expect(await vanished.explainAllErrors(join(root, "db"))).toBe(expected);
 });
 
-test.for([live, {}])(
+test.runIf(hasRootAndCore).for([live, {}])(
   "a backup with %j that lacks a file fails and leaves no snapshot",
   async (mode) => {
     const { root, request, createStore, listTags } = setUpStore();
@@ -205,7 +227,7 @@ test.for([live, {}])(
   },
 );
 
-test.runIf(existsSync("/usr/bin/python3"))(
+test.runIf(hasRootAndCore && existsSync("/usr/bin/python3"))(
   "a write through mmap between the two passes is backed up",
   async () => {
     const { root, store, request, shell } = setUpStore();
@@ -230,7 +252,7 @@ page[0:3] = b"new"`;
 
 const hasXfs = /\bxfs\b/.test(readFileSync("/proc/filesystems", "utf8"));
 
-test.runIf(hasXfs)(
+test.runIf(hasRootAndCore && hasXfs)(
   "with reflinks, the pause ends before the upload, which has its state",
   async () => {
     const { root, request, createStore, shell, listTags } = setUpStore();

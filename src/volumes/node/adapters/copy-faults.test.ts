@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { hasRootAndCore } from "../../../io/testing/host.ts";
 import { copyVolume } from "./copy-client.ts";
 import { idleMsMax, pingIntervalMs, silentMsMax, watchIntervalMs } from "./limits.ts";
 import { type Carrier, CopyFixture, carriers } from "./testing/copy-fixture.ts";
@@ -46,7 +47,7 @@ function advanceUntil(outcome: Promise<string>): Promise<string> {
   return outcome.finally(() => clearTimeout(timer));
 }
 
-describe.for(carriers)("with %s", (carrier) => {
+describe.runIf(hasRootAndCore).for(carriers)("with %s", (carrier) => {
   test("a closed connection fails the copy, and no program remains", async () => {
     const { fixture, outcome, isGone } = await startCopy(carrier);
     fixture.disconnect();
@@ -90,13 +91,16 @@ describe.for(carriers)("with %s", (carrier) => {
   });
 });
 
-test.for(sides)("a program that hangs on the %s fails the copy, and is killed", async (side) => {
-  const { fixture, outcome, signal, isGone } = await startCopy("core");
-  await signal(side, "SIGSTOP");
-  fixture.release();
-  expect(await advanceUntil(outcome)).toMatch(/has not responded for 20s|was closed/);
-  await until(() => isGone(side));
-});
+test.runIf(hasRootAndCore).for(sides)(
+  "a program that hangs on the %s fails the copy, and is killed",
+  async (side) => {
+    const { fixture, outcome, signal, isGone } = await startCopy("core");
+    await signal(side, "SIGSTOP");
+    fixture.release();
+    expect(await advanceUntil(outcome)).toMatch(/has not responded for 20s|was closed/);
+    await until(() => isGone(side));
+  },
+);
 
 /** Advances the time while the source answers every ping. */
 async function advanceWithPings(fixture: CopyFixture, durationMs: number): Promise<void> {
@@ -107,7 +111,7 @@ async function advanceWithPings(fixture: CopyFixture, durationMs: number): Promi
   }
 }
 
-test("a quiet rsync continues while the other node responds", async () => {
+test.runIf(hasRootAndCore)("a quiet rsync continues while the other node responds", async () => {
   const { fixture, outcome } = await startCopy("rsync");
   await advanceWithPings(fixture, 3 * silentMsMax);
   fixture.release();
@@ -115,7 +119,7 @@ test("a quiet rsync continues while the other node responds", async () => {
   expect((await readFile(join(fixture.target, "file"))).equals(content)).toBe(true);
 });
 
-test("an rsync that makes no progress fails the copy", async () => {
+test.runIf(hasRootAndCore)("an rsync that makes no progress fails the copy", async () => {
   const { fixture, outcome } = await startCopy("rsync");
   await advanceWithPings(fixture, idleMsMax + 2 * silentMsMax);
   expect(await outcome).toContain("no progress for 5m0s");

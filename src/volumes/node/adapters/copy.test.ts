@@ -3,10 +3,11 @@ import { randomBytes } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { hasRootAndCore } from "../../../io/testing/host.ts";
 import { copyVolume, measureSource } from "./copy-client.ts";
 import { CopyFixture, carriers } from "./testing/copy-fixture.ts";
 
-describe.for(carriers)("with %s", (carrier) => {
+describe.runIf(hasRootAndCore).for(carriers)("with %s", (carrier) => {
   test("changed files whose names have backslashes and wildcards are copied", async () => {
     const { source, target, session } = await CopyFixture.create(carrier);
     const names = ["b\\[x", "a\\*", "d\\?/file", "plain\\", "[x]*"];
@@ -35,7 +36,7 @@ describe.for(carriers)("with %s", (carrier) => {
   });
 });
 
-test("the pause of a standby update does not wait for the link", async () => {
+test.runIf(hasRootAndCore)("the pause of a standby update does not wait for the link", async () => {
   const fixture = await CopyFixture.create("core");
   const content = randomBytes(32 * 1024 ** 2);
   fixture.beforeFreeze = async () => {
@@ -49,15 +50,18 @@ test("the pause of a standby update does not wait for the link", async () => {
   expect((await readFile(join(fixture.target, "file"))).equals(content)).toBe(true);
 });
 
-test("a pause that cannot begin fails the update with its reason", async () => {
-  const fixture = await CopyFixture.create("core");
-  fixture.beforeFreeze = () => Promise.reject(new Error("the container\nis gone"));
-  await expect(copyVolume(fixture.session, "standby", () => {})).rejects.toThrow(
-    "the copy failed: on the source node: the container is gone",
-  );
-});
+test.runIf(hasRootAndCore)(
+  "a pause that cannot begin fails the update with its reason",
+  async () => {
+    const fixture = await CopyFixture.create("core");
+    fixture.beforeFreeze = () => Promise.reject(new Error("the container\nis gone"));
+    await expect(copyVolume(fixture.session, "standby", () => {})).rejects.toThrow(
+      "the copy failed: on the source node: the container is gone",
+    );
+  },
+);
 
-test("the source reports its disk usage", async () => {
+test.runIf(hasRootAndCore)("the source reports its disk usage", async () => {
   const { source, session } = await CopyFixture.create("core");
   await writeFile(join(source, "file"), randomBytes(1024 ** 2));
   expect(Math.round((await measureSource(session, true)) / 1024 ** 2)).toBe(1);
