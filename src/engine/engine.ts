@@ -2,6 +2,7 @@
  * The container engine of one node. It creates containers from images, runs them through the native
  * core, and recovers them after a crash.
  */
+
 import type { ContainerControl, ExecBackend } from "../backend/containers.ts";
 import { imageActor } from "../image/format/image-event.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
@@ -18,6 +19,7 @@ import { ContainerDeadlines } from "./containers/deadlines.ts";
 import type { ContainerDefaults } from "./containers/defaults.ts";
 import { ContainerEndpoints } from "./containers/endpoints.ts";
 import { Execs } from "./containers/execs.ts";
+import { findImageUse } from "./containers/image-mounts.ts";
 import { LogReceivers } from "./containers/log-receivers.ts";
 import type { ContainerLogLine, ContainerLogs } from "./containers/logs.ts";
 import { findByReference } from "./containers/lookup.ts";
@@ -26,6 +28,7 @@ import { PendingAttachments } from "./containers/pending-attachments.ts";
 import type { ContainerRecords, HostFacts } from "./containers/records.ts";
 import type { ContainerRequest } from "./containers/request.ts";
 import { ContainerRuns } from "./containers/runs.ts";
+import { refuseSandbox } from "./containers/runtimes.ts";
 import { Stopper } from "./containers/stopper.ts";
 import { type ContainerExit, ContainerTable } from "./containers/table.ts";
 import { TaskContainers } from "./containers/task-containers.ts";
@@ -259,14 +262,11 @@ class NativeEngine implements Engine {
     }
     await this.volumes.open();
     this.#options.images.setUsageLookup((imageId) =>
-      this.#table
-        .containers()
-        .filter((container) => container.imageId === imageId)
-        .map(({ id, state, imageRef }) => ({
-          containerId: id,
-          running: state === "running",
-          reference: imageRef,
-        })),
+      this.#table.containers().flatMap((container) => {
+        const reference = findImageUse(container, imageId);
+        if (reference === null) return [];
+        return { containerId: container.id, running: container.state === "running", reference };
+      }),
     );
     this.#options.images.setListener((event) =>
       this.events.publish({
@@ -446,6 +446,7 @@ class NativeEngine implements Engine {
     if (container.state !== "running") {
       throw failure("conflict", `container ${container.id} is not running`);
     }
+    refuseSandbox(container, "list the processes");
     const { pids } = await this.#options.native.call("pids", { containerId: container.id });
     return await listProcesses(psArguments, pids, this.#options.host);
   }

@@ -26,6 +26,8 @@ export interface MountPoint extends Mount {
   readonly isAnonymous: boolean;
   /** The path of a volume's data on the node. Null for other kinds of mounts. */
   readonly hostPath: string | null;
+  /** The image of an image mount, as it was resolved when the container was created. */
+  readonly imageId?: string;
   /** The plugin that provides the volume. It is not stored: see `Volumes.describeMounts`. */
   readonly driver?: string;
   /** The propagation for a bind mount that does not specify one. Defaults to rprivate. */
@@ -123,6 +125,12 @@ export interface Container {
   readonly host?: HostConfig;
   /** Set for a task that mounts volumes. */
   readonly volumeUse?: TaskVolumeUse;
+  /** The name of the OCI runtime. If absent, the container uses the built-in one. */
+  readonly runtime?: string;
+  /** True if `pid` is a sandbox such as gVisor, which hides the container's files from the host. */
+  readonly sandboxed?: boolean;
+  /** The CDI devices that no other task may use while this container runs. */
+  readonly reservedDevices?: readonly string[];
   /** The devices of a task, if any. */
   readonly devices?: TaskDevices;
   /** The number of restarts by the restart policy since the last manual start. Defaults to 0. */

@@ -2,17 +2,19 @@
  * A task is one run of a service's container on one node. It never moves to another node (swarmkit
  * design/task_model.md).
  */
+
 import type { InstantMs } from "../lib/clock.ts";
 import type { PublishedPort } from "./port.ts";
 import type { GenericReservation, GenericResource, Limits, Resources } from "./resources.ts";
+import type { SelinuxContext } from "./selinux.ts";
 import { compareCreation, type Labels, type Stored } from "./stored.ts";
 import { isTerminal, type TaskState } from "./task-state.ts";
 
 export interface Mount {
-  readonly kind: "bind" | "volume" | "tmpfs";
+  readonly kind: "bind" | "volume" | "tmpfs" | "image";
   /**
-   * The host path of a bind mount or the name of a volume. Null for an anonymous volume and for
-   * tmpfs.
+   * The host path of a bind mount, or the name of a volume or an image. Null for an anonymous volume
+   * and for tmpfs.
    */
   readonly source: string | null;
   readonly target: string;
@@ -36,11 +38,15 @@ export interface Mount {
     readonly target: string;
     readonly consistency?: string;
     readonly forcesRecursive?: true;
+    /** The request had the options of the mount's type, which may be empty. */
+    readonly hasOptions?: true;
   };
   /** Whether a bind mount excludes the submounts of its source. */
   readonly nonRecursive: boolean;
   /** If true, `readOnly` does not apply to the submounts of a bind mount. */
   readonly writableBelow?: boolean;
+  /** The path within the image to mount. If absent, the whole image is mounted. */
+  readonly imageSubpath?: string;
   /** The options of a volume mount. Null means the defaults. */
   readonly volume: VolumeOptions | null;
 }
@@ -132,6 +138,8 @@ export interface ContainerSpec {
    * containers.
    */
   readonly selinuxDisabled?: true;
+  /** The context that a service requests. It has no effect, and a node that uses SELinux rejects the task. */
+  readonly selinuxContext?: SelinuxContext;
   /** The service's tasks run without an AppArmor profile. */
   readonly appArmorDisabled?: true;
   readonly oomScoreAdj: number;

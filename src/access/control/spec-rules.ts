@@ -82,6 +82,7 @@ const mountRules: FieldRules<Mount> = {
   written: "free",
   nonRecursive: "free",
   writableBelow: "free",
+  imageSubpath: "free",
   volume: (options, context) => checkFields(volumeOptionRules, options, context),
 };
 
@@ -116,6 +117,8 @@ const containerRules: FieldRules<ContainerSpec> = {
   },
   noNewPrivileges: "free",
   selinuxDisabled: "free",
+  selinuxContext: (_value, context) =>
+    requireGrant(context, "unconfined", "set an SELinux context"),
   appArmorDisabled: (_value, context) => requireGrant(context, "unconfined", "disable AppArmor"),
   oomScoreAdj: (score, context) => {
     if (score < 0) requireGrant(context, "priority", "set a negative OOM score adjustment");
@@ -231,6 +234,8 @@ function checkMount(mount: Mount, context: RuleContext): void {
     case "volume":
       if (source !== null && source !== "") checkVolumeName(source, context);
       break;
+    // A user may mount every image that the user may run.
+    case "image":
     case "tmpfs":
       break;
     default:

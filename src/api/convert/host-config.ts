@@ -10,15 +10,9 @@ import type { GoJsonReader } from "./go-json-reader.ts";
 import { type HostCapabilities, type ParsedResources, readResources } from "./host-resources.ts";
 import { readExposedPorts, readPortBindings } from "./port-bindings.ts";
 import { throwFirstFailure } from "./refusals.ts";
-import { readRequestedFields } from "./requested-fields.ts";
+import { readRequested } from "./requested-fields.ts";
 
 const restartNames = ["no", "always", "on-failure", "unless-stopped"] as const;
-/** The name of the only runtime. */
-export const defaultRuntime = "shoal-core";
-/**
- * The names that clients may use for the runtime. The engine checks that "nvidia" is configured.
- */
-const runtimes = ["", "runc", "io.containerd.runc.v2", "nvidia", defaultRuntime];
 /**
  * For each namespace option: its name in Docker's error messages, followed by its valid values
  * other than `container:ID`.
@@ -55,7 +49,6 @@ export function readHostConfig(
       autoRemove && restart.name !== "no",
       "can't create 'AutoRemove' container with restart policy",
     ],
-    [!runtimes.includes(runtime), `unknown or invalid runtime name: ${runtime}`],
     [
       Object.hasOwn(hostFields.textMap("Annotations"), ""),
       "invalid Annotations: the empty string is not permitted as an annotation key",
@@ -66,13 +59,11 @@ export function readHostConfig(
       "--storage-opt is supported only for overlay over xfs with 'pquota' mount option.",
     ],
     [
-      !["", "default"].includes(hostFields.text("Isolation")),
+      !["", "default"].includes(hostFields.text("Isolation").toLowerCase()),
       `invalid --isolation: ${JSON.stringify(hostFields.text("Isolation"))} - linux only supports 'default'`,
     ],
   ]);
   const effectivePorts = discardsPorts ? [] : ports;
-  const requestedFields = readRequestedFields(hostFields, effectivePorts);
-  const requestedVolumes = config.keys("Volumes");
   const terminalSize = readConsoleSize(hostFields);
   const parsed: HostConfig = {
     restart,
@@ -109,8 +100,7 @@ export function readHostConfig(
     attachStderr: config.flag("AttachStderr"),
     stdinOnce: config.flag("StdinOnce"),
     ...(terminalSize !== null && { terminalSize }),
-    ...(Object.keys(requestedFields).length > 0 && { requestedFields }),
-    ...(requestedVolumes.length > 0 && { requestedVolumes }),
+    ...readRequested(config, hostFields, effectivePorts),
   };
   const discardWarning = "Published ports are discarded when using host network mode";
   return {

@@ -12,9 +12,9 @@ export const propagations: readonly string[] = [
   "slave",
   "rslave",
 ];
-const kinds = ["bind", "volume", "tmpfs"] as const;
+const kinds = ["bind", "volume", "tmpfs", "image"] as const;
 
-/** Reads `Mounts`. Rejects the unsupported types image, npipe and cluster. */
+/** Reads `Mounts`. Rejects the unsupported types npipe and cluster. */
 export function readMounts(fields: GoJsonReader): readonly Mount[] {
   return fields.objects("Mounts").map(readMount);
 }
@@ -22,7 +22,7 @@ export function readMounts(fields: GoJsonReader): readonly Mount[] {
 /** Converts a mount to Docker's JSON. */
 export function writeMount(mount: Mount): object {
   const { volume } = mount;
-  return omitEmpty({
+  const fields = omitEmpty({
     Type: mount.kind,
     Source: mount.source,
     Target: mount.written?.target ?? mount.target,
@@ -36,12 +36,16 @@ export function writeMount(mount: Mount): object {
       CreateMountpoint: mount.createSource,
     }),
     VolumeOptions: volume && writeVolumeOptions(volume),
+    ImageOptions: omitEmpty({ Subpath: mount.imageSubpath }),
     TmpfsOptions: omitEmpty({
       SizeBytes: mount.sizeBytes,
       Mode: mount.mode,
       Options: mount.tmpfsOptions?.map((option) => [option]),
     }),
   });
+  // Options that were sent empty are returned empty.
+  const name = `${mount.kind.charAt(0).toUpperCase()}${mount.kind.slice(1)}Options`;
+  return volume || mount.written?.hasOptions ? { ...fields, [name]: fields[name] ?? {} } : fields;
 }
 
 /** Preserves an empty `DriverConfig` from the request, because the Docker CLI sends one. */
@@ -53,25 +57,27 @@ function writeVolumeOptions({ noCopy, labels, subpath, driver }: VolumeOptions):
 }
 
 export function readMount(mount: GoJsonReader): Mount {
-  // Docker's default mount type is volume.
-  const text = mount.text("Type") || "volume";
+  // Only a service's mount can lack a type. Docker takes it for a bind mount, which needs a path.
+  const text =
+    mount.text("Type").toLowerCase() || (mount.text("Source").startsWith("/") ? "bind" : "volume");
   const kind = kinds.find((candidate) => candidate === text);
   if (kind === undefined) {
-    if (!["image", "npipe", "cluster"].includes(text)) {
+    if (!["npipe", "cluster"].includes(text)) {
       throw failure("invalid", `invalid MountType: "${text}"`);
     }
     throw mount.unsupported(
-      `mounts of type ${text} are not supported (bind, volume and tmpfs are)`,
+      `mounts of type ${text} are not supported (bind, volume, tmpfs and image are)`,
     );
   }
   // Consistency applies to Docker Desktop on macOS. dockerd on Linux also ignores it.
   mount.ignore("Consistency");
-  mount.rejectIfSet("ImageOptions", "image mount options");
   mount.rejectIfSet("ClusterOptions", "cluster volume options");
   const bind = mount.object("BindOptions");
   const volume = mount.object("VolumeOptions");
   const tmpfs = mount.object("TmpfsOptions");
-  const optionsByType = { Bind: bind, Volume: volume, Tmpfs: tmpfs };
+  const image = mount.object("ImageOptions");
+  const imageSubpath = image?.text("Subpath") ?? "";
+  const optionsByType = { Bind: bind, Volume: volume, Tmpfs: tmpfs, Image: image };
   for (const [name, options] of Object.entries(optionsByType)) {
     if (options !== null && name.toLowerCase() !== kind)
       throw failure("invalid", `cannot mix ${name}Options with mount type ${kind}`);
@@ -89,7 +95,9 @@ export function readMount(mount: GoJsonReader): Mount {
     sizeBytes: tmpfs?.numberOrNull("SizeBytes") ?? null,
     mode: tmpfs?.numberOrNull("Mode", "uint64") ?? null,
     ...(tmpfs?.has("Options") && { tmpfsOptions: readTmpfsOptions(tmpfs) }),
+    ...(imageSubpath !== "" && { imageSubpath }),
   };
+  image?.rejectUnknownFields();
   bind?.rejectUnknownFields();
   tmpfs?.rejectUnknownFields();
   mount.rejectUnknownFields();
@@ -122,7 +130,7 @@ function readVolumeOptions(options: GoJsonReader): VolumeOptions {
 function readPropagation(bind: GoJsonReader): string | null {
   // This flag is redundant: a recursive read-only bind mount either succeeds completely or fails.
   bind.ignore("ReadOnlyForceRecursive");
-  const propagation = bind.textOrNull("Propagation");
+  const propagation = bind.textOrNull("Propagation")?.toLowerCase() ?? null;
   if (propagation !== null && !propagations.includes(propagation)) {
     throw failure("invalid", `invalid MountPropagation: "${propagation}"`);
   }

@@ -6,6 +6,7 @@ import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
 import { formatHostPort } from "../../lib/ipv6.ts";
 import { shoalVersion } from "../../lib/version.ts";
+import { builtInRuntime, nvidiaRuntime } from "../../model/runtimes.ts";
 import type { Config } from "../config/config.ts";
 import { hostWarnings } from "./host-warnings.ts";
 
@@ -17,6 +18,7 @@ export interface SystemInfoSources {
   readonly native: Pick<NativeClient, "identity">;
   readonly startedAtMs: number;
   readonly appArmor: boolean;
+  readonly cdiDevices: readonly string[];
   /** The directories that hold the swarm state from before a `--force-new-cluster`. */
   readonly copies: readonly string[];
   /** The engine's warnings. */
@@ -31,6 +33,7 @@ export function systemInfo({
   native,
   startedAtMs,
   appArmor,
+  cdiDevices,
   copies,
   warnings,
   networks,
@@ -59,6 +62,8 @@ export function systemInfo({
     storageDriver: "overlay2",
     labels: config.labels,
     genericResources: config.genericResources,
+    cdiDevices,
+    ...describeRuntimes(config.containerDefaults),
     logDriver: config.logDriver.name,
     registryMirrors: config.registryMirrors,
     insecureRegistries: config.insecureRegistries,
@@ -77,6 +82,17 @@ export function systemInfo({
       ...copies.map(stateCopyWarning),
       ...warnings,
     ],
+  };
+}
+
+function describeRuntimes(
+  defaults: Config["containerDefaults"],
+): Pick<SystemInfo, "runtimes" | "defaultRuntime"> {
+  const { runtimes = [], defaultRuntime = builtInRuntime } = defaults;
+  if (defaults.nvidiaRuntime === undefined) return { runtimes, defaultRuntime };
+  return {
+    runtimes: [...runtimes, { name: nvidiaRuntime, path: builtInRuntime, args: [] }],
+    defaultRuntime: defaults.nvidiaRuntime === "default" ? nvidiaRuntime : defaultRuntime,
   };
 }
 

@@ -22,7 +22,7 @@ import { ulimitNames } from "../../model/validate.ts";
 import type { FirewallSettings } from "../../overlay-net/firewall/host-firewall.ts";
 import type { AddressPool, BridgeSettings } from "../../overlay-net/node/default-bridge.ts";
 import { findProgramPaths } from "../program-paths.ts";
-import { collectNotices, collectWarnings, readNvidiaRuntime } from "./dockerd-keys.ts";
+import { collectNotices, collectWarnings } from "./dockerd-keys.ts";
 import {
   collectNetworkNotices,
   readBridgeOptions,
@@ -32,6 +32,7 @@ import {
   readHostGatewayIps,
 } from "./network-settings.ts";
 import { readProxies } from "./proxy-settings.ts";
+import { readRuntimeSettings } from "./runtime-settings.ts";
 import {
   type Arguments,
   flagHelp,
@@ -92,6 +93,7 @@ export interface Config {
   readonly defaultAddressPools: readonly AddressPool[];
   readonly bridge: BridgeSettings;
   readonly firewall: FirewallSettings;
+  readonly userlandProxy: boolean;
   /** The default driver options of new bridge networks. */
   readonly defaultBridgeOptions: Readonly<Record<string, string>>;
   /** DNS settings for containers. Each non-empty field overrides the host's resolv.conf. */
@@ -204,6 +206,7 @@ function buildConfig(settings: Settings): Config {
   }
   const logLevel = settings.switch("debug") ? "debug" : (settings.text("log-level") ?? "info");
   if (!isLevel(logLevel)) throw invalid("log-level", logLevel, "debug, info, warn or error");
+  const runtimeSettings = readRuntimeSettings(settings);
   return {
     dataRoot: resolve(settings.text("data-root") ?? defaultDataRoot),
     execRoot,
@@ -224,7 +227,7 @@ function buildConfig(settings: Settings): Config {
       shmBytes: readSize(settings, "default-shm-size") ?? 0,
       noNewPrivileges: settings.switch("no-new-privileges") ?? false,
       hostGatewayIps: readHostGatewayIps(settings),
-      ...readNvidiaRuntime(settings),
+      ...runtimeSettings.defaults,
     },
     registryMirrors: settings.list("registry-mirrors").map(parseMirror),
     insecureRegistries: settings.list("insecure-registries").map(parseInsecureRegistry),
@@ -235,10 +238,11 @@ function buildConfig(settings: Settings): Config {
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
     bridge: readBridgeSettings(settings),
     firewall: readFirewallSettings(settings),
+    userlandProxy: settings.switch("userland-proxy") ?? true,
     defaultBridgeOptions: readBridgeOptions(settings),
     dns: readDnsSettings(settings),
     notices: [...collectNotices(settings), ...collectNetworkNotices(settings)],
-    warnings: collectWarnings(settings),
+    warnings: [...collectWarnings(settings), ...runtimeSettings.warnings],
     dashboard: parseListenAddress("dashboard", settings.text("dashboard")),
     userAddress: parseListenAddress("user-addr", settings.text("user-addr")),
     metrics: parseListenAddress("metrics-addr", settings.text("metrics-addr")),

@@ -1,9 +1,8 @@
 /**
- * The dockerd 28 settings that Shoal does not implement, with the values that it accepts and advice
+ * The dockerd 29 settings that Shoal does not implement, with the values that it accepts and advice
  * for the others.
  */
 
-import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
 import { failure } from "../../lib/errors.ts";
 import { cdiSpecDirectories } from "../../model/defaults.ts";
 
@@ -50,7 +49,6 @@ function withToleratedValues(tolerates: RegExp, key: DockerdKey): DockerdKey {
 }
 
 const noContainerd = "Shoal does not use containerd.";
-const noProxy = "Shoal forwards published ports in the kernel and has no userland proxy.";
 const noRealtime = "Shoal does not give containers real-time CPU time.";
 const ownGateway = "Containers on the default bridge network always use its own gateway.";
 const useMacvlan = "Create a macvlan network with --gateway instead.";
@@ -101,6 +99,13 @@ export const dockerdKeys: readonly DockerdKey[] = [
     "Remove the setting, and run containers with --network none or on a macvlan network.",
   ),
   defineKey(
+    "bridge-accept-fwmark",
+    "text",
+    [""],
+    "Shoal does not accept packets for bridge networks by their firewall mark.",
+    "Remove the setting, and publish the ports.",
+  ),
+  defineKey(
     "builder",
     "tree",
     (item) => !/^entitlements=(network-host=false|security-insecure=true)$/i.test(item),
@@ -129,17 +134,12 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   defineKey("default-gateway", "text", [""], ownGateway, useMacvlan),
   defineKey("default-gateway-v6", "text", [""], ownGateway, useMacvlan),
-  // Sandboxed runtimes such as gVisor and Kata Containers are rejected, because ignoring them would
-  // weaken isolation.
-  withToleratedValues(
-    /^(crun|youki)$/,
-    defineKey(
-      "default-runtime",
-      "text",
-      ["runc", "io.containerd.runc.v2", "nvidia", ""],
-      "Shoal runs all containers with its built-in runtime, which takes the place of runc.",
-      "Remove the setting if your containers may run without that runtime's isolation.",
-    ),
+  defineKey(
+    "default-stop-timeout",
+    "count",
+    [10],
+    "Containers have 10 seconds to stop by default.",
+    "Give containers their timeout with --stop-timeout, and services with --stop-grace-period.",
   ),
   defineKey("deprecated-key-path", "text", anyValue, "dockerd 28 ignores this setting too."),
   withToleratedValues(
@@ -158,6 +158,12 @@ export const dockerdKeys: readonly DockerdKey[] = [
     (item) => item !== "cdi=false",
     "Shoal has one builder and one image store, and CDI is always enabled.",
     "Remove the feature.",
+  ),
+  defineKey(
+    "firewall-backend",
+    "text",
+    ["iptables", "nftables", ""],
+    "Shoal keeps its rules in nftables, and also lets containers' traffic through the host's iptables.",
   ),
   defineKey(
     "init-path",
@@ -195,6 +201,10 @@ export const dockerdKeys: readonly DockerdKey[] = [
       "Shoal gives up a download after five attempts without progress.",
     ),
   ),
+  withToleratedValues(
+    /^1\.\d+$/,
+    defineKey("min-api-version", "text", ["1.24", ""], "Shoal accepts API version 1.24 and later."),
+  ),
   defineKey(
     "network-control-plane-mtu",
     "count",
@@ -208,6 +218,12 @@ export const dockerdKeys: readonly DockerdKey[] = [
     "Shoal has no network diagnostic server.",
     "Use `shoal network doctor` instead.",
   ),
+  defineKey(
+    "nri-opts",
+    "tree",
+    (item) => !/^enable(=(?!false$).*)?$/.test(item),
+    "Shoal does not run Node Resource Interface (NRI) plugins.",
+  ),
   defineKey("raw-logs", "switch", anyValue, "The daemon's log never has colors."),
   defineKey(
     "resolv-conf",
@@ -217,15 +233,6 @@ export const dockerdKeys: readonly DockerdKey[] = [
     'Use "dns", "dns-search" and "dns-opts" instead.',
   ),
   defineKey("rootless", "switch", [false], "The daemon runs as root.", rootOnly),
-  withToleratedValues(
-    /^/,
-    defineKey(
-      ["runtimes", "add-runtime"],
-      "tree",
-      (item) => item.startsWith("nvidia="),
-      "Shoal cannot run other OCI runtimes, and refuses containers that select one.",
-    ),
-  ),
   defineKey(
     "seccomp-profile",
     "text",
@@ -262,8 +269,7 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   defineKey("swarm-raft-election-tick", "count", [0], raftTiming, useSlowdown),
   defineKey("swarm-raft-heartbeat-tick", "count", [0], raftTiming, useSlowdown),
-  withToleratedValues(/^true$/, defineKey("userland-proxy", "switch", [false], noProxy)),
-  defineKey("userland-proxy-path", "text", anyValue, noProxy),
+  defineKey("userland-proxy-path", "text", anyValue, "The proxy for ports on [::1] is built in."),
   defineKey("userns-remap", "text", [""], "Shoal does not remap user IDs.", rootOnly),
 ];
 
@@ -312,39 +318,17 @@ interface SettingsReader {
 
 /** Returns a log message for each accepted setting that has no effect. */
 export function collectNotices(settings: SettingsReader): readonly string[] {
-  const selectsNvidia = (key: string) =>
-    ["runtimes", "default-runtime"].includes(key) && settings.items(key).some(isNvidia);
   return dockerdKeys
-    .filter(({ key }) => settings.has(key) && !selectsNvidia(key))
+    .filter(({ key }) => settings.has(key))
     .map(({ behavior, key }) => `The setting "${key}" has no effect. ${behavior}`);
 }
 
 /** Returns a warning for each setting under which dockerd would behave differently. */
 export function collectWarnings(settings: SettingsReader): readonly string[] {
-  const warnings = dockerdKeys.flatMap((definition) => {
+  return dockerdKeys.flatMap((definition) => {
     const { key, behavior } = definition;
-    const items = settings.items(key).filter((item) => !isAccepted(definition, item));
-    // The entries of a runtime begin with its name, which is enough to identify it.
-    const reportedItems = new Set(
-      items.map((item) => (key === "runtimes" ? item.split("=")[0] : item)),
-    );
-    if (reportedItems.size === 0) return [];
-    return `WARNING: The setting "${key}": ${[...reportedItems].join(", ")} has no effect. ${behavior}`;
+    const items = new Set(settings.items(key).filter((item) => !isAccepted(definition, item)));
+    if (items.size === 0) return [];
+    return `WARNING: The setting "${key}": ${[...items].join(", ")} has no effect. ${behavior}`;
   });
-  if (readNvidiaRuntime(settings).nvidiaRuntime === undefined) return warnings;
-  return [
-    ...warnings,
-    'WARNING: Shoal does not run the nvidia runtime, but adds the GPUs in NVIDIA_VISIBLE_DEVICES itself.\n         The driver\'s libraries are mounted only if "nvidia-ctk cdi generate" has described them in /etc/cdi or /var/run/cdi.',
-  ];
-}
-
-export function readNvidiaRuntime(
-  settings: SettingsReader,
-): Pick<ContainerDefaults, "nvidiaRuntime"> {
-  if (settings.items("default-runtime").some(isNvidia)) return { nvidiaRuntime: "default" };
-  return settings.items("runtimes").some(isNvidia) ? { nvidiaRuntime: "available" } : {};
-}
-
-function isNvidia(item: string): boolean {
-  return /^nvidia(=|$)/.test(item);
 }

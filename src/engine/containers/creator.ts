@@ -13,10 +13,10 @@ import type { HostConfig } from "../../model/host-config.ts";
 import type { Image } from "../../model/image.ts";
 import { withDefaultLog } from "../../model/log-options.ts";
 import { randomName } from "../../model/random-name.ts";
+import { checkSelinuxLabels, optionLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ContainerSpec, Mount, TaskSpec } from "../../model/task.ts";
 import type { KeyedQueue } from "../keyed-queue.ts";
 import { refusePrivateDataRoot } from "../oci/mount-propagation.ts";
-import { checkRuntime } from "../oci/nvidia-runtime.ts";
 import { resolveVolumesFrom } from "../volumes/inherited-mounts.ts";
 import type { Volumes } from "../volumes/volumes.ts";
 import { defaultsFor, withDefaultModes } from "./defaults.ts";
@@ -30,6 +30,7 @@ import {
   checkWorkingDirectory,
   type RequestContext,
 } from "./request.ts";
+import { selectRuntime } from "./runtimes.ts";
 import { joinedContainerId, withJoinedIds } from "./shared-namespaces.ts";
 import type { ContainerTable } from "./table.ts";
 import { checkNanoCpus, supportedLimits } from "./unsupported-limits.ts";
@@ -60,7 +61,7 @@ export class ContainerCreator {
   ): Promise<{ readonly id: string; readonly warnings: readonly string[] }> {
     const { context, table, logDriver } = this.#options;
     const request = withDefaultLog(originalRequest, logDriver);
-    checkRuntime(request.host.runtime, context.defaults);
+    const runtime = selectRuntime(request.host.runtime, context.defaults);
     const requestedName = request.name.replace(/^\//, "");
     if (requestedName !== "") {
       checkName(requestedName);
@@ -83,7 +84,12 @@ export class ContainerCreator {
     refusePrivateDataRoot(spec.mounts, context.records.dataRoot);
     await checkRequest(context.host, { ...request, spec }, image);
     await checkWorkingDirectory(context.images, image, spec);
-    const appArmorWarnings = await this.#checkAppArmor(hostConfig);
+    const selinuxLabels = optionLabels(hostConfig.securityOptions);
+    checkSelinuxLabels(selinuxLabels, context.host.hasSelinux);
+    const securityWarnings = [
+      ...(await this.#checkAppArmor(hostConfig)),
+      ...selinuxWarnings(selinuxLabels),
+    ];
     // There is no `await` between these checks and the insert, so the image cannot be removed and
     // the name cannot be taken in between.
     if (context.images.find(image.id) === null) {
@@ -109,6 +115,7 @@ export class ContainerCreator {
         files: () => [],
         hostNetwork: hostConfig.networkMode === "host",
         ports: [],
+        runtime,
       },
       image,
       inheritedMounts,
@@ -118,7 +125,7 @@ export class ContainerCreator {
     );
     return {
       id,
-      warnings: [...warnings, ...supported.warnings, ...ioLimits.warnings, ...appArmorWarnings],
+      warnings: [...warnings, ...supported.warnings, ...ioLimits.warnings, ...securityWarnings],
     };
   }
 
