@@ -1,4 +1,4 @@
-/** The steps that a running daemon takes when its host shuts down. See docs/concepts/failures.md. */
+/** The steps that a running daemon takes when its host shuts down. See docs/reference/failover.md. */
 import { gracePeriodMs } from "../engine/containers/stopper.ts";
 import type { Engine } from "../engine/engine.ts";
 import { type Clock, monotonic } from "../lib/clock.ts";

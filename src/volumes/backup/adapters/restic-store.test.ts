@@ -113,7 +113,7 @@ test.runIf(hasRootAndCore)("the documented command removes one lineage of one sw
   for (const owner of [anOwner(), anOwner({ lineage: "second" }), anOwner({ recoveryId: "r" })]) {
     await store.backup({ ...request, ...live, owner }, signal);
   }
-  const manual = readFileSync("docs/operate/backups.md", "utf8");
+  const manual = readFileSync("docs/reference/snapshots.md", "utf8");
   const command = /^restic snapshots .*\n.*\n.*xargs restic forget$/m.exec(manual)?.[0] ?? "false";
   const values = {
     shop_db: "db",
