@@ -127,9 +127,7 @@ test("after a timeout, the error states whether the outcome is known", async () 
 
 test("rejects proposals that are too large, too many, or cannot be written now", async () => {
   const bench = new Bench();
-  const large = [
-    { actions: [insertRow("nodes", testNode("x".repeat(entryBytesMax)))] },
-  ] as unknown as typeof groups;
+  const large = [[insertRow("nodes", testNode("x".repeat(entryBytesMax)))]];
   await expect(bench.proposals.propose(large)).rejects.toMatchObject({ code: "invalid" });
   bench.result = { ok: false, reason: "log-full", leader: "a" };
   await expect(bench.proposals.propose(groups)).rejects.toThrow("log-full");

@@ -47,7 +47,7 @@ function advanceUntil(outcome: Promise<string>): Promise<string> {
   return outcome.finally(() => clearTimeout(timer));
 }
 
-describe.runIf(hasRootAndCore).for(carriers)("with %s", (carrier) => {
+describe.runIf(hasRootAndCore).each(carriers)("with %s", (carrier) => {
   test("a closed connection fails the copy, and no program remains", async () => {
     const { fixture, outcome, isGone } = await startCopy(carrier);
     fixture.disconnect();

@@ -7,7 +7,7 @@ import { hasRootAndCore } from "../../../io/testing/host.ts";
 import { copyVolume, measureSource } from "./copy-client.ts";
 import { CopyFixture, carriers } from "./testing/copy-fixture.ts";
 
-describe.runIf(hasRootAndCore).for(carriers)("with %s", (carrier) => {
+describe.runIf(hasRootAndCore).each(carriers)("with %s", (carrier) => {
   test("changed files whose names have backslashes and wildcards are copied", async () => {
     const { source, target, session } = await CopyFixture.create(carrier);
     const names = ["b\\[x", "a\\*", "d\\?/file", "plain\\", "[x]*"];
