@@ -8,7 +8,8 @@ import { join } from "node:path";
 import { hashSync } from "bcryptjs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { checkout, isLong, must, programs, until } from "../lib/command.ts";
-import { DockerHost, hasDockerd } from "../lib/docker-hosts.ts";
+import { DockerHost } from "../lib/docker-hosts.ts";
+import { hasDockerd } from "../lib/dockerd.ts";
 import { busyboxTar } from "../lib/swarm.ts";
 
 test("each shoal command that a message names exists", async () => {

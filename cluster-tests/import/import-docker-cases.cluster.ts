@@ -6,7 +6,8 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { isLong, until } from "../lib/command.ts";
-import { DockerHost, hasDockerd } from "../lib/docker-hosts.ts";
+import { DockerHost } from "../lib/docker-hosts.ts";
+import { hasDockerd } from "../lib/dockerd.ts";
 import { busyboxTar } from "../lib/swarm.ts";
 
 const skipped = hasDockerd ? "" : " (SKIPPED: dockerd is not installed)";
@@ -47,6 +48,8 @@ describe.skipIf(!hasDockerd)(`a host without a swarm${skipped}`, () => {
       StopSignal: "KILL",
       MacAddress: mac,
       HostConfig: { NetworkMode: "wiki_default" },
+      // Docker 29 reads only this field, and 20.10 only the one above.
+      NetworkingConfig: { EndpointsConfig: { wiki_default: { MacAddress: mac } } },
     });
     await host.docker("start", "licensed");
   });

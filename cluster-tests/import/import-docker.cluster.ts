@@ -1,5 +1,5 @@
 /**
- * Moves a running swarm of Debian's dockerd to Shoal, as docs/guides/migrate-from-docker.md does,
+ * Moves a running swarm of dockerd to Shoal, as docs/guides/migrate-from-docker.md does,
  * while pgbench writes to PostgreSQL. The long form has three nodes, and kills each command at
  * every step.
  */
@@ -8,7 +8,8 @@ import { lstat, mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { isLong, run, until } from "../lib/command.ts";
-import { DockerHost, hasDockerd } from "../lib/docker-hosts.ts";
+import { DockerHost } from "../lib/docker-hosts.ts";
+import { hasDockerd } from "../lib/dockerd.ts";
 import { buildPostgres, hasPostgres } from "../lib/postgres-image.ts";
 
 type Engine = "docker" | "shoal";

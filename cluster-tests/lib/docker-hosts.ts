@@ -1,4 +1,7 @@
-/** Hosts that run Debian's dockerd and shoald side by side, for the tests of `shoal import docker`. */
+/**
+ * Hosts that run the dockerd on PATH and shoald side by side, for the tests of `shoal import docker`.
+ * `IMPORT_IMAGE_STORES` lists the image stores of a swarm's hosts in turn, such as `containerd,overlay2`.
+ */
 import { spawn } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
@@ -6,10 +9,26 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { readBody, send } from "../../src/docker-import/node/engine-socket.ts";
 import { must, type Outcome, programs, until } from "./command.ts";
+import { getDockerd } from "./dockerd.ts";
 import { LoneNode } from "./lone-node.ts";
 
-const dockerd = "/usr/sbin/dockerd";
-export const hasDockerd: boolean = existsSync(dockerd);
+type ImageStore = "containerd" | "overlay2";
+
+/** The first release in which new installations use the containerd image store. */
+const containerdStoreMajor = 29;
+/** The first release that does not write a key to /etc/docker. */
+const keylessMajor = 23;
+
+function chooseImageStore(number: number): ImageStore {
+  const supported: ImageStore[] =
+    getDockerd().major >= containerdStoreMajor ? ["containerd", "overlay2"] : ["overlay2"];
+  const names = process.env["IMPORT_IMAGE_STORES"]?.split(",") ?? supported.slice(0, 1);
+  const name = names[(number - 1) % names.length];
+  const store = supported.find((candidate) => candidate === name);
+  if (store !== undefined) return store;
+  const choices = `dockerd ${getDockerd().version} is tested with ${supported.join(" and ")}`;
+  throw new Error(`invalid image store "${name}" in IMPORT_IMAGE_STORES: ${choices}`);
+}
 
 /** A replacement for ssh and sshd. It listens only in the private network of the test's hosts. */
 const shellPort = 2222;
@@ -27,8 +46,10 @@ export class DockerHost {
   readonly name: string;
   readonly dockerRoot: string;
   readonly stateDirectory: string;
+  readonly #imageStore: ImageStore;
 
-  private constructor(node: LoneNode) {
+  private constructor(node: LoneNode, imageStore: ImageStore) {
+    this.#imageStore = imageStore;
     this.node = node;
     this.name = node.name;
     this.dockerRoot = join(node.folder, "docker");
@@ -36,7 +57,8 @@ export class DockerHost {
   }
 
   static async create(name: string, number: number, first: DockerHost | null): Promise<DockerHost> {
-    return new DockerHost(await LoneNode.create(name, number, first?.node ?? null));
+    const imageStore = chooseImageStore(number);
+    return new DockerHost(await LoneNode.create(name, number, first?.node ?? null), imageStore);
   }
 
   /**
@@ -47,17 +69,26 @@ export class DockerHost {
     const { folder, socket, cgroupParent } = this.node;
     await writeFile(join(folder, "ssh"), shellClient, { mode: 0o755 });
     await writeFile(join(folder, "sshd"), shellServer, { mode: 0o755 });
-    await writeFile(join(folder, "docker.json"), `{"deprecated-key-path": "${folder}/key.json"}`);
+    const { path: dockerd, major } = getDockerd();
+    const settings = {
+      ...(major < keylessMajor && { "deprecated-key-path": join(folder, "key.json") }),
+      ...(this.#imageStore === "overlay2" && { "storage-driver": "overlay2" }),
+    };
+    await writeFile(join(folder, "docker.json"), JSON.stringify(settings));
     const script = `
       ${canRename ? "mount --make-rshared /" : ""}
       mkdir /run/shoal && ln -s ${socket} /run/shoal/shoal.sock
       busybox nc -ll -p ${shellPort} -e ${folder}/sshd &
       DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 ${dockerd} --data-root ${this.dockerRoot} \\
-        --config-file ${folder}/docker.json --storage-driver overlay2 \\
+        --config-file ${folder}/docker.json \\
         -H unix:///var/run/docker.sock -H unix://${folder}/dockerd.sock \\
         --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent ${cgroupParent}/docker &`;
     await this.node.inside("sh", "-ec", `exec </dev/null >${folder}/dockerd.log 2>&1${script}`);
     await until(`dockerd on ${this.name}`, () => this.docker("version"), 60_000);
+    const driver = await this.docker("info", "-f", "{{.Driver}}");
+    if (driver !== (this.#imageStore === "containerd" ? "overlayfs" : "overlay2")) {
+      throw new Error(`dockerd on ${this.name} uses ${driver} instead of ${this.#imageStore}`);
+    }
     // The first host has the bridge that connects all hosts, and dockerd drops forwarded packets.
     await this.node.inside(
       ...("iptables -w -A FORWARD -i lone0 -o lone0 -j ACCEPT".split(" ") as [string]),
@@ -109,7 +140,11 @@ export class DockerHost {
   /** Makes dockerd forget an image that is in use, as a build does with the containerd image store. */
   async loseImage(name: string): Promise<void> {
     const id = await this.docker("image", "inspect", "-f", "{{.Id}}", name);
-    await rm(join(this.dockerRoot, "image/overlay2/imagedb/content", id.replace(":", "/")));
+    if (this.#imageStore === "overlay2") {
+      return await rm(join(this.dockerRoot, "image/overlay2/imagedb/content", id.replace(":", "/")));
+    }
+    const images = "ctr -a /run/docker/containerd/containerd.sock -n moby images";
+    await this.shell(`${images} rm --sync $(${images} ls -q target.digest==${id})`);
   }
 
   async signalDockerd(signal: "STOP" | "CONT"): Promise<void> {

@@ -1,11 +1,12 @@
 /**
- * The engines that Docker API clients are tested against: a Shoal node and Debian's dockerd. Each
- * runs in its own namespaces.
+ * The engines that Docker API clients are tested against: a Shoal node and the dockerd on PATH.
+ * Each runs in its own namespaces.
  */
 import { existsSync } from "node:fs";
 import { appendFile, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { must, until } from "../../cluster-tests/lib/command.ts";
+import { getDockerd, hasDockerd } from "../../cluster-tests/lib/dockerd.ts";
 import { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { busyboxTar } from "../../cluster-tests/lib/swarm.ts";
 
@@ -17,7 +18,6 @@ export type EngineName = (typeof engineNames)[number];
  * sockets.
  */
 export const tcpHost = "tcp://127.0.0.1:2375";
-const dockerd = "/usr/sbin/dockerd";
 /** The names under which the clients' tests expect a small image. */
 const imageNames = ["alpine:3.10", "alpine:latest", "busybox:latest"];
 /** Users that exist in the Alpine image but not in the busybox test image. */
@@ -25,7 +25,7 @@ const moreUsers = "postgres:x:70:70::/var/lib/postgresql:/bin/sh\n";
 
 /** Returns the reason why this engine cannot run on this host, or null if it can. */
 export function missingFor(name: EngineName): string | null {
-  return name === "dockerd" && !existsSync(dockerd) ? `${dockerd} is not installed` : null;
+  return name === "dockerd" && !hasDockerd ? "dockerd is not installed" : null;
 }
 
 /** Starts the engine and loads the images. Call `destroy` on the result to remove it. */
@@ -63,7 +63,7 @@ export async function startDockerd(node: LoneNode, extraFlags: readonly string[]
   ];
   const log = join(node.folder, "dockerd.log");
   // Prefer local images, so that services need no registry.
-  const command = `DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 exec setsid ${dockerd} ${flags.join(" ")}`;
+  const command = `DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 exec setsid ${getDockerd().path} ${flags.join(" ")}`;
   await node.inside("sh", "-c", `(${command}) >>${log} 2>&1 </dev/null &`);
   await until("dockerd to answer", async () =>
     existsSync(node.socket) && (await node.call("GET", "/_ping")).status === 200 ? true : null,
