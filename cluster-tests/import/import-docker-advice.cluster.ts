@@ -70,8 +70,8 @@ function defineSwarmTests(): void {
     await Promise.all([manager, worker].map((host) => host.start({ canRename: true })));
     folder = manager.node.folder;
     await must("cp", [await busyboxTar(folder), join(folder, "root.tar")]);
-    await build(manager, "app:1", "local");
-    await manager.docker("save", "-o", join(folder, "image.tar"), "app:1");
+    await build(manager, "localhost/app:1", "local");
+    await manager.docker("save", "-o", join(folder, "image.tar"), "localhost/app:1");
     await worker.docker("load", "-i", join(folder, "image.tar"));
     await manager.docker("swarm", "init", "--autolock", "--advertise-addr", manager.node.address);
     const token = await manager.docker("swarm", "join-token", "-q", "worker");
@@ -198,8 +198,8 @@ function defineSwarmTests(): void {
       ..."network create -d overlay --subnet=10.77.0.0/24 taken".split(" "),
     );
     await manager.shell(`docker network create -d overlay --subnet=10.77.0.0/24 clash &&
-      ${create} -d --no-resolve-image --replicas=0 --name=blocked --network=clash app:1 &&
-      ${create} -d --no-resolve-image --replicas=0 --name=free app:1`);
+      ${create} -d --no-resolve-image --replicas=0 --name=blocked --network=clash localhost/app:1 &&
+      ${create} -d --no-resolve-image --replicas=0 --name=free localhost/app:1`);
     expect(await fail("prepare")).toMatch(/Group blocked .*\n.*\n +Obstacle: +network clash: /);
     await pass("switch free");
     await manager.node.docker("network", "rm", "taken");
@@ -209,7 +209,7 @@ function defineSwarmTests(): void {
   test("a stack that was deployed again is stopped in Docker, and goes back with its changes", async () => {
     const file = join(folder, "shop.yml");
     const deploy = async (version: string) => {
-      const db = `image: "app:1", command: [sleep, 1d], stop_signal: SIGKILL, volumes: ["db:/data"], environment: [VERSION=${version}]`;
+      const db = `image: "localhost/app:1", command: [sleep, 1d], stop_signal: SIGKILL, volumes: ["db:/data"], environment: [VERSION=${version}]`;
       const placement =
         "deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.role==manager]}}";
       await writeFile(
@@ -229,12 +229,14 @@ function defineSwarmTests(): void {
     await deploy("2");
     await manager.follow(await fail("check"), "shoal import docker switch shop");
     await manager.docker(
-      ..."run -d --name=backup --stop-signal=KILL -v shop_db:/data app:1 sleep 1d".split(" "),
+      ..."run -d --name=backup --stop-signal=KILL -v shop_db:/data localhost/app:1 sleep 1d".split(
+        " ",
+      ),
     );
     await manager.follow(await fail("switch shop"), "docker stop");
     await manager.docker("rm", "backup");
     await manager.shell(
-      `${create} ${onManager} --no-resolve-image --name=dump --mount=src=shop_db,dst=/data app:1 sleep 1d`,
+      `${create} ${onManager} --no-resolve-image --name=dump --mount=src=shop_db,dst=/data localhost/app:1 sleep 1d`,
     );
     await manager.follow(await fail("check"), "docker service rm");
     await until("the end of the task", () => pass("check"));
@@ -246,7 +248,7 @@ function defineSwarmTests(): void {
 
   test("a Compose project that was created again stays one group", async () => {
     const up = async (version: string) => {
-      const wiki = `image: "app:1", command: [sleep, 1d], stop_signal: SIGKILL, restart: always, volumes: ["pages:/data"], environment: [VERSION=${version}]`;
+      const wiki = `image: "localhost/app:1", command: [sleep, 1d], stop_signal: SIGKILL, restart: always, volumes: ["pages:/data"], environment: [VERSION=${version}]`;
       await writeFile(
         join(folder, "wiki.yml"),
         `version: "3.8"\nservices: {wiki: {${wiki}}}\nvolumes: {pages: {}}\n`,
@@ -271,7 +273,7 @@ function defineSwarmTests(): void {
     const script =
       "echo start >>/data/log; trap 'sleep 6; echo stop >>/data/log; exit' TERM; sleep 1d & wait";
     await manager.docker(
-      ...`service create -q --no-resolve-image ${onManager} --name=slow --mount=src=slow,dst=/data app:1 sh -c`.split(
+      ...`service create -q --no-resolve-image ${onManager} --name=slow --mount=src=slow,dst=/data localhost/app:1 sh -c`.split(
         " ",
       ),
       script,
@@ -312,10 +314,12 @@ function defineSwarmTests(): void {
 
   test("a node that is lost is removed from both swarms, and the import finishes", async () => {
     await manager.shell(
-      `${create} --no-resolve-image --name=logs --mode=global --mount=src=logs,dst=/data app:1 sleep 1d`,
+      `${create} --no-resolve-image --name=logs --mode=global --mount=src=logs,dst=/data localhost/app:1 sleep 1d`,
     );
     await manager.docker(
-      ..."run -d --name=early --stop-signal=KILL -v early:/data app:1 sleep 1d".split(" "),
+      ..."run -d --name=early --stop-signal=KILL -v early:/data localhost/app:1 sleep 1d".split(
+        " ",
+      ),
     );
     await pass("switch --all");
     await worker.node.inside("ip", "link", "set", "eth0", "down");
@@ -335,7 +339,9 @@ function defineSwarmTests(): void {
   });
 
   test("what was excluded can be imported later with another journal", async () => {
-    await manager.docker(..."run -d --name=late --stop-signal=KILL app:1 sleep 1d".split(" "));
+    await manager.docker(
+      ..."run -d --name=late --stop-signal=KILL localhost/app:1 sleep 1d".split(" "),
+    );
     for (const step of ["prepare", "switch late", "finish"]) {
       await manager.shell(`shoal import docker ${step} --state-dir ${folder}/second`);
     }

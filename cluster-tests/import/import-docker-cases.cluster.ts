@@ -166,10 +166,10 @@ function defineSwarmTests(): void {
     await Promise.all([manager, worker].map((host) => host.start({ canRename: true })));
     const { folder, address } = manager.node;
     const archive = await busyboxTar(folder);
-    await manager.docker("import", archive, "busybox");
-    await manager.docker("save", "-o", join(folder, "image.tar"), "busybox");
+    await manager.docker("import", archive, "localhost/busybox");
+    await manager.docker("save", "-o", join(folder, "image.tar"), "localhost/busybox");
     await worker.docker("load", "-i", join(folder, "image.tar"));
-    await worker.docker("import", "-m", "only here", archive, "private:1");
+    await worker.docker("import", "-m", "only here", archive, "localhost/private:1");
     await manager.docker("swarm", "init", "--advertise-addr", address);
     const token = await manager.docker(...words("swarm join-token -q worker"));
     await worker.docker("swarm", "join", "--token", token, address);
@@ -189,8 +189,8 @@ function defineSwarmTests(): void {
   });
 
   test("a job that is named runs again, with the replacement log driver", async () => {
-    await create("--name=once --mode=replicated-job busybox", "true");
-    await create("-d --name=cloud --replicas=0 --log-driver=awslogs busybox", "true");
+    await create("--name=once --mode=replicated-job localhost/busybox", "true");
+    await create("-d --name=cloud --replicas=0 --log-driver=awslogs localhost/busybox", "true");
     await runImport(manager, "switch once cloud --job once --log-driver local");
     const driver = words("service inspect -f {{.Spec.TaskTemplate.LogDriver.Name}} cloud");
     expect(await manager.node.docker(...driver)).toBe("local");
@@ -207,7 +207,10 @@ function defineSwarmTests(): void {
 
   test("each slot returns to its own volume in both directions", async () => {
     const mount = "--mount src=slot-{{.Task.Slot}},dst=/data";
-    await create(`--name=slots --replicas=2 ${mount} busybox`, "echo start >>/data/log; sleep 1d");
+    await create(
+      `--name=slots --replicas=2 ${mount} localhost/busybox`,
+      "echo start >>/data/log; sleep 1d",
+    );
     for (const command of ["switch slots", "back slots", "switch slots"])
       await runImport(manager, command);
     for (const host of [manager, worker]) {
@@ -220,7 +223,7 @@ function defineSwarmTests(): void {
 
   test("an image that only a worker has becomes available to all nodes", async () => {
     await create(
-      "--name=private --network=host --constraint=node.role==worker private:1",
+      "--name=private --network=host --constraint=node.role==worker localhost/private:1",
       "sleep 1d",
     );
     await runImport(manager, "switch private");
@@ -238,7 +241,7 @@ function defineSwarmTests(): void {
   });
 
   test("an ingress port that Docker chose is kept in both directions", async () => {
-    await create("-d --name=port --replicas=0 -p 80 busybox", "sleep 1d");
+    await create("-d --name=port --replicas=0 -p 80 localhost/busybox", "sleep 1d");
     const inspect = words(
       "service inspect -f {{range.Endpoint.Ports}}{{.PublishedPort}}{{end}} port",
     );
@@ -257,10 +260,13 @@ function defineSwarmTests(): void {
     await writeFile(file, "{{.Service.Name}}");
     await manager.docker("secret", "create", "--template-driver=golang", "greeting", file);
     await manager.docker(...words("network create -d overlay --attachable front"));
-    const options = "--name=api --endpoint-mode=dnsrr --network=front --secret=greeting busybox";
+    const options =
+      "--name=api --endpoint-mode=dnsrr --network=front --secret=greeting localhost/busybox";
     await create(options, "httpd -f -h /run/secrets");
     await worker.docker(
-      ...words("run -d --name=client --stop-signal=KILL --network=front busybox sleep 1d"),
+      ...words(
+        "run -d --name=client --stop-signal=KILL --network=front localhost/busybox sleep 1d",
+      ),
     );
     expect(await getRefusal(manager, "switch api")).toContain("--secret greeting=FILE");
     await runImport(manager, `switch api --secret greeting=${file}`);
@@ -273,9 +279,10 @@ function defineSwarmTests(): void {
   });
 
   test("finish keeps anonymous volumes and the spec of a job that is not imported", async () => {
-    const options = "--name=cache --constraint=node.role==manager --mount dst=/data busybox";
+    const options =
+      "--name=cache --constraint=node.role==manager --mount dst=/data localhost/busybox";
     await create(options, "hostname >/data/marker; sleep 1d");
-    await create("--name=report --mode=replicated-job busybox", "true");
+    await create("--name=report --mode=replicated-job localhost/busybox", "true");
     expect(await getRefusal(manager, "switch cache")).toContain(
       "anonymous volume at /data has data",
     );

@@ -21,6 +21,9 @@ const secretMarker = randomBytes(12).toString("hex");
 const secret = Buffer.concat([randomBytes(400_000), Buffer.from(secretMarker)]);
 const secretDigest = createHash("sha256").update(secret).digest("hex");
 
+/** The import looks up digests in an image's registry, so the name keeps that lookup on the node. */
+const image = "localhost/postgres:15";
+
 const hosts: DockerHost[] = [];
 let manager: DockerHost;
 /** The node that has the database's volume. No constraint keeps the database there. */
@@ -34,7 +37,7 @@ version: "3.8"
 x-deploy: &deploy { endpoint_mode: dnsrr, restart_policy: { delay: 200ms } }
 services:
   db:
-    image: postgres:15
+    image: ${image}
     command:
       - sh
       - -c
@@ -46,14 +49,14 @@ services:
     volumes: ["db:/var/lib/postgresql/data", "${shared}:/shared"]
     deploy: { <<: *deploy, placement: { constraints: [node.labels.disk==ssd] } }
   bench:
-    image: postgres:15
+    image: ${image}
     stop_signal: SIGKILL
     command: [sh, -c, "while :; do pgbench -h db -n -R 10 -T 600 -f /shared/insert.sql; sleep 0.5; done"]
     environment: { PGPASSWORD: password }
     volumes: ["${shared}:/shared"]
     deploy: *deploy
   web:
-    image: postgres:15
+    image: ${image}
     stop_signal: SIGKILL
     command: [sh, -c, "echo start >>/www/starts; sha256sum </run/secrets/key >/www/index.html; exec httpd -f -h /www"]
     secrets: [key]
@@ -63,7 +66,7 @@ services:
       mode: global
       labels: { traefik.enable: "true", traefik.http.routers.web.rule: "PathPrefix(\`/\`)", traefik.http.services.web.loadbalancer.server.port: "80" }
   proxy:
-    image: postgres:15
+    image: ${image}
     stop_signal: SIGKILL
     command: ${JSON.stringify(proxyCommand)}
     ports: [{ target: 80, published: 8080, mode: host }]
@@ -159,8 +162,8 @@ async function createDockerSwarm(): Promise<void> {
     buildPostgres(folder),
     ...hosts.map((host, index) => host.start({ canRename: index !== 1 })),
   ]);
-  await manager.docker(...importCommand);
-  await manager.docker("save", "-o", join(folder, "image.tar"), "postgres:15");
+  await manager.docker(...importCommand.with(-1, image));
+  await manager.docker("save", "-o", join(folder, "image.tar"), image);
   await manager.docker("swarm", "init", "--advertise-addr", address);
   const token = await manager.docker("swarm", "join-token", "-q", "worker");
   for (const host of hosts.slice(1)) {
@@ -236,7 +239,7 @@ describe.skipIf(!hasPrograms)(title, { timeout: isLong ? 1_800_000 : 180_000 }, 
       "--replicas=0",
       "--name=legacy",
     ];
-    await manager.docker(...create, "--log-driver=awslogs", "postgres:15");
+    await manager.docker(...create, "--log-driver=awslogs", image);
     await dataHost.node.docker("volume", "create", "shop_db");
     const { code, out, err } = await manager.import(["check"]);
     expect(err).toBe("");

@@ -287,9 +287,9 @@ async function prepareGroup(session: Session, group: GroupPlan): Promise<GroupRe
     );
   }
   for (const container of group.containers) {
-    await attempt(`container ${container.name} on ${container.node}`, async () => {
-      container.request.Image = await copyContainerImage(session, container);
-    });
+    await attempt(`container ${container.name} on ${container.node}`, () =>
+      copyContainerImage(session, container),
+    );
   }
   await session.save();
   return { phase: "sharing-volumes", plan: group, specs };

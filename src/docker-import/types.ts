@@ -134,6 +134,8 @@ export const serviceNameLabel = "com.docker.swarm.service.name";
 export const taskIdLabel = "com.docker.swarm.task.id";
 export const stackLabel = "com.docker.stack.namespace";
 export const projectLabel = "com.docker.compose.project";
+/** The ID of the image from which Compose created a container. */
+export const composeImageLabel = "com.docker.compose.image";
 /** Marks the volumes and containers that the import created in Shoal. Its value is the import's ID. */
 export const importLabel = "shoal-import.id";
 /** Marks the helper service and containers that the import creates in Docker. */

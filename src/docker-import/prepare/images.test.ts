@@ -1,8 +1,13 @@
 /** Copies images from scripted engines that behave like dockerd with the containerd image store. */
 import { expect, type TestContext, test } from "vitest";
 import type { Answer } from "../testing/scripted-engine.ts";
-import { createScriptedSwarm, planService, type ScriptedNode } from "../testing/scripted-swarm.ts";
-import { copyServiceImage } from "./images.ts";
+import {
+  createScriptedSwarm,
+  planService,
+  runContainer,
+  type ScriptedNode,
+} from "../testing/scripted-swarm.ts";
+import { copyContainerImage, copyServiceImage } from "./images.ts";
 
 const digest = (digit: string) => `sha256:${digit.repeat(64)}`;
 const [index, config, otherConfig] = [digest("1"), digest("2"), digest("3")];
@@ -88,3 +93,21 @@ test("the tag of a service that is not pinned follows the version that runs", as
   expect(b.shoal.images.get(name)?.Id).toBe(otherConfig);
   expect(notes.at(-1)).toContain("it is not pinned");
 });
+
+test.for([
+  [
+    { "com.docker.compose.image": index, a: "b" },
+    { "com.docker.compose.image": config, a: "b" },
+  ],
+  [{ a: "b" }, { a: "b" }],
+])(
+  "Compose's image label names the copy of the image: %j",
+  async ([Labels = {}, expected], context) => {
+    const swarm = await createMixedSwarm(context, [down, down]);
+    const container = { ...runContainer(swarm, "b", "wiki"), imageId: index };
+    container.request.Labels = Labels;
+    await copyContainerImage(swarm.session, container);
+    expect(container.request.Image).toBe(config);
+    expect(container.request.Labels).toEqual(expected);
+  },
+);

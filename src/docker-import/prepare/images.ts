@@ -9,7 +9,7 @@ import { loadImage } from "../node/operations.ts";
 import { isImageId } from "../plan/images.ts";
 import type { ContainerPlan, ServicePlan } from "../plan/types.ts";
 import { type Session, settleAll } from "../session.ts";
-import type { ImageJson } from "../types.ts";
+import { composeImageLabel, type ImageJson } from "../types.ts";
 import { findRegistryProblem, tryPull } from "./registry.ts";
 
 interface ImageCopy {
@@ -68,16 +68,22 @@ export async function copyServiceImage(
   return isImageId(name) ? first.id : `${name}@${first.id}`;
 }
 
-/** Copies a container's image, and returns its name if that refers to it in Shoal, or else its ID. */
+/**
+ * Copies a container's image, and makes its request refer to the copy: by its name if that refers to
+ * it in Shoal, and otherwise by its ID.
+ */
 export async function copyContainerImage(
   session: Session,
-  container: ContainerPlan,
-): Promise<string> {
-  const { node, imageId, request } = container;
+  { node, imageId, request }: ContainerPlan,
+): Promise<void> {
   const image = await session.docker(node).get<ImageJson>(`/images/${imageId}/json`);
   const id = await copyImage(session, node, image, request.Image.split("@")[0] ?? "");
   const named = await session.shoal(node).find<ImageJson>(`/images/${request.Image}/json`);
-  return named?.Id === id ? request.Image : id;
+  if (named?.Id !== id) request.Image = id;
+  // The ID differs with the containerd image store, and Compose would create the container again.
+  if (request.Labels?.[composeImageLabel] !== undefined) {
+    request.Labels = { ...request.Labels, [composeImageLabel]: id };
+  }
 }
 
 /** Copies each image that a task runs on its node. Throws if Docker no longer has one of them. */
