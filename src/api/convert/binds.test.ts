@@ -37,6 +37,11 @@ describe("readContainerMounts", () => {
     ]);
   });
 
+  test("an anonymous volume can be read-only", () => {
+    const mounts = mountsOf({ Mounts: [{ Type: "volume", Target: "/a", ReadOnly: true }] });
+    expect(mounts).toMatchObject([{ kind: "volume", source: null, readOnly: true }]);
+  });
+
   const refusals: readonly (readonly [string, object])[] = [
     ["Duplicate mount point: /d", { Binds: ["/tmp:/d", "/var:/d"] }],
     ["Duplicate mount point: /d", { Binds: ["/tmp:/d"], Tmpfs: { "/d/": "" } }],

@@ -208,10 +208,6 @@ function validateMount(mount: Mount): Mount {
         `invalid mount path: '${source}' mount path must be absolute`,
       ],
       [kind === "tmpfs" && source !== null, "field Source must not be specified"],
-      [
-        kind === "volume" && source === null && mount.readOnly,
-        "must not set ReadOnly mode when using anonymous volumes",
-      ],
       [subpath !== "" && source === null, "must not set Subpath when using anonymous volumes"],
       [
         subpath.startsWith("/") || subpath.split("/").includes(".."),

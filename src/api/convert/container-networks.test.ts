@@ -31,7 +31,7 @@ describe("container network settings", () => {
     [{}, "bridge"],
     [{ networks: [] }, "none"],
     [{ networks: [], hostNetwork: true }, "host"],
-    [{ networks: [{ ...bridge, networkName: "front" }, bridge] }, "default"],
+    [{ networks: [{ ...bridge, networkName: "front" }, bridge] }, "bridge"],
   ])("%j has network mode %s", (over, mode) => {
     expect(networkMode(container(over))).toBe(mode);
   });
@@ -60,6 +60,14 @@ describe("container network settings", () => {
       Object.keys(writeEndpoints(container({ host, networks }), ids));
     expect(networksOf([])).toEqual(["none"]);
     expect(networksOf([{ ...bridge, networkName: "lan" }])).toEqual(["lan"]);
+  });
+
+  test("the DNS names of a task do not include the aliases of its service", () => {
+    const networks = [{ ...bridge, networkName: "mesh", aliases: ["api"] }];
+    const task = container({ id: "0123456789abcdef", name: "web.1.t", hostname: "box", networks });
+    expect(writeEndpoints(task, ids)).toMatchObject({
+      mesh: { DNSNames: ["web.1.t", "0123456789ab", "box"] },
+    });
   });
 
   test("the address on the default network also appears in the top-level fields", () => {

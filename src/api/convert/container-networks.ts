@@ -13,10 +13,8 @@ const anyIpv6Address = "::";
 export function networkMode({ host: hostConfig, hostNetwork, networks }: Container): string {
   if (hostConfig !== undefined) return hostConfig.networkMode;
   if (hostNetwork) return "host";
-  if (networks.length === 0) return "none";
-  return networks.every(({ networkName }) => networkName === defaultNetwork)
-    ? defaultNetwork
-    : "default";
+  // Docker reports the default network for a task, also if it is only on overlay networks.
+  return networks.length === 0 ? "none" : defaultNetwork;
 }
 
 /** Returns the ID of a container's endpoint on a network. */
@@ -240,14 +238,12 @@ export function writeEndpoints(
 /** Returns the user-configured settings of an endpoint and the resulting DNS names. */
 function writeEndpointConfig(
   { id, name, hostname, host: hostConfig }: Container,
-  { networkId, networkName, mac, aliases, address: allocated, ipv6 }: Container["networks"][number],
+  { networkId, networkName, mac, address: allocated, ipv6 }: Container["networks"][number],
 ): object {
   const configured = hostConfig?.endpoints.find(
     (endpoint) => endpoint.networkId === networkId && endpoint.networkName === networkName,
   );
-  const dnsNames = [
-    ...new Set([name, ...(configured?.aliases ?? aliases), id.slice(0, 12), hostname]),
-  ];
+  const dnsNames = [...new Set([name, ...(configured?.aliases ?? []), id.slice(0, 12), hostname])];
   if (configured === undefined) {
     // A task gets its address from a manager, except on the default network. Its aliases belong to its service.
     if (networkName === defaultNetwork) return { MacAddress: mac };

@@ -54,11 +54,13 @@ export function readTaskSpec(
  */
 export function writeTaskSpec(spec: TaskSpec, includeDefaults: boolean): Record<string, unknown> {
   const restart = includeDefaults ? withDefaults(spec.restart) : spec.restart;
+  // Templates such as {{.Placement.Constraints}} fail if the object is missing.
+  const unset = includeDefaults ? {} : null;
   return omitNull({
     ContainerSpec: writeContainerSpec(spec.container, includeDefaults),
-    Resources: writeResources(spec),
+    Resources: writeResources(spec) ?? unset,
     RestartPolicy: restart === null ? null : writeRestartPolicy(restart),
-    Placement: spec.placement === null ? null : writePlacement(spec.placement),
+    Placement: spec.placement === null ? unset : writePlacement(spec.placement),
     Networks:
       spec.networks.length === 0
         ? null

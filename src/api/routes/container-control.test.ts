@@ -53,7 +53,7 @@ test("wait returns the exit code, and update returns no warnings", async () => {
   expect((await served.call("POST", "/containers/69bb/wait")).json()).toEqual({ StatusCode: 5 });
   const body = { Memory: 2 ** 26, PidsLimit: 2, RestartPolicy: { Name: "" } };
   const answer = await served.call("POST", "/containers/69bb/update", body);
-  expect(answer.json()).toEqual({ Warnings: [] });
+  expect(answer.json()).toEqual({ Warnings: null });
   const value = { memoryBytes: 2 ** 26, pids: 2, nanoCpus: null, cpus: null };
   expect(served.state.calls.at(-1)).toMatchObject({ value: { value } });
   const policy = (Name: string) =>

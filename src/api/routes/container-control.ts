@@ -144,7 +144,8 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
         ...change,
         pids,
       });
-      return sendJson(reply, { Warnings: [...warnings, ...updateWarnings] });
+      const all = [...warnings, ...updateWarnings];
+      return sendJson(reply, { Warnings: all.length === 0 ? null : all });
     },
   );
 

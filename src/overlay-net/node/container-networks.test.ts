@@ -70,6 +70,19 @@ test("outside a swarm, a container gets an address and an interface, and both ar
   node.stop();
 });
 
+test("neither a task nor a container reports a gateway on an internal network", async () => {
+  const { node, networks, start } = createNetworkFixture([
+    aLocalNetwork({ id: "local", internal: true }),
+  ]);
+  start();
+  const connections = [
+    await networks.connect(anAssignedTask("t", { spec: aTaskSpec({ networks: [] }) })),
+    await node.containers.connect(container("a")),
+  ];
+  expect(connections).toMatchObject(Array(2).fill({ networks: [{ gateway: "" }] }));
+  node.stop();
+});
+
 test("tasks and containers share a network and the host's ports", async () => {
   const { node, networks, start } = createNetworkFixture();
   start();

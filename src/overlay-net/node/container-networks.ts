@@ -18,6 +18,7 @@ import {
   findEgress,
   findIpv6Egress,
   ipv6EgressGateways,
+  reportedGateways,
   type UserAttachment,
   withInterface,
 } from "../plan/network-user.ts";
@@ -47,6 +48,7 @@ interface NetworkInfo {
   readonly id: string;
   readonly name: string;
   readonly gateway: string;
+  readonly internal?: boolean;
   readonly driver: "bridge" | "macvlan" | "overlay";
   readonly subnet: string;
   readonly ipv6?: Ipv6Subnet;
@@ -231,6 +233,7 @@ export class UserContainerNetworks implements ContainerNetworks {
       name: row?.spec.name ?? networkId,
       driver: "overlay",
       gateway: row?.gateway ?? "",
+      internal: row?.spec.internal ?? false,
       subnet: row?.subnet ?? "",
       ...(row?.ipv6 && { ipv6: row.ipv6 }),
     };
@@ -385,12 +388,12 @@ export class UserContainerNetworks implements ContainerNetworks {
       ports: user.hostPorts,
       networks: user.attachments.map(({ ipv6: staticIpv6, links: _, ...attachment }) => {
         const network = this.#describeNetwork(attachment.networkId);
-        const { gateway, ipv6: networkIpv6, name } = network;
+        const [gateway, ipv6Gateway] = reportedGateways(network, network.internal === true);
         const ipv6 = attachment.ipv6Disabled
           ? undefined
           : (staticIpv6 ?? deriveIpv6Address(network, attachment.address));
-        const ipv6Fields = ipv6 && { ipv6: { ...ipv6, gateway: networkIpv6?.gateway ?? "" } };
-        return { ...attachment, networkName: name, gateway, ...ipv6Fields };
+        const ipv6Fields = ipv6 && { ipv6: { ...ipv6, gateway: ipv6Gateway } };
+        return { ...attachment, networkName: network.name, gateway, ...ipv6Fields };
       }),
     };
   }

@@ -14,6 +14,7 @@ import { getDefaultBridge, type LocalNetwork, localAttachment } from "../plan/lo
 import {
   egressGateways,
   findEgress,
+  reportedGateways,
   type UserAttachment,
   withInterface,
 } from "../plan/network-user.ts";
@@ -247,6 +248,8 @@ export class TaskNetworks implements Networks {
         const local = this.#localNetworks().find(({ id }) => id === networkId);
         const row = rows.get(networkId);
         const network = local ?? row;
+        const isInternal = local?.internal ?? row?.spec.internal ?? false;
+        const [gateway, ipv6Gateway] = reportedGateways(network, isInternal);
         const { interfaceName, ipv6Disabled } = attachment;
         const ipv6 = ipv6Disabled
           ? undefined
@@ -256,11 +259,11 @@ export class TaskNetworks implements Networks {
           networkName: local?.name ?? row?.spec.name ?? networkId,
           address: attachment.address,
           prefixLength: attachment.prefixLength,
-          gateway: network?.gateway ?? "",
+          gateway,
           mac: attachment.mac,
           aliases: attachment.aliases,
           ...(interfaceName !== undefined && { interfaceName }),
-          ...(ipv6 && { ipv6: { ...ipv6, gateway: network?.ipv6?.gateway ?? "" } }),
+          ...(ipv6 && { ipv6: { ...ipv6, gateway: ipv6Gateway } }),
           ...(row?.spec.ingress && { ingress: true }),
           ...(attachment.isGateway && { isGateway: true as const }),
         };

@@ -60,6 +60,15 @@ export function egressGateways(
   ]);
 }
 
+/** Returns the IPv4 and IPv6 gateways that inspect shows. An internal network has none. */
+export function reportedGateways(
+  network: { readonly gateway: string; readonly ipv6?: { readonly gateway: string } } | undefined,
+  isInternal: boolean,
+): readonly [ipv4: string, ipv6: string] {
+  if (network === undefined || isInternal) return ["", ""];
+  return [network.gateway, network.ipv6?.gateway ?? ""];
+}
+
 /** Like `egressGateways`, but for IPv6. */
 export function ipv6EgressGateways(
   networks: readonly Network[],
