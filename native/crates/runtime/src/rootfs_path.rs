@@ -77,9 +77,9 @@ impl Dir<'_> {
         }
     }
 
-    /// Opens a mount point with O_PATH, creating it and any missing parents (mode 0755, owned by
-    /// root). A dangling symlink, as images often have at /etc/resolv.conf, is resolved inside the
-    /// root and its target is created.
+    /// Opens a mount point with O_PATH, creating it and any missing parents (mode 0755, or 0644
+    /// for a file, and owned by root). A dangling symlink, as images often have at
+    /// /etc/resolv.conf, is resolved inside the root and its target is created.
     pub fn make(self, parts: &[String], kind: Kind) -> io::Result<OwnedFd> {
         self.make_or_find(parts, kind).map(|(created, _)| created)
     }
@@ -136,7 +136,7 @@ impl Dir<'_> {
             }
             Kind::File => {
                 let flags = libc::O_CREAT | libc::O_EXCL | libc::O_NOFOLLOW | libc::O_WRONLY;
-                drop(self.calls.openat(parent, name, flags, 0o755)?);
+                drop(self.calls.openat(parent, name, flags, 0o644)?);
                 self.calls.openat(parent, name, open_flags, 0)
             }
         }

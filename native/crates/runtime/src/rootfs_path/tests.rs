@@ -1,5 +1,5 @@
 use super::*;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 
 #[test]
 fn components_rejects_escaping_paths() {
@@ -41,7 +41,9 @@ fn make_resolves_symlinks_inside_the_root() {
             .expect("inside"),
     );
     drop(root.make(&parts("/up/x"), Kind::File).expect("inside"));
-    assert!(root_path.join("outside/x").is_file());
+    let created = root_path.join("outside/x").metadata().expect("the file");
+    assert!(created.is_file());
+    assert_eq!(created.mode() & 0o111, 0, "the file is not executable");
     symlink(dir.join("outside/file"), root_path.join("dangling")).expect("link");
     drop(root.make(&parts("/dangling"), Kind::File).expect("inside"));
     symlink("loop-b", root_path.join("loop-a")).expect("link");
