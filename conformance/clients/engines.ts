@@ -3,7 +3,7 @@
  * Each runs in its own namespaces.
  */
 import { existsSync } from "node:fs";
-import { appendFile, mkdir } from "node:fs/promises";
+import { appendFile, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { must, until } from "../../cluster-tests/lib/command.ts";
 import { getDockerd, hasDockerd } from "../../cluster-tests/lib/dockerd.ts";
@@ -52,6 +52,24 @@ export async function isolateRunDirectory(node: LoneNode): Promise<void> {
   const script =
     "mount -t tmpfs tmpfs /run && mkdir -p /run/docker /etc/docker && mount -t tmpfs tmpfs /etc/docker";
   await node.inside("sh", "-c", script);
+}
+
+/**
+ * Starts containerd as a service of its own, as Docker's packages do. dockerd finds its socket. A
+ * containerd that dockerd 29 starts itself inherits the umask 0, and passes it on to every exec.
+ */
+export async function startContainerd(node: LoneNode): Promise<void> {
+  const config = join(node.folder, "containerd.toml");
+  const log = join(node.folder, "containerd.log");
+  const settings = [
+    "version = 2",
+    `root = "${node.folder}/containerd"`,
+    'disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]',
+  ];
+  await writeFile(config, settings.join("\n"));
+  const command = `umask 022; exec setsid containerd --config ${config}`;
+  await node.inside("sh", "-c", `(${command}) >${log} 2>&1 </dev/null &`);
+  await until("containerd to answer", () => node.inside("ctr", "version"));
 }
 
 /** Starts dockerd on a node that `isolateRunDirectory` has prepared, and waits until it responds. */

@@ -2,14 +2,14 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { compare } from "./compare.ts";
 import { factsOf, normalize } from "./facts.ts";
-import { intended } from "./intended.ts";
+import { intended, listIntended } from "./intended.ts";
 import { type Format, step, withFormat } from "./scenario.ts";
 
 /** Returns the keys of the unlisted differences between two outputs of `command`. */
 function unlisted(format: Format, command: string, shoal: string, dockerd: string): string[] {
   const facts = (out: string) =>
     factsOf(withFormat(format, step(command)), { code: 0, out, err: "" }, new Map());
-  return compare([command], facts(shoal), facts(dockerd)).unlisted.map(({ key }) => key);
+  return compare([command], facts(shoal), facts(dockerd), intended).unlisted.map(({ key }) => key);
 }
 
 const mount = (rest: string): string => `@mounts\n1 2 0:3 /source /data ${rest} - ext4 /dev/vda rw`;
@@ -107,22 +107,30 @@ test.each<[string, Format, string, string, string, string[]]>([
   expect(unlisted(format, command, shoal, dockerd)).toEqual(expected);
 });
 
+test("what Docker has changed since 20.10 is accepted only from an older dockerd", () => {
+  const mode = (value: string) => new Map([["HostConfig.NetworkMode", value]]);
+  const count = (major: number) =>
+    compare(["docker inspect"], mode('"bridge"'), mode('"default"'), listIntended(major)).unlisted
+      .length;
+  expect([count(20), count(29)]).toEqual([0, 1]);
+});
+
 test("a command that fails on one engine only ends the comparison", () => {
   const facts = (exit: string) =>
     new Map([
       ["exit", exit],
       ["stdout", exit],
     ]);
-  expect(compare(["docker run"], facts("125"), facts("0"))).toEqual({
+  expect(compare(["docker run"], facts("125"), facts("0"), intended)).toEqual({
     unlisted: [{ key: "exit", shoal: "125", dockerd: "0" }],
     listed: [],
     diverged: true,
   });
 });
 
-test("the table in docs/dockerd.md has exactly the intended differences", () => {
-  const [, section = ""] = readFileSync("docs/dockerd.md", "utf8").split(
-    "## Compared with dockerd 20.10\n",
+test("the table in docs/reference/docker-compatibility.md has exactly the intended differences", () => {
+  const [, section = ""] = readFileSync("docs/reference/docker-compatibility.md", "utf8").split(
+    "## Compared with Docker 29\n",
   );
   const rows = (section.split("\n## ")[0] ?? "")
     .split("\n")

@@ -1,7 +1,6 @@
 /** Compares the facts of one step on both engines, and separates intended differences from the others. */
 import type { Facts } from "./facts.ts";
-import { type Intended, intended } from "./intended.ts";
-import { absent, applies, type Difference } from "./rules.ts";
+import { absent, applies, type Difference, type Intended } from "./rules.ts";
 
 export interface Comparison {
   readonly unlisted: readonly Difference[];
@@ -11,7 +10,12 @@ export interface Comparison {
 }
 
 /** `history` holds the commands of the scenario so far. The last one produced the facts. */
-export function compare(history: readonly string[], shoal: Facts, dockerd: Facts): Comparison {
+export function compare(
+  history: readonly string[],
+  shoal: Facts,
+  dockerd: Facts,
+  intended: readonly Intended[],
+): Comparison {
   const exit = (facts: Facts): string => `${facts.get("exit")} ${facts.get("stderr") ?? ""}`.trim();
   // If the exit codes differ, ignore the resulting differences in output.
   const candidates: Difference[] =

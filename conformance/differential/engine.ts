@@ -7,11 +7,13 @@ import { errorMessage } from "../../src/lib/errors.ts";
 import {
   type EngineName,
   isolateRunDirectory,
+  startContainerd,
   startDockerd,
   stopDockerd,
 } from "../clients/engines.ts";
 import { type Facts, factsOf, type Output } from "./facts.ts";
 import { fileSetup, images } from "./fixtures.ts";
+import { getSharedApiVersion } from "./peer.ts";
 import { commandOf, restartDaemon, type Scenario, type Step } from "./scenario.ts";
 import { addId, settleContainers, settleServices } from "./settle.ts";
 
@@ -59,6 +61,7 @@ export class Engine {
     await node.inside("mount", "--bind", resolver, "/etc/resolv.conf");
     await node.inside("mount", "--bind", "--mkdir", files, scratch);
     await node.inside("mount", "--make-rshared", "/");
+    if (this.#name === "dockerd") await startContainerd(node);
     await this.#startDaemon();
     await node.loadBusybox();
     for (const command of Object.values(images)) await this.#must(command);
@@ -88,7 +91,10 @@ export class Engine {
   }
 
   async #shell(command: string): Promise<Output> {
-    const environment = [`PATH=${process.env["PATH"]}`, "HOME=/run/home", `DOCKER_HOST=${socket}`];
+    const environment = [
+      ...[`PATH=${process.env["PATH"]}`, "HOME=/run/home", `DOCKER_HOST=${socket}`],
+      `API=${getSharedApiVersion()}`,
+    ];
     const limit = ["timeout", "-s", "KILL", String(commandSecondsMax)];
     const shell = ["sh", "-c", `cd ${scratch} || exit; umask 022; ${command}`];
     return await run("nsenter", this.#node.enter("env", "-i", ...environment, ...limit, ...shell));

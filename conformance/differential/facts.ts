@@ -76,7 +76,7 @@ function errorFact(message: string): string {
 }
 
 /** Fields whose value is arbitrary. Only their presence is compared. */
-const arbitrary = /(^|\.)(Pid|EndpointID|SandboxID|SandboxKey|SecretID|ConfigID)$/;
+const arbitrary = /(^|\.)(Pid|Version\.Index|EndpointID|SandboxID|SandboxKey|SecretID|ConfigID)$/;
 /** Fields that depend on how many health checks have run so far. */
 const timing = /^(ExecIDs|State\.Health\.FailingStreak|State\.Health\.Log\.[1-9].*)$/;
 
@@ -90,10 +90,11 @@ function flatten(value: unknown, path: string, facts: Map<string, string>): void
     typeof item === "object" && item !== null;
   const entries = isObject(value) ? Object.entries(value) : [];
   if (entries.length === 0 || (Array.isArray(value) && !value.some(isObject))) {
-    // The Docker CLI sends binds and variables in random order.
+    // The Docker CLI sends binds and variables in random order, and that of masked paths has no effect.
     const ordered =
-      /^(HostConfig\.Binds|Config\.Env|Spec\.TaskTemplate\.ContainerSpec\.Env)$/.test(path) &&
-      Array.isArray(value)
+      /^(HostConfig\.(Binds|MaskedPaths)|Config\.Env|Spec\.TaskTemplate\.ContainerSpec\.Env)$/.test(
+        path,
+      ) && Array.isArray(value)
         ? value.toSorted()
         : value;
     facts.set(path, arbitrary.test(path) && value ? "<set>" : JSON.stringify(ordered));
@@ -129,9 +130,21 @@ function withOwnAddresses(out: string, command: string): string {
   return normalize(out, new Map(assigned.map(([, name, address = ""]) => [address, `<${name}>`])));
 }
 
+/** A refused request has its status as the exit code, and its message as the error output. */
+function responseFacts(out: string, { code, err }: Output): Facts {
+  const [, body = "", status] = /^(.*)\n([1-5]\d\d)$/s.exec(out) ?? [];
+  if (status === undefined) return new Map(Object.entries({ exit: `${code}`, stderr: err }));
+  if (Number(status) >= 400) {
+    return new Map(Object.entries({ exit: status, stderr: errorFact(body) }));
+  }
+  const format = body.startsWith("{") ? "json" : "text";
+  return new Map([["exit", `${code}`], ["status", status], ...outputFacts(format, body)]);
+}
+
 export function factsOf(step: Step, output: Output, placeholders: Placeholders): Facts {
   const { format } = step;
   const known = normalize(output.out, placeholders);
+  if (format === "http") return responseFacts(known, output);
   const out = format === "probe" ? withOwnAddresses(known, commandOf(step)) : known;
   // The Docker CLI prints some `exec` errors on standard output.
   const failed = output.code !== 0 && (format === "json" || engineError.test(out));

@@ -1,11 +1,19 @@
 /** The files and images that scenarios refer to, each with the shell command that creates it. */
+import { join } from "node:path";
+import { checkout } from "../../cluster-tests/lib/command.ts";
 import { commandOf, quote, type Scenario } from "./scenario.ts";
 
 /** Fixtures get this modification time, so that a copy that loses it is noticed. */
 const dated = "touch -d @1500000000";
 
+/** Both clients print the response's body, and then its status on a line of its own. */
+const curl = `method=$1 path=$2; shift 2; exec curl -s --fail-with-body --unix-socket "\${DOCKER_HOST#unix://}" -w "\\n%{http_code}" -X "$method" "http://docker$path" "$@"`;
+const streamClient = join(checkout, "dist/conformance/differential/stream-client.js");
+
 /** Files in the scratch directory, by the name with which commands refer to them. */
 const files: Readonly<Record<string, string>> = {
+  "api.sh": `printf '%s\\n' ${quote(curl)} >api.sh`,
+  "stream.sh": `echo ${quote(`exec node "${streamClient}" "$@"`)} >stream.sh`,
   "app.conf": `echo port=80 >app.conf; chmod 664 app.conf; chown 1234:2345 app.conf; ${dated} app.conf`,
   site: `mkdir -p site/css site/empty; echo hello >site/index.html; echo p >'site/css/a b.css'; echo x >site/.hidden; ln site/index.html site/hard; ln -s index.html site/home; chmod 750 site/css; chown -R 1234:2345 site/css; ${dated} site/index.html`,
   "file.link": "echo linked >linked.txt; ln -s linked.txt file.link",
@@ -63,9 +71,10 @@ export function fileSetup(scenario: Scenario): string[] {
 }
 
 /** Returns the whole scenario as lines that can be pasted into a root shell. */
-export function scriptOf(scenario: Scenario): string[] {
+export function scriptOf(scenario: Scenario, apiVersion: string): string[] {
   return [
     'cd "$(mktemp -d)"; chmod 755 .',
+    ...usedBy(scenario, { $API: `API=${apiVersion}` }),
     ...usedBy(scenario, images),
     ...fileSetup(scenario),
     ...scenario.steps.map(commandOf),

@@ -49,7 +49,7 @@ test("a privileged container runs nothing but the probe", () => {
 });
 
 test("printed scenarios are valid shell scripts", () => {
-  const input = scenarios.flatMap(scriptOf).join("\n");
+  const input = scenarios.flatMap((scenario) => scriptOf(scenario, "1.41")).join("\n");
   expect(spawnSync("sh", ["-n"], { input, encoding: "utf8" })).toMatchObject({
     status: 0,
     stderr: "",

@@ -1,219 +1,77 @@
 /**
- * The authoritative list of intended differences between Shoal and dockerd 20.10. docs/dockerd.md
- * shows it as a table.
+ * The authoritative list of intended differences between Shoal and Docker 29.
+ * docs/reference/docker-compatibility.md shows it as a table.
  */
-import { absent, type Difference, type Rule } from "./rules.ts";
-
-export interface Intended {
-  readonly difference: string;
-  readonly reason: string;
-  readonly rules: readonly Rule[];
-}
-
-const asDocker28 = "Docker 28 does the same.";
-const onInternal = /network create .*--internal/;
-const inService = /docker service create/;
-const endpoint = (field: string): RegExp =>
-  new RegExp(`^NetworkSettings\\.Networks\\.\\w+\\.(${field})$`);
-
-/** Returns a condition: the command that created the observed container matches `option`. */
-function createdWith(option: RegExp): NonNullable<Rule["unless"]> {
-  return (_, history) => {
-    const commands = history.split("\n");
-    const name = /^docker (exec|container inspect) side\b/.test(commands.at(-1) ?? "")
-      ? "side"
-      : "(one|web)";
-    return commands.some(
-      (command) =>
-        new RegExp(`--name ${name} |^docker service update`).test(command) && option.test(command),
-    );
-  };
-}
+import { createdWith, endpoint, inService, onInternal } from "./conditions.ts";
+import { olderDockerd } from "./older-dockerd.ts";
+import { referenceMajor } from "./peer.ts";
+import { absent, type Difference, type Intended } from "./rules.ts";
 
 /** Returns true if the scenario requested slave propagation on the mount that differs. */
 function asksForSlave({ key }: Difference, history: string): boolean {
   return new RegExp(`[:=]${key.replace("mounts ", "")}/?[:,]\\S*slave`).test(history);
 }
 
-/** Behavior that Docker itself changed after 20.10. */
-const newerDocker: readonly Intended[] = [
+/** Returns true if the last command is a raw request that has Shoal's newest API version on Docker 29. */
+function usesNewestApi(_: Difference, history: string): boolean {
+  return /\/v\$API\/[^\n]*$/.test(history);
+}
+
+/** Choices in how the API reads requests and writes responses. */
+const ownApi: readonly Intended[] = [
   {
     difference:
-      "Responses have the fields of API 1.42 to 1.52, and lack those that these versions removed.",
-    reason: "dockerd 20.10 serves API 1.41.",
-    rules: [
-      { key: endpoint("GwPriority|DNSNames"), dockerd: absent },
-      { key: "EnableIPv4", shoal: "true", dockerd: absent },
-      { key: /^HostConfig\.KernelMemory(TCP)?$/, shoal: absent, dockerd: "0" },
-    ],
-  },
-  {
-    difference:
-      "`Aliases` of an endpoint holds only the aliases that were given. The short ID and the host name are in `DNSNames`.",
-    reason: asDocker28,
+      "Below API 1.52, inspect has the deprecated fields of `NetworkSettings` and `Config.OnBuild` even if they are empty.",
+    reason: "These API versions define the fields, and their clients may read them.",
     rules: [
       {
-        key: endpoint("Aliases"),
-        equalWithout: /null|,?"(<[\w-]+-short>|box[\w.]*|renamed|web-node)"|[[\]]/g,
+        key: /^(NetworkSettings\.\w+|Config\.OnBuild)$/,
+        shoal: /^(""|0|false|null)$/,
+        dockerd: absent,
+        unless: usesNewestApi,
       },
     ],
   },
   {
     difference:
-      "Inspect shows defaults by name: `NetworkMode` is `bridge`, a task's restart policy is `no`, and a subnet has its gateway.",
-    reason: asDocker28,
-    rules: [
-      { key: "HostConfig.NetworkMode", shoal: '"bridge"', dockerd: '"default"' },
-      { key: "HostConfig.RestartPolicy.Name", shoal: '"no"', dockerd: '""', history: inService },
-      { key: "IPAM.Config.0.Gateway", shoal: /\.1"$/, dockerd: absent },
-    ],
-  },
-  {
-    difference: "`/proc/interrupts` and `/sys/devices/virtual/powercap` are masked.",
-    reason: asDocker28,
-    rules: [
-      {
-        key: "HostConfig.MaskedPaths",
-        equalWithout: /,"(\/proc\/interrupts|\/sys\/devices\/virtual\/powercap)"/g,
-      },
-      { key: /^mounts (\/proc\/interrupts|\/sys\/devices\/virtual\/powercap)$/, dockerd: absent },
-    ],
-  },
-  {
-    difference: "`/etc/hosts` has `fe00::` and `ff00::` instead of `fe00::0` and `ff00::0`.",
-    reason: asDocker28,
-    rules: [{ key: /^hosts ip6-(localnet|mcastprefix)$/, equalWithout: /0$/ }],
-  },
-  {
-    difference: "A container on an internal network has no default route.",
-    reason: asDocker28,
-    rules: [{ key: "network route default", shoal: absent, history: onInternal }],
-  },
-  {
-    difference:
-      "A privileged container also gets `CAP_PERFMON`, `CAP_BPF` and `CAP_CHECKPOINT_RESTORE`.",
-    reason: asDocker28,
-    rules: [{ key: "process CapBnd", equalWithout: /^00000(1f|03)f/, command: /--privileged/ }],
-  },
-  {
-    difference:
-      "An exec whose program or working directory does not exist exits with 127 instead of 126.",
-    reason: asDocker28,
-    rules: [
-      {
-        key: "exit",
-        shoal: "127",
-        dockerd: "126",
-        command: /docker exec .*( missing$|--workdir \/current)/,
-      },
-    ],
-  },
-  {
-    difference: "`docker cp -a` looks up the container's user in the container, not on the host.",
-    reason: asDocker28,
-    rules: [
-      {
-        key: "exit",
-        shoal: /^[01]/,
-        dockerd: "1 <error: unable to find entry>",
-        command: /^docker cp (-a|--archive) /,
-      },
-    ],
-  },
-  {
-    difference: "`docker cp` works if a file is mounted inside a read-only mount.",
-    reason: asDocker28,
-    rules: [
-      {
-        key: "exit",
-        dockerd: "1 <error: read-only>",
-        command: /^docker cp /,
-        history: /^(?=.*[:=]\/app[:,](\S*,)?(ro|readonly)).*[:=]\/app\/config/m,
-      },
-    ],
-  },
-  {
-    difference:
-      "After `docker network disconnect`, `/etc/hosts` has the container's remaining addresses.",
-    reason: asDocker28,
-    rules: [{ key: /^hosts (<one-short>|box[\w.]*)$/, history: /network disconnect/ }],
-  },
-  {
-    difference: "`host-gateway` in `/etc/hosts` is always an address.",
-    reason: "dockerd 20.10 can write `<nil>`, which no program can use.",
-    rules: [{ key: /^hosts /, dockerd: /<nil>/, history: /host-gateway/ }],
-  },
-  {
-    difference: "The link variable `ALIAS_PORT` prefers a TCP port to a lower UDP port.",
-    reason: asDocker28,
-    rules: [{ key: "env PEER_PORT", shoal: /^tcp:/, dockerd: /^udp:/ }],
-  },
-  {
-    difference: "An exec with an unknown user is refused when it is created.",
-    reason: asDocker28,
-    rules: [
-      {
-        key: "exit",
-        shoal: /^1 <error: unable to find (user|group)>$/,
-        dockerd: "126",
-        command: /docker exec /,
-      },
-    ],
-  },
-  {
-    difference:
-      "Connecting a stopped container to one of its networks again replaces the endpoint's settings.",
-    reason: asDocker28,
-    rules: [
-      {
-        key: /^NetworkSettings\.Networks\.back\.(IPAMConfig|Aliases)/,
-        history:
-          /network connect[\s\S]*docker (stop|kill)[\s\S]*network connect|docker create --name one[\s\S]*network connect[\s\S]*network connect/,
-      },
-    ],
-  },
-  {
-    difference: "Health checks run every 5 seconds during the start period.",
-    reason: asDocker28,
-    rules: [{ key: /^State\.Health\.Log/, history: /--health-start-period/ }],
-  },
-  {
-    difference: "The `mode` option of a tmpfs also applies if the directory already exists.",
-    reason: asDocker28,
-    rules: [
-      {
-        key: /^files \/(run|mnt\/a|mnt\/a\/b|opt\/x|var\/cache)$/,
-        shoal: /^directory (177[07]|755) /,
-        equalWithout: /^directory \d+/,
-        history: /tmpfs\S*( \S+)?mode=/,
-      },
-    ],
-  },
-  {
-    difference:
-      "An invalid `--ipc` mode or `--tmpfs` option is refused when the container is created, not when it starts. A refused create leaves no volume.",
-    reason: "A refused request changes nothing. Docker 28 does the same for `--ipc`.",
+      "An invalid `--tmpfs` option is refused when the container is created, not when it starts. A refused create leaves no volume.",
+    reason: "A refused request changes nothing.",
     rules: [
       {
         key: "exit",
         shoal: /^(1|125) <error/,
         dockerd: "0",
-        command: /^docker create .*(--ipc bogus|--tmpfs \S+:bogus)/,
+        command: /^docker create .*--tmpfs \S+:bogus/,
       },
       { key: "line db", shoal: absent, command: /^docker volume ls/, history: /-v db:\/twice/ },
-      { key: "stdout", shoal: "", dockerd: "<one>\n", command: /--ipc bogus|--tmpfs \S+:bogus/ },
+      { key: "stdout", shoal: "", dockerd: "<one>\n", command: /--tmpfs \S+:bogus/ },
       {
         key: "exit",
         shoal: "1 <error: no such container>",
         dockerd: "0",
-        history: /--ipc bogus|--tmpfs \S+:bogus/,
+        history: /--tmpfs \S+:bogus/,
       },
     ],
   },
   {
+    difference: "An invalid volume specification has the status 400 instead of 500.",
+    reason: "The request is at fault, so a client should not repeat it.",
+    rules: [{ key: "exit", shoal: /^400 /, equalWithout: /^[45]00/, command: /"\/mnt\/anon:rw"/ }],
+  },
+  {
+    difference: "`Cmd` and `Entrypoint` can be a string instead of a list.",
+    reason: "The API specifies both forms, and Docker 28 accepts them.",
+    rules: [{ key: "exit", shoal: "0", dockerd: /^400 /, command: /"(Cmd|Entrypoint)":"/ }],
+  },
+];
+
+/** Consequences of Shoal's own runtime and storage. */
+const ownRuntime: readonly Intended[] = [
+  {
     difference:
       "The soft limit of open files is 1024 unless `--ulimit` or `default-ulimits` sets it.",
-    reason: "dockerd 20.10 passes on its own limit. Docker 29 also starts containers with 1024.",
+    reason:
+      "dockerd passes on the limit of containerd. With the packages of Docker 29, that is also 1024.",
     rules: [
       {
         key: /^(limits|init) Max open files$/,
@@ -223,10 +81,23 @@ const newerDocker: readonly Intended[] = [
       },
     ],
   },
-];
-
-/** Consequences of Shoal's own runtime and storage. */
-const ownRuntime: readonly Intended[] = [
+  {
+    difference: "A task with a memory reservation or a priority has a lower `OomScoreAdj`.",
+    reason: "The kernel then kills other tasks first when the node runs out of memory.",
+    rules: [
+      {
+        key: /^(HostConfig\.OomScoreAdj|process oom)$/,
+        shoal: /^-\d+$/,
+        dockerd: "0",
+        history: /--reserve-memory/,
+      },
+    ],
+  },
+  {
+    difference: "A process has each supplementary group only once.",
+    reason: "dockerd repeats a group that is given twice, which has no effect.",
+    rules: [{ key: /^(init|process) Groups$/, equalWithout: /\b(\d+) (?=\1\b)/g }],
+  },
   {
     difference:
       "The `LogConfig` of a task has `max-size` and `max-file` unless the service sets a size.",
@@ -241,16 +112,13 @@ const ownRuntime: readonly Intended[] = [
     ],
   },
   {
-    difference: "A commit has the mount point of the API socket with mode 644 instead of 755.",
-    reason: "The file is empty, and nothing can run it.",
-    rules: [{ key: /^files \/(var\/)?run\/docker\.sock$/, equalWithout: / (644|755) / }],
-  },
-  {
-    difference: "`Runtime` is `shoal-core`, and `GraphDriver` has other paths and no `LowerDir`.",
+    difference:
+      "`Runtime` is `shoal-core`, and `GraphDriver` has other paths and no `LowerDir` or `ID`.",
     reason: "Shoal has its own runtime and data layout.",
     rules: [
       { key: "HostConfig.Runtime", shoal: '"shoal-core"', dockerd: '"runc"' },
       { key: /^GraphDriver\.Data\.(Lower|Upper|Work|Merged)Dir$/ },
+      { key: "GraphDriver.Data.ID", shoal: absent },
     ],
   },
   {
@@ -288,7 +156,7 @@ const ownRuntime: readonly Intended[] = [
     reason: "A container has no reason to write to them.",
     rules: [
       {
-        key: /^mounts \/(proc\/(acpi|asound|kcore|keys|latency_stats|sched_debug|scsi|timer_list|timer_stats)|sys\/firmware)$/,
+        key: /^mounts \/(proc\/(acpi|asound|interrupts|kcore|keys|latency_stats|sched_debug|scsi|timer_list|timer_stats)|sys\/firmware)$/,
         shoal: /^(dev)?tmpfs ro,/,
         dockerd: /^tmpfs /,
       },
@@ -316,7 +184,7 @@ const ownRuntime: readonly Intended[] = [
   },
   {
     difference:
-      "Inspect shows resolved values: file paths, network IDs and a shared host name before the first start, the assigned host port of a task, exposed ports on an internal network, the health status from before a pause, and `null` for empty endpoint options. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
+      "Inspect shows resolved values: file paths, network IDs, DNS names and a shared host name before the first start, the assigned host port of a task, exposed ports on an internal network, the health status from before a pause, and `null` for empty endpoint options. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
     reason:
       "Shoal stores the resolved container, not the request. The sandbox is the running container's network namespace.",
     rules: [
@@ -326,6 +194,11 @@ const ownRuntime: readonly Intended[] = [
         dockerd: '""',
       },
       { key: endpoint("NetworkID"), shoal: /^"<network-/, dockerd: '""' },
+      {
+        key: endpoint("DNSNames"),
+        dockerd: "null",
+        history: /^(?![\s\S]*docker start)[\s\S]*docker create/,
+      },
       { key: /^NetworkSettings\.Sandbox(ID|Key)$/ },
       {
         key: /^NetworkSettings\.Ports\.\d+\/\w+$/,
@@ -361,7 +234,7 @@ const ownRuntime: readonly Intended[] = [
 const ownNetworks: readonly Intended[] = [
   {
     difference:
-      "A container on `none` can be connected to another network, a service can have a read-only anonymous volume, `--volumes-from` accepts a container with a tmpfs mount, and `docker update --memory` does not need `--memory-swap` if swap is unset or unlimited.",
+      "A container on `none` can be connected to another network, `--volumes-from` accepts a container with a tmpfs mount, and `docker update --memory` does not need `--memory-swap` if swap is unset or unlimited.",
     reason: "dockerd refuses these requests, but their meaning is clear.",
     rules: [
       {
@@ -377,13 +250,6 @@ const ownNetworks: readonly Intended[] = [
         dockerd: /^1 Unable to find image/,
         command: /^docker create .*--volumes-from/,
         history: /--mount \S*type=tmpfs/,
-      },
-      {
-        key: "state",
-        shoal: "stable",
-        dockerd: "task failed",
-        command:
-          /--mount type=volume,(dst|target|destination)=[^, ]+,(ro|readonly|readonly=true)[, ]/,
       },
       {
         key: "exit",
@@ -418,6 +284,13 @@ const ownNetworks: readonly Intended[] = [
         equalWithout: /\beth\d/,
         history: /network connect|service .*(-p |--publish)/,
       },
+      // The address on docker_gwbridge has no owner, so its placeholder is the interface's name.
+      {
+        key: /^network address <eth\d>\/16$/,
+        equalWithout: /<absent>|^eth\d brd 172\.18\.255\.255$/,
+        history: inService,
+      },
+      { key: "network route 172.18.0.0/16", equalWithout: /\beth\d/g, history: inService },
     ],
   },
   {
@@ -443,10 +316,22 @@ const ownNetworks: readonly Intended[] = [
     ],
   },
   {
+    difference: "A renamed container has no `DNSNames` on the default network.",
+    reason: "The default network does not resolve names. dockerd lists them after a rename only.",
+    rules: [
+      { key: "NetworkSettings.Networks.bridge.DNSNames", shoal: "null", history: /docker rename/ },
+    ],
+  },
+  {
     difference: "Inspect shows a `Gateway` for overlay networks, although no route uses it.",
-    reason: "The network's gateway address is reserved, and earlier releases reported it.",
+    reason: "The network's gateway address is reserved, and Shoal 0.1.0 reported it.",
     rules: [{ key: /^NetworkSettings\.Networks\.(mesh|ingress)\.Gateway$/, dockerd: '""' }],
   },
 ];
 
-export const intended: readonly Intended[] = [...newerDocker, ...ownRuntime, ...ownNetworks];
+export const intended: readonly Intended[] = [...ownApi, ...ownRuntime, ...ownNetworks];
+
+/** Returns the entries that apply to a dockerd with this major version. */
+export function listIntended(major: number): readonly Intended[] {
+  return major < referenceMajor ? [...intended, ...olderDockerd] : intended;
+}

@@ -1,10 +1,11 @@
 /** Runs scenarios on Shoal and dockerd side by side, one step at a time. */
+import { getDockerd } from "../../cluster-tests/lib/dockerd.ts";
 import { engineNames } from "../clients/engines.ts";
 import { compare } from "./compare.ts";
 import { Engine } from "./engine.ts";
 import type { Output } from "./facts.ts";
-import type { Intended } from "./intended.ts";
-import type { Difference } from "./rules.ts";
+import { listIntended } from "./intended.ts";
+import type { Difference, Intended } from "./rules.ts";
 import { commandOf, type Scenario } from "./scenario.ts";
 
 /** The unlisted differences of one step. */
@@ -39,6 +40,7 @@ export class Pair {
   async run(scenario: Scenario): Promise<Result> {
     const [first, second] = await this.#enginesFor(scenario);
     await Promise.all([first.reset(scenario), second.reset(scenario)]);
+    const intended = listIntended(getDockerd().major);
     const findings: Finding[] = [];
     const listed = new Set<Intended>();
     const history: string[] = [];
@@ -46,7 +48,7 @@ export class Pair {
     for (const [stepIndex, step] of scenario.steps.entries()) {
       const [shoal, dockerd] = await Promise.all([first.perform(step), second.perform(step)]);
       history.push(commandOf(step));
-      const comparison = compare(history, shoal.facts, dockerd.facts);
+      const comparison = compare(history, shoal.facts, dockerd.facts, intended);
       for (const entry of comparison.listed) listed.add(entry);
       if (comparison.unlisted.length > 0)
         findings.push({

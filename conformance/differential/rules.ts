@@ -26,6 +26,13 @@ export interface Rule {
   readonly unless?: (found: Difference, history: string) => boolean;
 }
 
+/** A difference that is accepted, with the rules that recognize it. */
+export interface Intended {
+  readonly difference: string;
+  readonly reason: string;
+  readonly rules: readonly Rule[];
+}
+
 function matches(match: Match | undefined, value: string): boolean {
   return match === undefined || (typeof match === "string" ? match === value : match.test(value));
 }

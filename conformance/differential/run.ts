@@ -1,8 +1,10 @@
 /** The differential tester: runs a range of seeds, then shrinks and prints the unlisted differences. */
+import { getDockerd } from "../../cluster-tests/lib/dockerd.ts";
 import { missingFor } from "../clients/engines.ts";
 import { scriptOf } from "./fixtures.ts";
 import { generate } from "./generate.ts";
 import { type Finding, Pair } from "./pair.ts";
+import { getSharedApiVersion } from "./peer.ts";
 import type { Difference } from "./rules.ts";
 import type { Scenario } from "./scenario.ts";
 import { shrink } from "./shrink.ts";
@@ -107,13 +109,14 @@ async function minimize(
 }
 
 function report(title: string, scenario: Scenario, finding: Finding): string {
-  const script = scriptOf(scenario).map((line) => `    ${line}`);
+  const script = scriptOf(scenario, getSharedApiVersion()).map((line) => `    ${line}`);
   return [title, ...script, "  The last command differs:", ...describe(finding)].join("\n");
 }
 
 export async function runDifferential(settings: Settings, print: Print): Promise<Summary> {
   const missing = missingFor("dockerd");
   if (missing !== null) throw new Error(`cannot compare with dockerd: ${missing}`);
+  print(`Comparing with dockerd ${getDockerd().version} (${getDockerd().path})`);
   const started = performance.now();
   const queue = Array.from({ length: settings.seeds }, (_, index) => settings.from + index);
   const summary = { seeds: 0, steps: 0, failed: [] as number[], unrepeatable: [] as number[] };

@@ -2,7 +2,7 @@
 import { probeScript, type SectionName } from "./probe.ts";
 
 /** How the output of a step is parsed before it is compared. */
-export type Format = "text" | "lines" | "json" | "probe";
+export type Format = "text" | "lines" | "json" | "probe" | "http";
 
 export interface Step {
   /** The command up to its options, such as `docker run -d --name one`. */
