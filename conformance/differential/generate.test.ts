@@ -25,6 +25,11 @@ test.each([
   /^docker network connect/,
   /^docker service update/,
   /restart the daemon/,
+  /"HostIp":"0\.0\.0\.0"/,
+  /APPLICATION_X_TAR/,
+  /containers\/create.*Transfer-Encoding: chunked.*"Env":null/,
+  /^seq 3 \| sh stream\.sh (?!.*Upgrade)/,
+  /services\/create/,
 ])("400 seeds include %s", (pattern) => {
   expect(commands.some((command) => pattern.test(command))).toBe(true);
 });

@@ -54,9 +54,49 @@ const ownApi: readonly Intended[] = [
     ],
   },
   {
-    difference: "An invalid volume specification has the status 400 instead of 500.",
-    reason: "The request is at fault, so a client should not repeat it.",
-    rules: [{ key: "exit", shoal: /^400 /, equalWithout: /^[45]00/, command: /"\/mnt\/anon:rw"/ }],
+    difference:
+      "Empty options of a volume or of an endpoint are `null` in inspect, also if the request had an empty list or object.",
+    reason: "Shoal stores the settings, not the request, and both forms mean the same.",
+    rules: [
+      {
+        key: endpoint("Aliases|Links|IPAMConfig|DriverOpts"),
+        shoal: "null",
+        dockerd: /^(\[\]|\{\})$/,
+      },
+      { key: "Options", shoal: "null", dockerd: "{}", history: /"DriverOpts":\{\}/ },
+    ],
+  },
+  {
+    difference:
+      "A service's spec omits empty `Resources` and `Privileges` and an unset `MaxAttempts`, and shows the `Monitor` and the endpoint mode that are in effect.",
+    reason: "The values mean the same, so a spec that is sent back replaces no task.",
+    rules: [
+      {
+        key: "Spec.TaskTemplate.Resources",
+        shoal: absent,
+        dockerd: "{}",
+        history: /"Resources":\{\}/,
+      },
+      {
+        key: /^Spec\.TaskTemplate\.ContainerSpec\.Privileges\./,
+        shoal: absent,
+        dockerd: /^(null|false)$/,
+        history: /"Privileges":\{\}/,
+      },
+      { key: "Spec.TaskTemplate.RestartPolicy.MaxAttempts", shoal: absent, dockerd: "0" },
+      { key: /^Spec\.(Update|Rollback)Config\.Monitor$/, shoal: "5000000000", dockerd: absent },
+      { key: "Spec.EndpointSpec.Mode", shoal: '"vip"', dockerd: absent },
+    ],
+  },
+  {
+    difference:
+      "An entry of `Binds` that has only a container path is shown like any other anonymous volume.",
+    reason: "dockerd omits the name of this volume, so a client cannot find it.",
+    rules: [
+      { key: /^Mounts\.\/mnt\/anon\.(Name|Source|Mode)$/ },
+      { key: "Config.Volumes./mnt/anon", dockerd: absent },
+      { key: "Config.Volumes", shoal: absent, history: /"Binds":\["\/mnt\/anon"\]/ },
+    ],
   },
   {
     difference: "`Cmd` and `Entrypoint` can be a string instead of a list.",
@@ -184,7 +224,7 @@ const ownRuntime: readonly Intended[] = [
   },
   {
     difference:
-      "Inspect shows resolved values: file paths, network IDs, DNS names and a shared host name before the first start, the assigned host port of a task, exposed ports on an internal network, the health status from before a pause, and `null` for empty endpoint options. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
+      "Inspect shows resolved values: file paths, network IDs, DNS names and a shared host name before the first start, the assigned host port of a task, exposed ports on an internal network, and the health status from before a pause. `SandboxID` and `SandboxKey` are set exactly while the container runs.",
     reason:
       "Shoal stores the resolved container, not the request. The sandbox is the running container's network namespace.",
     rules: [
@@ -219,12 +259,6 @@ const ownRuntime: readonly Intended[] = [
         shoal: '"<port>"',
         dockerd: '""',
         history: inService,
-      },
-      {
-        key: endpoint("IPAMConfig|DriverOpts"),
-        shoal: "null",
-        dockerd: "{}",
-        history: /network connect/,
       },
     ],
   },

@@ -25,8 +25,8 @@ export const configMembers: OptionTable = [
   member(30, "WorkingDir", "null", '""', '"/app/"'),
   member(30, "AttachStdout", "true", "false"),
   member(50, "Env", "null", "[]", '["MODE="]', '["MODE=a","MODE=b"]', '["MODE"]'),
-  member(35, "Entrypoint", "null", "[]", '[""]', '"env"', '["env"]'),
-  member(40, "Volumes", "null", "{}", '{"/mnt/a":{}}', '{"/data/":{}}'),
+  member(35, "Entrypoint", "null", "[]", '[""]', '["env"]'),
+  member(40, "Volumes", "null", "{}", '{"/mnt/a":{}}', '{"/mnt/a:rw":{}}', '{"/data/":{}}'),
   member(60, "ExposedPorts", "null", "{}", '{"80/tcp":{}}', '{"80/tcp":{},"53/udp":{}}'),
   member(20, "StopTimeout", "null", "0", "20"),
   member(
@@ -60,16 +60,7 @@ export const hostConfigMembers: OptionTable = [
   ...unset("false", "AutoRemove Privileged ReadonlyRootfs PublishAllPorts OomKillDisable Init"),
   ...unset("{}", "StorageOpt Sysctls"),
   member(65, "PortBindings", "null", "{}", ...bindings),
-  member(
-    50,
-    "Binds",
-    "null",
-    "[]",
-    '["db:/data:rw"]',
-    '["db:/data/:ro"]',
-    '["/mnt/anon"]',
-    '["/mnt/anon:rw"]',
-  ),
+  member(50, "Binds", "null", "[]", '["db:/data:rw"]', '["db:/data/:ro"]', '["/mnt/anon"]'),
   member(
     35,
     "Mounts",

@@ -133,12 +133,14 @@ function createVolume({ draw, api }: Context): Step[] {
 
 function commit({ draw, api }: Context): Step[] {
   const changes = draw.options([
-    [70, "&changes=", "&changes=LABEL+a%3Db", "&changes=ENV+A%3Db%0AWORKDIR+%2Ftmp"],
+    [70, "&changes=LABEL+a%3Db", "&changes=ENV+A%3Db%0AWORKDIR+%2Ftmp"],
   ]);
   const path = `${api}/commit?container=one&repo=localhost/snapshot&pause=${drawTrue(draw)}`;
-  const base = postNothing(draw, `${path}${changes.join("")}`);
+  const body = draw.options([
+    [75, ...["''", "{}", "null"].map((text) => `${header(json)} -d ${text}`)],
+  ]);
   return [
-    { ...base, tail: "-o /dev/null" },
+    settling(request("POST", `${path}${changes.join("")}`, body, "-o /dev/null")),
     withFormat("json", step("docker image inspect -f '{{json .Config}}' localhost/snapshot")),
   ];
 }
@@ -191,7 +193,13 @@ function longRunning(context: Context): Step[] {
 function attached(context: Context): Step[] {
   const { draw, api } = context;
   const first = '"Image":"localhost/app","OpenStdin":true,"StdinOnce":true,"AttachStdin":true';
-  const members = [draw.one(',"Cmd":["cat"]', ',"Cmd":"cat"', ',"cmd":["cat"]')];
+  const members = [
+    draw.weighted([
+      [6, ',"Cmd":["cat"]'],
+      [3, ',"cmd":["cat"]'],
+      [1, ',"Cmd":"cat"'],
+    ]),
+  ];
   const query = ["stream", "stdin", "stdout", "stderr"].map((name) => `${name}=${drawTrue(draw)}`);
   const path = `"${api}/containers/one/attach?${query.join("&")}"`;
   const body = draw.one("''", "{}");

@@ -272,7 +272,7 @@ test("service create converts and stores the spec, and returns 201", async () =>
     TaskTemplate: { ContainerSpec: { Image: "a" } },
   });
   expect(answer.status).toBe(201);
-  expect(answer.json()).toEqual({ ID: ids.service, Warnings: [] });
+  expect(answer.json()).toEqual({ ID: ids.service, Warnings: null });
   expect(served.state.calls).toMatchObject([
     { name: "services.create", value: { name: "web", mode: { kind: "replicated", replicas: 1 } } },
   ]);

@@ -35,3 +35,8 @@ function isEmpty(value: object): boolean {
   for (const _ in value) return false;
   return true;
 }
+
+/** Returns null for an empty list, as Go encodes a slice to which nothing was appended. */
+export function nullIfEmpty<T>(list: readonly T[]): readonly T[] | null {
+  return list.length === 0 ? null : list;
+}

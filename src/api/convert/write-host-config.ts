@@ -14,7 +14,7 @@ import { networkMode } from "./container-networks.ts";
 import { GoJsonReader } from "./go-json-reader.ts";
 import { defaultRuntime, readHostConfig } from "./host-config.ts";
 import { writeMount } from "./mount.ts";
-import { omitEmpty } from "./omit-empty.ts";
+import { nullIfEmpty, omitEmpty } from "./omit-empty.ts";
 import { writePortBindings } from "./port-bindings.ts";
 import { withRequestedLists } from "./requested-fields.ts";
 
@@ -200,9 +200,4 @@ function securityOptions({
       ? []
       : [`seccomp=${seccomp === "unconfined" ? seccomp : seccomp.profile}`]),
   ];
-}
-
-/** Returns null for an empty list, which is how Go encodes a nil slice. */
-function nullIfEmpty<T>(list: readonly T[]): readonly T[] | null {
-  return list.length === 0 ? null : list;
 }

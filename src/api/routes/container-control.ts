@@ -8,6 +8,7 @@ import type { ApiContext } from "../context.ts";
 import { readCreateRequest } from "../convert/create-container.ts";
 import { withCreateDefaults } from "../convert/create-defaults.ts";
 import { refuseMultipleEndpoints } from "../convert/endpoints.ts";
+import { nullIfEmpty } from "../convert/omit-empty.ts";
 import { emptyBindingWarnings } from "../convert/port-bindings.ts";
 import { readResourceChange } from "../convert/resource-change.ts";
 import { writeHostConfig } from "../convert/write-host-config.ts";
@@ -144,8 +145,7 @@ export function containerControlRoutes(routes: RouteTable, context: ApiContext):
         ...change,
         pids,
       });
-      const all = [...warnings, ...updateWarnings];
-      return sendJson(reply, { Warnings: all.length === 0 ? null : all });
+      return sendJson(reply, { Warnings: nullIfEmpty([...warnings, ...updateWarnings]) });
     },
   );
 

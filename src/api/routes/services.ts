@@ -9,6 +9,7 @@ import { getLogPatterns } from "../../model/log-options.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import { checkLogPatterns } from "../../patterns/log-patterns.ts";
 import type { ApiContext } from "../context.ts";
+import { nullIfEmpty } from "../convert/omit-empty.ts";
 import { writeService } from "../convert/service.ts";
 import { writeServiceHealth } from "../convert/service-health.ts";
 import { readServiceSpec } from "../convert/service-spec.ts";
@@ -73,7 +74,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
       getScope(request).audit.noteTarget(spec);
       await checkLogPatterns(spec.task.logDriver);
       const { id, warnings } = await backend.services.create(withRegistryAuth(spec, request));
-      return sendJson(reply, { ID: id, Warnings: warnings }, 201);
+      return sendJson(reply, { ID: id, Warnings: nullIfEmpty(warnings) }, 201);
     },
   );
 
@@ -108,7 +109,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
         rollback,
         registryAuthFrom: readAuthFrom(query.get("registryAuthFrom")),
       });
-      return sendJson(reply, { Warnings: result.warnings });
+      return sendJson(reply, { Warnings: nullIfEmpty(result.warnings) });
     },
   );
 
