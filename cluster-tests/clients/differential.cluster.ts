@@ -9,7 +9,8 @@ if (!hasDockerd) process.stderr.write(`SKIPPED: the differential test, because $
 
 test.skipIf(!hasDockerd)("Shoal and dockerd differ only as documented", async () => {
   const lines: string[] = [];
-  const settings = { from: 1, seeds: 12, jobs: 1, shrinkMax: 0 };
+  // Four of these seeds send raw requests.
+  const settings = { from: 16, seeds: 12, jobs: 1, shrinkMax: 0 };
   const summary = await runDifferential(settings, (line) => lines.push(line));
   expect(summary, lines.join("\n")).toMatchObject({ seeds: settings.seeds, failed: [] });
   expect(summary.steps).toBeGreaterThan(5 * settings.seeds);

@@ -253,7 +253,9 @@ function defineSwarmTests(): void {
         join(folder, "wiki.yml"),
         `version: "3.8"\nservices: {wiki: {${wiki}}}\nvolumes: {pages: {}}\n`,
       );
-      await manager.shell(`docker-compose -p wiki -f ${folder}/wiki.yml up -d`);
+      // Compose 1 cannot replace a container in one step on Docker 29.
+      const compose = `docker-compose -p wiki -f ${folder}/wiki.yml`;
+      await manager.shell(`${compose} rm --stop --force && ${compose} up -d`);
     };
     await up("1");
     await pass("switch wiki");

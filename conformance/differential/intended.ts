@@ -94,8 +94,8 @@ const ownApi: readonly Intended[] = [
     reason: "dockerd omits the name of this volume, so a client cannot find it.",
     rules: [
       { key: /^Mounts\.\/mnt\/anon\.(Name|Source|Mode)$/ },
-      { key: "Config.Volumes./mnt/anon", dockerd: absent },
-      { key: "Config.Volumes", shoal: absent, history: /"Binds":\["\/mnt\/anon"\]/ },
+      { key: /^(Config\.)?Volumes\.\/mnt\/anon$/, dockerd: absent },
+      { key: /^(Config\.)?Volumes$/, shoal: absent, history: /"Binds":\["\/mnt\/anon"\]/ },
     ],
   },
   {

@@ -3,6 +3,7 @@ import { endpoint, inService, onInternal } from "./conditions.ts";
 import { absent, type Intended } from "./rules.ts";
 
 const asDocker29 = "Docker 29 does the same.";
+const bindsUnexposedPort = /^(?!.*"ExposedPorts":\{"80).*"PortBindings":\{"80/m;
 const readOnlyAnonymous =
   /--mount type=volume,(dst|target|destination)=[^, ]+,(ro|readonly|readonly=true)[, ]/;
 
@@ -192,5 +193,24 @@ export const olderDockerd: readonly Intended[] = [
     difference: "Inspect shows no `Gateway` on an internal network.",
     reason: asDocker29,
     rules: [{ key: endpoint("Gateway"), shoal: '""', history: onInternal }],
+  },
+  {
+    difference: "A port in `PortBindings` is published even if `ExposedPorts` does not list it.",
+    reason: asDocker29,
+    rules: [
+      { key: /^NetworkSettings\.Ports\.80\/tcp\./, dockerd: absent, history: bindsUnexposedPort },
+      { key: "NetworkSettings.Ports", dockerd: "{}", history: bindsUnexposedPort },
+    ],
+  },
+  {
+    difference:
+      "Unset port bindings, restart policies, warnings and errors have another empty value.",
+    reason: asDocker29,
+    rules: [
+      { key: "HostConfig.PortBindings", shoal: "{}", dockerd: "null" },
+      { key: "HostConfig.RestartPolicy.Name", shoal: '"no"', dockerd: '""', history: /api\.sh/ },
+      { key: "Warnings", shoal: "null", dockerd: absent },
+      { key: "Error", shoal: absent, dockerd: "null", command: /\/wait"/ },
+    ],
   },
 ];
