@@ -134,6 +134,32 @@ const ownRuntime: readonly Intended[] = [
     ],
   },
   {
+    difference:
+      "The mount point of a file has mode 644 instead of 755 if `docker cp` ran before the first start.",
+    reason: "Both engines use 644 otherwise. The file is empty, and only a commit shows it.",
+    rules: [
+      {
+        key: /^files /,
+        shoal: /^regular empty file 644 /,
+        equalWithout: / (644|755) /,
+        history: /docker create --name one[\s\S]*docker cp [\s\S]*docker start one/,
+      },
+    ],
+  },
+  {
+    difference: "A tmpfs on a new directory also has mode 1777 in a task that replaces another.",
+    reason:
+      "On dockerd, such a task can get mode 755 on an overlay network, unlike the first task.",
+    rules: [
+      {
+        key: /^files \/(run|mnt\/a|mnt\/a\/b|opt\/x)$/,
+        shoal: "directory 1777 0:0 0,0",
+        dockerd: "directory 755 0:0 0,0",
+        history: /service create .*type=tmpfs[\s\S]*service update/,
+      },
+    ],
+  },
+  {
     difference: "A process has each supplementary group only once.",
     reason: "dockerd repeats a group that is given twice, which has no effect.",
     rules: [{ key: /^(init|process) Groups$/, equalWithout: /\b(\d+) (?=\1\b)/g }],
