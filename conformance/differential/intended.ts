@@ -55,7 +55,7 @@ const ownApi: readonly Intended[] = [
   },
   {
     difference:
-      "Empty options of a volume or of an endpoint are `null` in inspect, also if the request had an empty list or object.",
+      "Empty labels and options of a volume or of an endpoint are `null` in inspect, also if the request had an empty list or object.",
     reason: "Shoal stores the settings, not the request, and both forms mean the same.",
     rules: [
       {
@@ -63,6 +63,7 @@ const ownApi: readonly Intended[] = [
         shoal: "null",
         dockerd: /^(\[\]|\{\})$/,
       },
+      { key: "Labels", shoal: "null", dockerd: "{}", command: /\/volumes\// },
       { key: "Options", shoal: "null", dockerd: "{}", history: /"DriverOpts":\{\}/ },
     ],
   },
@@ -96,6 +97,17 @@ const ownApi: readonly Intended[] = [
       { key: /^Mounts\.\/mnt\/anon\.(Name|Source|Mode)$/ },
       { key: /^(Config\.)?Volumes\.\/mnt\/anon$/, dockerd: absent },
       { key: /^(Config\.)?Volumes$/, shoal: absent, history: /"Binds":\["\/mnt\/anon"\]/ },
+    ],
+  },
+  {
+    difference: "`--link` on the default network causes no deprecation warning.",
+    reason: "The warning announces that Docker will remove links. Shoal supports them.",
+    rules: [
+      {
+        key: "stderr",
+        equalWithout: /^WARNING: Links on the default bridge network .*\n/m,
+        command: /--link /,
+      },
     ],
   },
   {
