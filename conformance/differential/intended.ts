@@ -111,6 +111,27 @@ const ownApi: readonly Intended[] = [
     ],
   },
   {
+    difference: "`HostConfig.Mounts` does not gain the label `com.docker.volume.anonymous`.",
+    reason: "Inspect returns the mount as it was sent. The label belongs to the volume.",
+    rules: [
+      {
+        key: /^HostConfig\.Mounts\.\d\.VolumeOptions\.Labels\.com\.docker\.volume\.anonymous$/,
+        shoal: absent,
+      },
+    ],
+  },
+  {
+    difference: "A service whose tasks could write to the same volume causes a warning.",
+    reason: "A second writer corrupts a database.",
+    rules: [
+      {
+        key: "stderr",
+        equalWithout: /^volume \w+ gains a second writer .*\n/gm,
+        command: /^docker service /,
+      },
+    ],
+  },
+  {
     difference: "`Cmd` and `Entrypoint` can be a string instead of a list.",
     reason: "The API specifies both forms, and Docker 28 accepts them.",
     rules: [{ key: "exit", shoal: "0", dockerd: /^400 /, command: /"(Cmd|Entrypoint)":"/ }],
@@ -174,7 +195,10 @@ const ownRuntime: readonly Intended[] = [
   {
     difference: "A process has each supplementary group only once.",
     reason: "dockerd repeats a group that is given twice, which has no effect.",
-    rules: [{ key: /^(init|process) Groups$/, equalWithout: /\b(\d+) (?=\1\b)/g }],
+    rules: [
+      { key: /^(init|process) Groups$/, equalWithout: /\b(\d+) (?=\1\b)/g },
+      { key: "stdout", equalWithout: /\b(\d+(?:\([\w-]+\))?),(?=\1[,\n])/g, command: / id$/ },
+    ],
   },
   {
     difference:
@@ -388,10 +412,14 @@ const ownNetworks: readonly Intended[] = [
     ],
   },
   {
-    difference: "A renamed container has no `DNSNames` on the default network.",
-    reason: "The default network does not resolve names. dockerd lists them after a rename only.",
+    difference: "A renamed container has no `DNSNames` on `bridge`, `host` or `none`.",
+    reason: "These networks do not resolve names. dockerd lists them after a rename only.",
     rules: [
-      { key: "NetworkSettings.Networks.bridge.DNSNames", shoal: "null", history: /docker rename/ },
+      {
+        key: /^NetworkSettings\.Networks\.(bridge|host|none)\.DNSNames$/,
+        shoal: "null",
+        history: /docker rename/,
+      },
     ],
   },
   {
