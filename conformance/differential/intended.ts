@@ -193,6 +193,13 @@ const ownRuntime: readonly Intended[] = [
     ],
   },
   {
+    difference:
+      "A container with a stop timeout of 0 exits with 137, even if it handles the stop signal.",
+    reason:
+      "Shoal sends only `SIGKILL`. dockerd sends both signals at once, so its exit code depends on timing.",
+    rules: [{ key: "StatusCode", shoal: "137", dockerd: "143", history: /"StopTimeout":0/ }],
+  },
+  {
     difference: "A process has each supplementary group only once.",
     reason: "dockerd repeats a group that is given twice, which has no effect.",
     rules: [
@@ -296,11 +303,8 @@ const ownRuntime: readonly Intended[] = [
         dockerd: '""',
       },
       { key: endpoint("NetworkID"), shoal: /^"<network-/, dockerd: '""' },
-      {
-        key: endpoint("DNSNames"),
-        dockerd: "null",
-        history: /^(?![\s\S]*docker start)[\s\S]*docker create/,
-      },
+      // dockerd sets the names when the container starts successfully.
+      { key: endpoint("DNSNames"), dockerd: "null" },
       { key: /^NetworkSettings\.Sandbox(ID|Key)$/ },
       {
         key: /^NetworkSettings\.Ports\.\d+\/\w+$/,
