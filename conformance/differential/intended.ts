@@ -100,14 +100,17 @@ const ownApi: readonly Intended[] = [
     ],
   },
   {
-    difference: "`--link` on the default network causes no deprecation warning.",
-    reason: "The warning announces that Docker will remove links. Shoal supports them.",
+    difference:
+      "`--link` on the default network sets the link variables, and causes no deprecation warning.",
+    reason:
+      "Shoal supports links as Docker 28 does, so that containers that read the variables keep working.",
     rules: [
       {
         key: "stderr",
         equalWithout: /^WARNING: Links on the default bridge network .*\n/m,
         command: /--link /,
       },
+      { key: /^env PEER_/, dockerd: absent, history: /--link / },
     ],
   },
   {

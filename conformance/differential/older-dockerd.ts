@@ -116,7 +116,7 @@ export const olderDockerd: readonly Intended[] = [
   },
   {
     difference: "The link variable `ALIAS_PORT` prefers a TCP port to a lower UDP port.",
-    reason: asDocker29,
+    reason: "Docker 28 does the same, and Docker 29 sets no link variables.",
     rules: [{ key: "env PEER_PORT", shoal: /^tcp:/, dockerd: /^udp:/ }],
   },
   {
