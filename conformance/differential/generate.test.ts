@@ -25,6 +25,11 @@ test.each([
   /^docker network connect/,
   /^docker service update/,
   /restart the daemon/,
+  /"HostIp":"0\.0\.0\.0"/,
+  /APPLICATION_X_TAR/,
+  /containers\/create.*Transfer-Encoding: chunked.*"Env":null/,
+  /^seq 3 \| sh stream\.sh (?!.*Upgrade)/,
+  /services\/create/,
 ])("400 seeds include %s", (pattern) => {
   expect(commands.some((command) => pattern.test(command))).toBe(true);
 });
@@ -49,7 +54,7 @@ test("a privileged container runs nothing but the probe", () => {
 });
 
 test("printed scenarios are valid shell scripts", () => {
-  const input = scenarios.flatMap(scriptOf).join("\n");
+  const input = scenarios.flatMap((scenario) => scriptOf(scenario, "1.41")).join("\n");
   expect(spawnSync("sh", ["-n"], { input, encoding: "utf8" })).toMatchObject({
     status: 0,
     stderr: "",
