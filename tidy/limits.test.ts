@@ -50,6 +50,14 @@ test("the daemon and the CLI run programs through execute(), which enforces a de
   expect(imports.filter((line) => !exempt.test(line))).toEqual([]);
 });
 
+test("lines of data are read with onLines(), which splits only at line feeds", () => {
+  // These read a terminal, or QEMU's replies in ASCII.
+  const exempt =
+    /\.test\.ts:|\/testing\/|^src\/cli\/(confirm|read-secret)\.ts:|^src\/machine\/qemu\//;
+  const uses = findLines(/"node:readline|\.readLines\(/).filter((line) => line.startsWith("src/"));
+  expect(uses.filter((line) => !exempt.test(line))).toEqual([]);
+});
+
 test("the daemon creates directories with makeDirectories(), which reports a full disk", () => {
   const calls = findLines(/\bmkdir\(.*recursive: true/).filter((line) => line.startsWith("src/"));
   expect(calls.filter((line) => !/\.test\.ts:|\/testing\/|^src\/machine\//.test(line))).toEqual([]);

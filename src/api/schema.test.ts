@@ -31,8 +31,9 @@ beforeAll(async () => {
 });
 afterAll(() => served.close());
 
-/** Fields that dockerd returns although its specification omits them. */
+/** Fields that dockerd returns although its specification omits them, and Shoal's extensions. */
 const undocumented = new Set([
+  "FeatureLevel",
   "ContainerConfig",
   "NetworksAttachments",
   "PreviousSpec",

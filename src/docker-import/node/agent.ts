@@ -3,8 +3,8 @@
  * per line from its stdin, and writes one JSON response per line. SSH carries both.
  */
 import { spawn } from "node:child_process";
-import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
+import { onLines, readLines } from "../../io/programs/lines.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { UnreachableError } from "../deadline.ts";
 import { heartbeatIntervalMs, missedHeartbeatsMax } from "../limits.ts";
@@ -48,16 +48,16 @@ export async function serveAgent(input: Readable, output: Writable): Promise<voi
     }
     return await operations[operation](argument);
   };
-  for await (const line of createInterface({ input })) {
+  await readLines(input, (line) => {
     const request = parseLine<AgentRequest>(line);
-    if (request === null) continue;
+    if (request === null) return;
     void execute(request)
       .then(
         (result) => ({ result }),
         (error) => ({ error: explainAgentError(errorMessage(error)) }),
       )
       .then((outcome) => output.write(`${JSON.stringify({ id: request.id, ...outcome })}\n`));
-  }
+  });
 }
 
 /**
@@ -105,7 +105,7 @@ export function connectToAgent(
   child.stdin.on("error", () => child.stdin.destroy());
   child.once("error", (error) => close(error.message));
   child.once("close", (code) => close(stderr.trim() || `exited with code ${code}`));
-  createInterface({ input: child.stdout }).on("line", (line) => {
+  onLines(child.stdout, (line) => {
     const response = parseLine<AgentResponse>(line);
     if (response !== null) pending.get(response.id)?.(response);
   });

@@ -1,6 +1,6 @@
 /** Runs the process that watches a container's readiness. */
 import { spawn } from "node:child_process";
-import { createInterface } from "node:readline";
+import { onLines } from "../../io/programs/lines.ts";
 
 const restartDelayMs = 1_000;
 
@@ -24,7 +24,7 @@ export function watchReadiness(
   });
   child.stderr?.resume();
   if (!child.stdout) return;
-  createInterface({ input: child.stdout }).on("line", (line) => {
+  onLines(child.stdout, (line) => {
     if (!signal.aborted) onChange(line || null);
   });
 }

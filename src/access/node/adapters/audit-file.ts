@@ -1,4 +1,5 @@
 /** A rotated file of audit entries, with one JSON object on each line. */
+
 import {
   closeSync,
   fstatSync,
@@ -10,6 +11,7 @@ import {
 } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { dirname } from "node:path";
+import { readLines } from "../../../io/programs/lines.ts";
 import {
   type AuditEntry,
   type AuditPage,
@@ -64,12 +66,12 @@ export class AuditFile {
         const { ino } = await file.stat();
         if (inodes.has(ino)) continue;
         inodes.add(ino);
-        for await (const line of file.readLines({ autoClose: false })) {
+        await readLines(file.createReadStream({ autoClose: false }), (line) => {
           const entry = parseLine(line);
-          if (entry === null || !matchesAuditQuery(entry, query)) continue;
+          if (entry === null || !matchesAuditQuery(entry, query)) return;
           count += 1;
           if (entries.push(entry) >= 2 * auditEntriesMax) entries = entries.slice(-auditEntriesMax);
-        }
+        });
       }
     } finally {
       await Promise.all(files.map((file) => file.close()));

@@ -1,7 +1,8 @@
 /** Connects one side of the core's copy program (native/crates/volumes) to the other node. */
-import { createInterface } from "node:readline";
+
 import type { Duplex, Readable, Writable } from "node:stream";
 import { finished } from "node:stream/promises";
+import { onLines } from "../../../io/programs/lines.ts";
 import { type ProgramExit, startProgram } from "./child-process.ts";
 import { describeSilence, timeUnchanged, watchConnection } from "./connection-watch.ts";
 import { onEnded } from "./copy-connection.ts";
@@ -25,11 +26,9 @@ export async function runCopyProgram(
   if (child.pid === undefined || !stdin || !stdout || !control) return await exit;
   // The program may exit before it has read its input.
   for (const stream of [stdin, control]) stream.on("error", () => {});
-  createInterface({ input: control })
-    .on("error", () => {})
-    .on("line", (line) => {
-      void onLine(line)?.then((response) => control.write(`${response.replaceAll("\n", " ")}\n`));
-    });
+  onLines(control, (line) => {
+    void onLine(line)?.then((response) => control.write(`${response.replaceAll("\n", " ")}\n`));
+  });
   const [peerSilentMs, ownSilentMs] = [relay(connection, stdin), relay(stdout, connection)];
   watchConnection(connection, () => {
     if (peerSilentMs() >= silentMsMax) return describeSilence("the other node");
