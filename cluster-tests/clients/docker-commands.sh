@@ -142,7 +142,7 @@ eventually "$worker +Ready +Active +Reachable" docker node ls
 eventually "$worker +Ready +Active +Reachable" on_worker node ls
 expect 0 'is already a manager' docker node promote "$worker"
 expect 0 "Manager $worker demoted in the swarm" docker node demote "$worker"
-eventually "$worker +Ready +Active +[0-9.]+$" docker node ls
+eventually "$worker +Ready +Active +[0-9.]+(-dev)?$" docker node ls
 expect 0 'is already a worker' docker node demote "$worker"
 no_manager() { on_worker node ls 2>&1 | grep 'not a swarm manager'; }
 eventually "Worker nodes can't be used to view or modify cluster state" no_manager

@@ -44,7 +44,7 @@ afterAll(() => node.destroy());
 test("the Docker CLI works without DOCKER_HOST, and reports a version that tools accept", async () => {
   const docker = ["-u", "DOCKER_HOST", `DOCKER_CONFIG=${node.folder}`, "docker"];
   const version = await node.inside("env", ...docker, "version", "-f", "{{.Server.Version}}");
-  expect(version).toMatch(/^29\.0\.0\+shoal\.\d+\.\d+\.\d+$/);
+  expect(version).toMatch(/^29\.0\.0\+shoal\.\d+\.\d+\.\d+(-dev)?$/);
 });
 
 test("a container can mount /var/run/docker.sock", async () => {
