@@ -247,7 +247,7 @@ test("a demoted manager loses its open connections and its rights, and a removed
   await expectRefused([engine, logs, networkCheck, raft, relay, blobs, clusterPaths.session], old);
 
   // The worker restarts while its only manager is unresponsive.
-  const [manager = 0] = await pidsOf(swarm.storage, m1, "shoald");
+  const [manager = Number.NaN] = await pidsOf(swarm.storage, m1, "shoald");
   const current = await credentialsOf(m1);
   process.kill(manager, "SIGSTOP");
   onTestFinished(() => void process.kill(manager, "SIGCONT"));

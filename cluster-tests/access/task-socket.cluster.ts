@@ -83,7 +83,7 @@ async function expectDiscovery(name: string): Promise<void> {
 }
 
 async function restartWorkerDaemon(signal: NodeJS.Signals): Promise<void> {
-  const [before = 0] = await pidsOf(swarm.storage, worker, "shoald");
+  const [before = Number.NaN] = await pidsOf(swarm.storage, worker, "shoald");
   if (signal === "SIGKILL") kill([before]);
   else process.kill(before, signal);
   await until("a new daemon", async () => {

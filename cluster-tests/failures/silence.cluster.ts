@@ -78,7 +78,7 @@ test("the original container serves again after a partition, but not after a pow
 test("a stopped daemon's task stays in service, unless its host is shut down", async () => {
   await createWeb(8002);
   const { task, home, other } = await placed("web");
-  const [daemon = 0] = await pidsOf(swarm.storage, home, "shoald");
+  const [daemon = Number.NaN] = await pidsOf(swarm.storage, home, "shoald");
   expect(daemon).toBeGreaterThan(0);
   // The machine restarts its daemon immediately, so block the new daemon from reaching the manager.
   await swarm.machine("ssh", home, "nft", blockNewSessions);

@@ -141,7 +141,9 @@ export class DockerHost {
   async loseImage(name: string): Promise<void> {
     const id = await this.docker("image", "inspect", "-f", "{{.Id}}", name);
     if (this.#imageStore === "overlay2") {
-      return await rm(join(this.dockerRoot, "image/overlay2/imagedb/content", id.replace(":", "/")));
+      return await rm(
+        join(this.dockerRoot, "image/overlay2/imagedb/content", id.replace(":", "/")),
+      );
     }
     const images = "ctr -a /run/docker/containerd/containerd.sock -n moby images";
     await this.shell(`${images} rm --sync $(${images} ls -q target.digest==${id})`);

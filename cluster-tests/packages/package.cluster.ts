@@ -53,14 +53,11 @@ test("the npm package creates a swarm and runs a service", async () => {
   await onBareMachine("npm", async (node) => await npmInstall(node, fileOf(".tgz")));
 });
 
-test(
+test.runIf(isLong)(
   "an npm installation from a git URL creates a swarm and runs a service",
   async () => {
-    // Reuse the core that `script/setup` built with the same function, because compiling it takes
-    // minutes.
-    const env = isLong ? {} : { SHOAL_CORE: join(checkout, "native/target/release/shoal-core") };
     const url = `git+file://${checkout}`;
-    await onBareMachine("git", async (node) => await npmInstall(node, url, env));
+    await onBareMachine("git", async (node) => await npmInstall(node, url));
   },
   installMsMax,
 );
@@ -352,15 +349,10 @@ async function debianInstall(node: LoneNode): Promise<void> {
 }
 
 /** Installs the package with npm, and returns the directory of its executables. */
-async function npmInstall(
-  node: LoneNode,
-  what: string,
-  env: Readonly<Record<string, string>> = {},
-): Promise<string> {
+async function npmInstall(node: LoneNode, what: string): Promise<string> {
   const folder = join(node.folder, "installed");
   await mkdir(folder);
   await must("npm", ["install", "--prefix", folder, "--prefer-offline", "--no-audit", what], {
-    env,
     timeoutMs: installMsMax,
   });
   return join(folder, "node_modules/.bin");

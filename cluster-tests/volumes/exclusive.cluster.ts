@@ -77,7 +77,7 @@ function shoal(machine: string, ...args: string[]) {
 }
 
 async function signalDaemon(machine: string, signal: NodeJS.Signals): Promise<number> {
-  const [pid = 0] = await pidsOf(swarm.storage, machine, "shoald");
+  const [pid = Number.NaN] = await pidsOf(swarm.storage, machine, "shoald");
   expect(pid).toBeGreaterThan(0);
   process.kill(pid, signal);
   return pid;
