@@ -138,9 +138,9 @@ test(`apt: an upgrade from the repository takes a swarm of ${lastRelease} to thi
 /** No image of the Red Hat family is available to the tests, so Debian's dnf stands in. */
 test("rpm: dnf installs, upgrades and removes the package, and containers keep running", async () => {
   const [guest] = (await bootGuests("rpm", 1)) as [Guest];
-  await offerPackages([guest], ["dnf"]);
+  await offerPackages([guest], ["dnf", "rpm"]);
   await guest.sh(
-    "apt-get -q update; DEBIAN_FRONTEND=noninteractive apt-get -q -y --no-install-recommends install dnf",
+    "apt-get -q update; DEBIAN_FRONTEND=noninteractive apt-get -q -y --no-install-recommends install dnf rpm",
   );
   await guest.sh(`mkdir -p /etc/yum.repos.d\n${await readCommands("shoal.repo")}`);
   // Debian's own packages are not in the database of rpm, so an empty package provides their names.
