@@ -54,3 +54,6 @@ check_release_settings() {
   require_programs "${release_programs[@]}"
   gpg --list-secret-keys "$1" >/dev/null 2>&1 || die "GnuPG has no secret key $1: see gpg --list-secret-keys, or RELEASES.md to create one"
 }
+
+# Prints the parts that these files of the hosts tests contain. A part is the word before the colon in the name of a test.
+list_hosts_parts() { sed -n 's/^test(.\([a-z-]*\): .*/\1/p' "$@" | sort -u; }
