@@ -4,14 +4,23 @@
  */
 import type { Readable } from "node:stream";
 
+export interface LineLimit {
+  readonly lengthMax: number;
+  /** Called when an unfinished line exceeds the limit. Its text so far is discarded. */
+  readonly onOverflow: () => void;
+}
+
 /** Calls `onLine` for each line as it arrives, and for a last one without a line feed. */
-export function onLines(stream: Readable, onLine: (line: string) => void): void {
+export function onLines(stream: Readable, onLine: (line: string) => void, limit?: LineLimit): void {
   let rest = "";
   stream.setEncoding("utf8").on("data", (text: string) => {
     const lines = text.split("\n");
     lines[0] = rest + lines[0];
     rest = lines.pop() ?? "";
     for (const line of lines) onLine(line);
+    if (limit === undefined || rest.length <= limit.lengthMax) return;
+    rest = "";
+    limit.onOverflow();
   });
   stream.once("end", () => rest !== "" && onLine(rest));
 }

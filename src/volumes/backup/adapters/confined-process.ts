@@ -5,7 +5,7 @@
  */
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import type { Socket } from "node:net";
-import type { Readable } from "node:stream";
+import { onLines } from "../../../io/programs/lines.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
 import { formatGoDuration } from "../../../lib/format-duration.ts";
 import { outputLineBytesMax } from "./limits.ts";
@@ -80,12 +80,13 @@ export async function runConfined(command: ConfinedCommand): Promise<ConfinedRes
   const child = spawnConfined(command);
   let errorOutput = "";
   const onOverflow = () => limit.abort(`its output exceeds ${outputLineBytesMax / 1024 ** 2} MiB`);
-  readLines(child.stdout, (line) => onLine?.(line), onOverflow);
+  const lineLimit = { lengthMax: outputLineBytesMax, onOverflow };
+  onLines(child.stdout, (line) => onLine?.(line), lineLimit);
   const noteError = (line: string) => {
     errorOutput = `${errorOutput}${line}\n`.slice(-errorOutputLengthMax);
     onErrorLine?.(line);
   };
-  readLines(child.stderr, noteError, onOverflow);
+  onLines(child.stderr, noteError, lineLimit);
   const timer =
     timeoutMs &&
     setTimeout(() => limit.abort(`no response within ${format(timeoutMs)}`), timeoutMs);
@@ -150,20 +151,6 @@ function waitForExit(child: ChildProcessWithoutNullStreams, signal: AbortSignal)
     for (const timer of timers) clearTimeout(timer);
     signal.removeEventListener("abort", interrupt);
   });
-}
-
-function readLines(stream: Readable, onLine: (line: string) => void, onOverflow: () => void): void {
-  let pending = "";
-  stream.setEncoding("utf8").on("data", (text: string) => {
-    const lines = text.split("\n");
-    lines[0] = pending + lines[0];
-    pending = lines.pop() ?? "";
-    for (const line of lines) onLine(line);
-    if (pending.length <= outputLineBytesMax) return;
-    pending = "";
-    onOverflow();
-  });
-  stream.on("end", () => pending !== "" && onLine(pending));
 }
 
 function format(durationMs: number): string {
