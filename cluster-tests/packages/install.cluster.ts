@@ -216,4 +216,26 @@ rpmkeys --dbpath "$work" --import shoal.asc; rpmkeys --dbpath "$work" --checksig
     });
     expect(await node.inside("sh", "-c", "ls /var/cache | grep shoal- || true")).toBe("");
   });
+
+  test.runIf(isLong)(
+    "leads a server that has a locked swarm of its own into this one",
+    async () => {
+      const node = servers.at(-1) as LoneNode;
+      const command = `--accept-host-keys ${b} root@${node.address}`;
+      const readAdvice = async () => /[Rr]un "(shoal swarm .*?)"/.exec(await refuse(command))?.[1];
+      const lock = `shoal swarm update --autolock > /dev/null; shoal swarm unlock-key -q > /run/key
+service shoal restart`;
+      await node.inside("sh", "-ec", lock);
+      await until("the lock", async () => {
+        const { out } = await node.tryInside("shoal", "info");
+        return out.includes("Swarm: locked") || null;
+      });
+      await node.inside("sh", "-ec", `${await readAdvice()} < /run/key`);
+      await node.inside("sh", "-ec", `${await readAdvice()}`);
+      await succeed(`swarm create ${command}`);
+      expect(await succeed("node ls --format '{{.Hostname}} {{.Status}}'")).toContain(
+        `${node.name} Ready`,
+      );
+    },
+  );
 });

@@ -155,7 +155,13 @@ test.each<[ExaminedServer[], ExistingSwarm | null, Partial<PlanOptions>, RegExp]
   [[first, server(2)], swarmOf(first), { managers: 3 }, /would have 2 managers .*node promote/],
   [[member(1, false), server(2)], null, {}, /no server in this command is a manager/],
   [[member(1, false, "locked")], null, {}, /shoal swarm unlock/],
-  [[first, member(2, true)], swarmOf(first), {}, /^root@h2: It is in another swarm/],
+  [
+    [first, member(2, true)],
+    swarmOf(first),
+    {},
+    /^root@h2: It is in another swarm.*leave --force"/,
+  ],
+  [[first, member(2, false)], swarmOf(first), {}, /^root@h2: It is in another swarm.*leave"/],
   [
     [first, server(2)],
     swarmOf(first, member(2, false)),

@@ -171,15 +171,16 @@ function findMemberProblems(
   if (membership === null) return [];
   if (membership.state === "locked")
     return ['Its swarm is locked. Run "shoal swarm unlock" there.'];
+  const leave = membership.isManager
+    ? 'run "shoal swarm leave --force" on the server. If it is the only manager, that removes all services and secrets of its swarm.'
+    : 'run "shoal swarm leave" on the server.';
   if (swarm === null) {
     return [
-      `It is in a swarm (${membership.state}), but no server in this command is a manager of it. Add a working manager to the command, or run "shoal swarm leave" on the server.`,
+      `It is in a swarm (${membership.state}), but no server in this command is a manager of it. Add a working manager to the command, or ${leave}`,
     ];
   }
   if (swarm.nodes.some(({ id }) => id === membership.nodeId)) return [];
-  return [
-    'It is in another swarm, or was removed from this one. Leave it out, or run "shoal swarm leave" on the server.',
-  ];
+  return [`It is in another swarm, or was removed from this one. Leave it out, or ${leave}`];
 }
 
 function findJoinProblems(
