@@ -22,7 +22,7 @@ async function started(name: string): Promise<LoneNode> {
 const shoal = (node: LoneNode, ...args: string[]) =>
   must(join(programs, "shoal"), ["-H", `unix://${node.socket}`, "swarm", ...args]);
 
-test("restores services, secrets, networks and labels, and the old worker rejoins", async () => {
+test("restores services, secrets, networks, labels and the unlock key, and the old worker rejoins", async () => {
   const [lost, worker, spare] = [
     await started("lost"),
     await started("w1"),
@@ -42,11 +42,14 @@ test("restores services, secrets, networks and labels, and the old worker rejoin
     ...["--network", "back", "--constraint", "node.labels.rack==a", "busybox", "sleep", "1d"],
   );
   await lost.converged("web", 1);
+  await lost.docker("swarm", "update", "--autolock");
+  const unlockKey = await shoal(lost, "unlock-key", "-q");
   const file = join(spare.folder, "swarm.shoal");
   await shoal(lost, "backup", file);
   await lost.stop("KILL");
 
   await shoal(spare, "restore", "--advertise-addr", spare.address, file);
+  expect(await shoal(spare, "unlock-key", "-q")).toBe(unlockKey);
   await until("the worker to take the new address", () => joinAt(spare));
   await spare.nodesReady(2);
   await spare.docker("service", "scale", "-d", "web=2");

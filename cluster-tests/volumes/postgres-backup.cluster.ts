@@ -7,7 +7,7 @@ import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { BackupCommands } from "../lib/backup-commands.ts";
-import { checkout, isLong, must, run, until } from "../lib/command.ts";
+import { checkout, isLong, must, programs, run, until } from "../lib/command.ts";
 import { hasPostgres, loadPostgres } from "../lib/postgres-image.ts";
 import { Swarm } from "../lib/swarm.ts";
 
@@ -116,6 +116,7 @@ describe.runIf(isLong && hasPostgres)(title, { timeout: 600_000 }, () => {
     await deploy(manager);
     const exec = await connect(manager, first);
     await exec("pgbench", "-iq", "-s", scale);
+    await exec("psql", "-c", "create table orders as select 42 as id");
     let isLoadRunning = true;
     // The load ends with an error when the next test destroys the node.
     void exec("pgbench", "-c", "2", "-T", "600")
@@ -151,6 +152,21 @@ describe.runIf(isLong && hasPostgres)(title, { timeout: 600_000 }, () => {
     restored = await countTransactions(exec);
     expect(restored).toBeGreaterThanOrEqual(acknowledged);
     await expectConsistent(exec);
+  });
+
+  test("the manual's commands copy a deleted row from a restored volume", async () => {
+    const exec = await connect(manager, second);
+    await exec("psql", "-c", "delete from orders");
+    await shoal.volume("restore", "shop_db", "--as", "shop_db_old");
+    const page = await readFile(join(checkout, "docs/operate/recover-data.md"), "utf8");
+    const [, commands = ""] =
+      /^```sh\n(shoal service create --name shop_old.*?)^```/ms.exec(page) ?? [];
+    const env = { ...swarm.dockerEnvironment(manager), PATH: `${programs}:${process.env["PATH"]}` };
+    const script = commands.replaceAll("postgres:17", "postgres:15");
+    await must("sh", ["-ec", script], { env, timeoutMs: 120_000 });
+    const readLog = async () => (await shoal.run("service", "logs", "shop_copy")).out;
+    await until("the copy", async () => (await readLog()).includes("COPY 1") || null, 120_000);
+    expect(await exec("psql", "-Atc", "select id from orders")).toBe("42");
   });
 
   test("a new swarm restores the database with nothing but the secret", async () => {
