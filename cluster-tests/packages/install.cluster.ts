@@ -173,6 +173,19 @@ rpmkeys --dbpath "$work" --import shoal.asc; rpmkeys --dbpath "$work" --checksig
     expect(await daemons()).toEqual(before);
   });
 
+  test.runIf(isLong)("leads a drained volume back to the directory with its backups", async () => {
+    await succeed("stack deploy --wait -c stack.yml guestbook");
+    await succeed("volume backup guestbook_data");
+    const node = (await succeed("volume inspect guestbook_data --format '{{.Node}}'")).trim();
+    const { err } = await shoal(`node drain --wait ${node}`);
+    expect((await shoal("volume backup guestbook_data")).err).toContain("the node that has it");
+    await succeed(`node update --availability active ${node}`);
+    await succeed(/run "shoal (volume move .*?)"/.exec(err)?.[1] ?? "no advice");
+    await succeed("volume backup guestbook_data");
+    await succeed("stack rm guestbook");
+    await succeed("volume rm --force guestbook_data");
+  });
+
   test.runIf(isLong)("adds a worker, and replaces a manager that is lost", async () => {
     await createServer(4);
     const d = "root@10.199.0.14";

@@ -3,7 +3,7 @@
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import type { ManagedVolumeJson } from "../../volumes/model/volume-types.ts";
-import { type Cli, printLine } from "../cli.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
 import { DaemonError, filterQuery } from "../client.ts";
 import { escapeLine } from "../output/escape.ts";
 import { pauseOrAbort } from "../output/progress.ts";
@@ -48,6 +48,7 @@ export async function waitUntilDrained(cli: Cli, node: NodeJson, timeoutMs: numb
       printLine(cli, `${name} is drained`);
       for (const { Name } of volumes)
         printLine(cli, `volume ${escapeLine(Name)} remains on ${name}`);
+      for (const { Notice } of moved) if (Notice) warn(cli, `Warning: ${escapeLine(Notice)}`);
       return;
     }
     const pending = remaining.length > 0 ? await pendingReasons(cli, remaining) : [];

@@ -75,6 +75,8 @@ export interface Verification {
 export interface CompletedBackup {
   readonly jobId: string;
   readonly secretId: string;
+  /** The node that made the backup. Absent in the records of 0.1.0. */
+  readonly nodeId?: string;
   readonly snapshot: BackupSnapshot;
   readonly warning: string | null;
 }

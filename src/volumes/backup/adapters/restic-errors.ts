@@ -33,9 +33,11 @@ export class ResticError extends ShoalError {
     const problem = classify(command, exitCode, output);
     const summary = summarize(redactCredentials(repository, output));
     const detail = `restic ${command}: ${summary || `exit code ${exitCode}`}`;
+    const isLocal = problem === "missing" && repository.location.kind === "directory";
+    const place = isLocal ? " on this node, although the directory may exist on another one" : "";
     super(
       problem === "missing" ? "not-found" : "failed-precondition",
-      problem === "other" ? detail : `${explanations[problem]} (${detail})`,
+      problem === "other" ? detail : `${explanations[problem]}${place} (${detail})`,
     );
     this.problem = problem;
   }

@@ -48,6 +48,7 @@ function setUp(...names: string[]) {
   commit([
     insertRow("clusters", testCluster()),
     insertRow("nodes", testNode("n1", { description })),
+    insertRow("nodes", testNode("n2", { description })),
     insertRow("secrets", {
       id: "s1",
       spec: { name: "offsite", labels: {}, data, templating: null },
@@ -299,4 +300,16 @@ test("the label shoal.backup.check is refused while a manager would ignore it", 
   expect(() =>
     checkServiceLabels(store.view(), { ...spec, task: { ...task, container } }, null),
   ).toThrow("does not support the label shoal.backup.check");
+});
+
+test("a volume that has left the directory with its backups says so until the next backup", () => {
+  const { request, finish, change, notice } = setUp("a");
+  request("a");
+  finish("a");
+  expect(notice("a")).toBeNull();
+  change("a", { nodeId: "n2", nodeName: "n2" });
+  expect(notice("a")).toMatch(/last backed up to a directory on .*; unless n2 mounts the same one/);
+  request("a");
+  finish("a", null, "n2");
+  expect(notice("a")).toBeNull();
 });

@@ -78,7 +78,9 @@ export function storeBackupReport(
   if (backup === undefined || job == null) return null;
   if (job.id !== report.jobId || volume.nodeId !== nodeId) return null;
   if (report.result != null) {
-    return updateRow("volumes", volume, { backup: finishJob(backup, job, report.result, now) });
+    return updateRow("volumes", volume, {
+      backup: finishJob(backup, job, report.result, nodeId, now),
+    });
   }
   const progress = {
     bytesDone: toCount(report.progress?.bytesDone) ?? 0,
@@ -147,6 +149,7 @@ function finishJob(
   backup: VolumeBackup,
   job: BackupJob,
   result: BackupOutcome,
+  nodeId: string,
   now: InstantMs,
 ): VolumeBackup {
   if (result.error !== null) return failJob(backup, job, toText(result.error), now);
@@ -174,7 +177,7 @@ function finishJob(
     job: null,
     failure: null,
     overdueAt: computeOverdueTime(backup.schedule, now),
-    last: { jobId: job.id, secretId: job.secretId, snapshot, warning },
+    last: { jobId: job.id, secretId: job.secretId, nodeId, snapshot, warning },
   };
 }
 

@@ -7,6 +7,7 @@ import type { Secret } from "../../../model/secret.ts";
 import type { View } from "../../../store/types.ts";
 import { parseBackupRepository } from "../../model/backup-repository.ts";
 import type { ManagedVolume } from "../../model/managed-volume.ts";
+import { nodeName } from "../lookup.ts";
 import { findSecret } from "./jobs.ts";
 
 /** Returns the reason why the volume's node cannot start a backup now, or null. */
@@ -55,13 +56,29 @@ export function findSecretProblem(view: View, name: string): string | null {
   }
 }
 
+/** Only the next backup shows whether the volume's new node has the same directory. */
+function describeDistantDirectory(volume: ManagedVolume, secretName: string, view: View): string[] {
+  const { name, nodeId, backup } = volume;
+  const secret = findSecret(view, secretName);
+  const writer = view.table("nodes").get(backup?.last?.nodeId ?? "");
+  if (secret === undefined || secret.id !== backup?.last?.secretId) return [];
+  if (writer === undefined || nodeId === null || writer.id === nodeId) return [];
+  if (parseBackupRepository(secretName, secret.spec.data).location.kind !== "directory") return [];
+  const former = nodeName(view, writer.id);
+  return [
+    `volume ${name} was last backed up to a directory on ${former}; unless ${volume.nodeName} mounts the same one, backups and restores fail until you use S3 or SFTP, or make ${former} active and run "shoal volume move ${name} ${former}"`,
+  ];
+}
+
 /** Returns the problems of a volume's backups. */
-export function backupNotices({ name, labels, backup }: ManagedVolume, view: View): string[] {
+export function backupNotices(volume: ManagedVolume, view: View): string[] {
+  const { name, labels, backup } = volume;
   const policy = readBackupPolicy(labels);
   if (policy === null) return [];
   const notices: string[] = [];
   const secretProblem = findSecretProblem(view, policy.secretName);
   if (secretProblem !== null) notices.push(`volume ${name} is not backed up: ${secretProblem}`);
+  else notices.push(...describeDistantDirectory(volume, policy.secretName, view));
   if (backup?.failure != null) {
     notices.push(`the last backup of volume ${name} failed: ${backup.failure.reason}`);
   } else if (backup?.last?.warning != null) {
