@@ -39,6 +39,7 @@ import type { SnapshotsRequest } from "../wire/backups.ts";
 import type { NetworkCheckRequest } from "../wire/session.ts";
 import type { VolumeRequest } from "../wire/volumes.ts";
 import { listenForShutdown } from "./adapters/init-system/shutdown-socket.ts";
+import { warnOfMissingRuntimes } from "./adapters/installed-runtimes.ts";
 import { openApiSockets } from "./api-sockets.ts";
 import { createClusterBackend } from "./backend/cluster.ts";
 import { createEngineBackend, taskLogLines } from "./backend/engine.ts";
@@ -287,6 +288,7 @@ async function createBackend(
       ),
       ...engineWarnings,
       ...cdi.warnings,
+      ...(await warnOfMissingRuntimes(config.containerDefaults)),
     ];
     const status = {
       appArmor: nodeEngine.appArmor.isActive,

@@ -12,5 +12,5 @@ export const runtimeFilter = {
   explain: (nodeCount: number, { runtime }: TaskRequirements): string =>
     `missing runtime ${runtime} on ${nodeCount} ${nodeCount === 1 ? "node" : "nodes"}`,
   rejectionReason: ({ runtime }: TaskRequirements): string =>
-    `it does not have the runtime ${runtime}; install it there and add it to "runtimes" in daemon.json`,
+    `it does not have the runtime ${runtime}; install it there, add it to "runtimes" in daemon.json and restart the daemon, or read the warnings of "shoal info" there`,
 };

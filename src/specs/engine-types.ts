@@ -191,7 +191,13 @@ export interface NodeJson {
   readonly Description?: {
     readonly Hostname?: string;
     readonly Platform?: Platform;
-    readonly Resources?: { readonly NanoCPUs?: number; readonly MemoryBytes?: number };
+    readonly Resources?: {
+      readonly NanoCPUs?: number;
+      readonly MemoryBytes?: number;
+      readonly GenericResources?: readonly {
+        readonly NamedResourceSpec?: { readonly Kind?: string; readonly Value?: string };
+      }[];
+    };
     readonly Engine?: {
       readonly EngineVersion?: string;
       /** An extension of Shoal. */

@@ -1,4 +1,4 @@
-/** Formats the output of `node inspect --pretty` exactly as the Docker CLI does. */
+/** Formats the output of `node inspect --pretty` as the Docker CLI does, and adds devices and the feature level. */
 
 import type { NodeJson } from "../../specs/engine-types.ts";
 import { escapeValues } from "./escape.ts";
@@ -39,6 +39,9 @@ export function nodePretty(rawNode: NodeJson): string {
     ` CPUs:\t\t\t${Math.trunc((description.Resources?.NanoCPUs ?? 0) / 1e9)}`,
     ` Memory:\t\t${bytesSize(description.Resources?.MemoryBytes ?? 0)}`,
   );
+  for (const { NamedResourceSpec: named } of description.Resources?.GenericResources ?? []) {
+    if (named !== undefined) lines.push(` Device:\t\t${named.Kind}=${named.Value}`);
+  }
   const plugins = new Map<string, string[]>();
   for (const { Type, Name } of description.Engine?.Plugins ?? []) {
     plugins.set(Type, [...(plugins.get(Type) ?? []), Name]);

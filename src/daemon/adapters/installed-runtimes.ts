@@ -15,6 +15,19 @@ export async function listInstalledRuntimes(
   return names;
 }
 
+/** Returns a warning for each configured runtime whose program does not exist. */
+export async function warnOfMissingRuntimes(
+  defaults: ContainerDefaults,
+): Promise<readonly string[]> {
+  const installed = await listInstalledRuntimes(defaults);
+  return (defaults.runtimes ?? [])
+    .filter(({ name }) => !installed.includes(name))
+    .map(
+      ({ name, path }) =>
+        `WARNING: The runtime ${name} cannot be used, because ${path} is not an executable file. Install it, or correct "runtimes" in the configuration and restart the daemon.`,
+    );
+}
+
 async function isInstalled(program: string): Promise<boolean> {
   for (const directory of (process.env["PATH"] ?? "").split(":")) {
     const error = await access(resolve(directory, program), constants.X_OK).catch(() => "missing");

@@ -61,7 +61,10 @@ function groupEntries(items: readonly string[]): Map<string, Map<string, string>
   for (const item of items) {
     const [, name, field = "path", value = ""] = /^([^=]+)=(?:(\w+)=)?(.*)$/s.exec(item) ?? [];
     if (name === undefined) throw failure("invalid", `invalid runtime argument: ${item}`);
-    if (isBuiltInRuntime(name)) throw failure("invalid", `runtime name '${name}' is reserved`);
+    if (isBuiltInRuntime(name)) {
+      const remedy = `choose another name in the setting "runtimes", such as ${name}-external`;
+      throw failure("invalid", `runtime name '${name}' is reserved: ${remedy}`);
+    }
     const fields = entries.get(name) ?? new Map<string, string>();
     if (field === "path" && fields.has(field)) {
       throw failure("invalid", `runtime '${name}' was already defined`);

@@ -57,6 +57,9 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /** The maximum number of names in one spec. All names of a kind are compared with each other. */
 const specDevicesMax = 512;
+const fileKeys = ["cdiVersion", "kind", "annotations", "devices", "containerEdits"];
+const deviceKeys = ["name", "annotations", "containerEdits"];
+const editKeys = ["env", "deviceNodes", "mounts", "hooks", "additionalGids"];
 
 /** A later file overrides an earlier one. As in Docker, an invalid file does not affect the others. */
 export function parseCdiDevices(files: readonly DeviceFile[]): CdiDevices {
@@ -74,13 +77,13 @@ export function parseCdiDevices(files: readonly DeviceFile[]): CdiDevices {
 
 function parseFile({ path, content, error }: DeviceFile): readonly CdiDevice[] {
   if (error !== undefined) throw fileError(path, error);
-  const file = expectObject(content, path);
+  const file = expectKeys(content, fileKeys, path);
   const sharedEdits = parseEdits(file["containerEdits"], path);
   const items = expectList(file["devices"], path);
   if (items.length > specDevicesMax)
     throw fileError(path, `it has more than ${specDevicesMax} devices`);
   return items.map((item) => {
-    const device = expectObject(item, path);
+    const device = expectKeys(item, deviceKeys, path);
     const ownEdits = parseEdits(device["containerEdits"], path);
     return {
       kind: toText(file["kind"]),
@@ -106,7 +109,7 @@ export function mergeEdits(edits: readonly CdiEdits[]): CdiEdits {
 }
 
 function parseEdits(value: unknown, path: string): CdiEdits {
-  const edits = value === undefined ? {} : expectObject(value, path);
+  const edits = value === undefined ? {} : expectKeys(value, editKeys, path);
   const objectsIn = (name: string) =>
     expectList(edits[name], path).map((item) => expectObject(item, path));
   return {
@@ -129,6 +132,14 @@ function parseEdits(value: unknown, path: string): CdiEdits {
     })),
     groups: expectList(edits["additionalGids"], path).map(Number),
   };
+}
+
+/** A key without effect would give a container a device that does not work. */
+function expectKeys(value: unknown, keys: readonly string[], path: string): Fields {
+  const fields = expectObject(value, path);
+  const other = Object.keys(fields).find((key) => !keys.includes(key));
+  if (other === undefined) return fields;
+  throw fileError(path, `the key ${JSON.stringify(other)} is not one of ${keys.join(", ")}`);
 }
 
 function expectObject(value: unknown, path: string): Fields {
