@@ -46,6 +46,7 @@ export async function runTutorial(setting: TutorialSetting): Promise<void> {
     const context = `${script}\n${out}${err}`;
     // A plan exits with 2 if it has changes.
     expect(code, context).toBe(script.includes("stack plan") ? 2 : 0);
+    expect(err, context).not.toMatch(/^\(node:\d+\)/m);
     if (output?.endsWith("...")) expect(out, context).toContain(output.slice(0, -3));
     else if (output !== null) expect(out.trim(), context).toBe(output);
     exports.push(...(script.match(/^export .*/gm) ?? []));

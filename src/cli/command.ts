@@ -74,6 +74,8 @@ export function buildCommand(
   const fullName = `${path} ${spec.name}`;
   if ("commands" in spec) {
     const group = quietCommand(new Command(spec.name));
+    // An unknown subcommand is named in the error, and not one of its flags.
+    group.passThroughOptions();
     group.helpInformation = () => groupHelp(spec, fullName);
     for (const flag of spec.flags ?? []) addFlag(group, flag);
     for (const command of spec.commands)

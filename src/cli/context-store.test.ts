@@ -2,8 +2,13 @@ import { lstatSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { createContextArchive } from "../access/node/adapters/docker-context.ts";
+import { defaultSocketPath } from "../machine/ssh-destination.ts";
+import type { Cli } from "./cli.ts";
 import { writeContext } from "./context-store.ts";
-import { runCli } from "./testing/fixture-engine.ts";
+import { contextDirectory, readDockerContext } from "./docker-config.ts";
+import { errorHint } from "./suggestions.ts";
+import { FixtureEngine, runCli } from "./testing/fixture-engine.ts";
 
 function setUp() {
   const directory = mkdtempSync(join(tmpdir(), "shoal-contexts-"));
@@ -46,7 +51,52 @@ test("a configuration file that cannot be read is not replaced", async () => {
   expect(readFileSync(join(directory, "config.json"), "utf8")).toBe('{"auths":');
 });
 
+test("an imported context has its TLS files, and replaces no other one", async () => {
+  const { directory, shoal } = setUp();
+  const file = join(directory, "ana.dockercontext");
+  const tls = { "ca.pem": "ca", "cert.pem": "cert", "key.pem": "key" };
+  writeFileSync(file, await createContextArchive("ana", "m1:2378", tls));
+  const read = () => readDockerContext({ DOCKER_CONFIG: directory }, "prod");
+
+  const { err } = await shoal(`context import prod ${file}`);
+  expect(read().host).toBe("ssh://root@a");
+  await shoal(/run "shoal (.*)"/.exec(err)?.[1] ?? "");
+  expect(await shoal(`context import prod ${file}`)).toMatchObject({ code: 0, out: "prod\n" });
+  const host = "tcp://m1:2378";
+  expect(read()).toEqual({ host, skipsTlsVerify: false, ca: "ca", cert: "cert", key: "key" });
+  const key = join(contextDirectory({ DOCKER_CONFIG: directory }, "tls", "prod"), "docker/key.pem");
+  expect(lstatSync(key).mode & 0o777).toBe(0o600);
+});
+
+test("info and version name the selected context", async () => {
+  const { shoal } = setUp();
+  const engine = await FixtureEngine.open({
+    "GET /info": { json: {} },
+    "GET /version": { json: {} },
+  });
+  onTestFinished(() => engine.close());
+  expect(await shoal(`context create second --docker host=${engine.host}`)).toMatchObject({
+    code: 0,
+  });
+  for (const command of ["info", "version"]) {
+    expect((await shoal(`--context second ${command}`)).out).toMatch(/^ Context: +second$/m);
+  }
+});
+
+test("the error for a missing local daemon names the context of the swarm", async () => {
+  const { directory } = setUp();
+  const cli = { env: { DOCKER_CONFIG: directory } } as unknown as Cli;
+  const message = `Cannot connect to the daemon at unix://${defaultSocketPath}. Is shoald running?`;
+  expect(await errorHint(cli, message)).toContain("'shoal context use prod'");
+});
+
 test.each([
+  ["-H root@a node ls", "For SSH, write ssh://root@a"],
+  ["context create second", "use host=ssh://USER@HOST"],
+  ["context create second --docker host=root@a", "use host=ssh://USER@HOST"],
+  ["context create second --docker host=tcp://a,ca=ca.pem", "docker context create"],
+  ["context import second /dev/null", "importing a context from /dev/null"],
+  ["context import second /etc/passwd", "importing a context from /etc/passwd"],
   ["context use other", "context not found"],
   ["swarm create --name default a", "reserved context name"],
   ["swarm create a a", "a is named twice"],

@@ -28,6 +28,12 @@ export interface StoredContext {
   readonly swarmId: string | null;
 }
 
+export interface NewContext extends StoredContext {
+  readonly skipsTlsVerify?: boolean;
+  /** The contents of `ca.pem`, `cert.pem` and `key.pem`. */
+  readonly tlsFiles?: Readonly<Record<string, Buffer>>;
+}
+
 /** Throws Docker's error for a name that it does not accept. */
 export function checkContextName(name: string): void {
   if (name === "default") throw failure("invalid", '"default" is a reserved context name');
@@ -50,11 +56,16 @@ export function listContexts(env: Environment): readonly StoredContext[] {
     .sort((a, b) => a.name.localeCompare(b.name));
 }
 
-export function writeContext(env: Environment, context: StoredContext): void {
+export function writeContext(env: Environment, context: NewContext): void {
+  // The TLS files come first, so that an interruption leaves no context that connects without them.
+  const directory = join(contextDirectory(env, "tls", context.name), "docker");
+  for (const [file, content] of Object.entries(context.tlsFiles ?? {})) {
+    writeFile(join(directory, file), content);
+  }
   writeJson(join(contextDirectory(env, "meta", context.name), "meta.json"), {
     Name: context.name,
     Metadata: { Description: context.description, ShoalSwarmID: context.swarmId },
-    Endpoints: { docker: { Host: context.host, SkipTLSVerify: false } },
+    Endpoints: { docker: { Host: context.host, SkipTLSVerify: context.skipsTlsVerify ?? false } },
   });
 }
 
@@ -83,14 +94,18 @@ function readContext(directory: string): StoredContext | null {
   };
 }
 
-/** Replaces the file in one step, because config.json may hold the only copy of a registry login. */
 function writeJson(path: string, value: object): void {
+  writeFile(path, `${JSON.stringify(value, null, "\t")}\n`);
+}
+
+/** Replaces the file in one step, because config.json may hold the only copy of a registry login. */
+function writeFile(path: string, content: string | Buffer): void {
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
     const target = existsSync(path) ? realpathSync(path) : path;
     const mode = existsSync(path) ? statSync(target).mode : 0o600;
     const temporary = `${target}.${process.pid}.tmp`;
-    writeFileSync(temporary, `${JSON.stringify(value, null, "\t")}\n`, { mode, flush: true });
+    writeFileSync(temporary, content, { mode, flush: true });
     renameSync(temporary, target);
   } catch (error) {
     throw failure("internal", `writing ${path}: ${errorMessage(error)}`, error);

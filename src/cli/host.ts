@@ -70,6 +70,9 @@ export function resolveEndpoint(options: HostOptions, env: Environment): Endpoin
   const verify = options.tlsVerify || Boolean(env["DOCKER_TLS_VERIFY"]);
   const withTls = verify || options.tls || Boolean(env["DOCKER_TLS"]);
   const endpoint = parseHost(host, withTls ? () => readTls(options, verify, env) : null);
+  if (/^[\w.-]+@/.test(host)) {
+    throw endpointError(`invalid bind address format: ${host}. For SSH, write ssh://${host}`);
+  }
   if (endpoint === null) throw endpointError(`invalid bind address format: ${host}`);
   return endpoint;
 }
@@ -133,7 +136,7 @@ function contextEndpoint(name: string, options: HostOptions, env: Environment): 
 }
 
 /** Returns null if the address is malformed. `loadTls` is called only for a TCP address. */
-function parseHost(host: string, loadTls: (() => TlsMaterial) | null): Endpoint | null {
+export function parseHost(host: string, loadTls: (() => TlsMaterial) | null): Endpoint | null {
   if (host.startsWith("unix://")) {
     const path = host.slice("unix://".length);
     return path === "" ? null : { kind: "unix", host, path };
@@ -150,7 +153,7 @@ function parseHost(host: string, loadTls: (() => TlsMaterial) | null): Endpoint 
       options: [],
     };
   }
-  const match = /^(?:tcp:\/\/|https?:\/\/)?(\[[0-9a-fA-F:]+\]|[^:/]*)(?::(\d+))?\/?$/.exec(host);
+  const match = /^(?:tcp:\/\/|https?:\/\/)?(\[[0-9a-fA-F:]+\]|[^:/@]*)(?::(\d+))?\/?$/.exec(host);
   if (match === null || (host.includes("://") && !/^(tcp|https?):\/\//.test(host))) return null;
   const address = (match[1] || "127.0.0.1").replace(/^\[|\]$/g, "");
   const port = Number(match[2] ?? (loadTls === null ? defaultPort : defaultTlsPort));

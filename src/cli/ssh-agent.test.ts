@@ -40,7 +40,11 @@ process.stdin.pipe(connection).on("close", () => process.stdin.destroy()).pipe(p
   server.on("connection", () => connections++);
   await get();
   expect([(await get()).length, connections]).toEqual([1_000_000, 1]);
-  const idle = await vi.waitUntil(() => Object.values(agent.freeSockets)[0]?.[0]);
+  const findIdle = () => vi.waitUntil(() => Object.values(agent.freeSockets)[0]?.[0]);
+  const idle = await findIdle();
+  const listeners = idle.listenerCount("error");
+  await get();
+  expect((await findIdle()).listenerCount("error")).toBe(listeners);
   server.closeAllConnections();
   await once(idle, "close");
   expect([(await get()).length, connections]).toEqual([1_000_000, 2]);

@@ -1,6 +1,6 @@
 /** Carries the connections of an `ssh://` endpoint, each through its own ssh process. */
 import { spawn } from "node:child_process";
-import { Agent } from "node:http";
+import { Agent, type ClientRequest } from "node:http";
 import { Duplex } from "node:stream";
 import { failure } from "../lib/errors.ts";
 import {
@@ -28,7 +28,11 @@ export function createSshAgent(endpoint: SshEndpoint): Agent {
       connection.resume();
       return true;
     },
-    reuseSocket: (connection: Duplex) => clearTimeout(idleTimers.get(connection)),
+    reuseSocket(connection: Duplex, request: ClientRequest): void {
+      clearTimeout(idleTimers.get(connection));
+      // This removes the listener that the agent adds to each idle connection.
+      Agent.prototype.reuseSocket.call(agent, connection, request);
+    },
   });
 }
 

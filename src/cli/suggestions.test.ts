@@ -36,6 +36,8 @@ test.each([
   ["run busybox", 1, /Use 'docker run'/],
   ["run --rm -it busybox", 1, /Use 'docker run'/],
   ["stack services shop", 1, /Use 'docker stack services'/],
+  ["volume create --label a=b data", 1, /Use 'docker volume create'/],
+  ["node undrain w1", 1, /--availability active/],
   ["service explain web", 1, /Did you mean 'shop_web'\?/],
   ["service rm shop_wep", 1, /Did you mean 'shop_web'\?/],
   ["service rm other", 1, /service other not found\n$/],

@@ -1,5 +1,6 @@
 /** Hints for a command or a service that does not exist. */
 import { closestNames } from "../lib/edit-distance.ts";
+import { defaultSocketPath } from "../machine/ssh-destination.ts";
 import type { ServiceJson } from "../specs/engine-types.ts";
 import type { Cli } from "./cli.ts";
 import { escapeLine } from "./output/escape.ts";
@@ -8,7 +9,7 @@ import { escapeLine } from "./output/escape.ts";
 const dockerCommands: Readonly<Record<string, string>> = {
   shoal:
     "attach build buildx commit compose config container cp create diff exec export history kill login logout pause port pull push rename restart rm run save search start stats stop unpause update wait",
-  "shoal context": "create export import inspect show update",
+  "shoal context": "export inspect show update",
   "shoal secret": "inspect",
   "shoal image": "build history prune pull push save",
   "shoal network": "connect disconnect prune",
@@ -26,12 +27,35 @@ export function commandHint(path: string, word: string, commandNames: readonly s
     const command = `${path.replace("shoal", "docker")} ${word}`;
     return `\n\nUse '${command}': the Docker CLI works with the same daemon.`;
   }
+  if (path === "shoal node" && /^(undrain|uncordon|activate)$/.test(word)) {
+    return didYouMean(["shoal node update --availability active NODE"]);
+  }
   return didYouMean(closestNames(word, commandNames).map((name) => `${path} ${name}`));
 }
 
 /** Returns a hint to append to an error about a missing object, or an empty string. */
 export async function errorHint(cli: Cli, message: string): Promise<string> {
-  return (await serviceHint(cli, message)) || (await shareHint(cli, message));
+  return (
+    (await contextHint(cli, message)) ||
+    (await serviceHint(cli, message)) ||
+    (await shareHint(cli, message))
+  );
+}
+
+/** An operator's computer has no daemon, and it is easy to forget to select a context. */
+async function contextHint(cli: Cli, message: string): Promise<string> {
+  if (!message.startsWith(`Cannot connect to the daemon at unix://${defaultSocketPath}.`))
+    return "";
+  try {
+    const { listContexts } = await import("./context-store.ts");
+    const name = listContexts(cli.env).find(({ swarmId }) => swarmId !== null)?.name;
+    return name === undefined
+      ? ""
+      : `\n\nTo connect to your swarm, run 'shoal context use ${escapeLine(name)}'.`;
+  } catch {
+    // A damaged context must not hide the original error.
+    return "";
+  }
 }
 
 /** A user cannot tell a missing secret, config or network from one that is not shared. */

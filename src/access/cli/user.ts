@@ -63,7 +63,14 @@ const create: CommandSpec = {
   ],
   run: async ({ cli, args: [name = ""], flags }) => {
     const empty = { Name: name, Role: "viewer", Stacks: [], Shares: [], Ports: [], Grants: [] };
-    await cli.engine().json("POST", `${usersPath}/create`, { body: applyFlags(empty, flags) });
+    const body = applyFlags(empty, flags);
+    await cli.engine().json("POST", `${usersPath}/create`, { body });
+    if (body.Role !== "admin" && body.Stacks.length === 0) {
+      warn(
+        cli,
+        `Warning: ${name} has no stack. Add one with "shoal user update ${name} --stack-add STACK".`,
+      );
+    }
     printLine(cli, name);
     return 0;
   },
@@ -131,7 +138,7 @@ const inspect: CommandSpec = {
 const context: CommandSpec = {
   name: "context",
   usage: "[OPTIONS] NAME",
-  summary: "Issue a certificate, and write a file for `docker context import` to stdout",
+  summary: "Issue a certificate, and write a file for `shoal context import` to stdout",
   arguments: [1, 1],
   flags: [
     {

@@ -47,7 +47,10 @@ export function createUser(
     throw failure("invalid", `the user name ${spec.name} is reserved; choose another name`);
   }
   for (const _other of view.table("users").by("name", spec.name)) {
-    throw failure("conflict", `user ${spec.name} already exists`);
+    throw failure(
+      "conflict",
+      `user ${spec.name} already exists; change its rights with "shoal user update"`,
+    );
   }
   const id = random.id();
   const cluster = requireCluster(view);

@@ -1,19 +1,61 @@
 /** The `shoal context` commands, for a computer without the Docker CLI. Both share the contexts. */
 import { failure } from "../../lib/errors.ts";
-import { printLine, warn } from "../cli.ts";
+import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { listFormatFlag, quietFlag } from "../common-flags.ts";
 import {
+  checkContextName,
   findContext,
   listContexts,
+  type NewContext,
   removeContext,
   type StoredContext,
   setCurrentContext,
+  writeContext,
 } from "../context-store.ts";
 import { readDockerConfig } from "../docker-config.ts";
 import { forEach } from "../each.ts";
-import { defaultEndpointHost } from "../host.ts";
+import { defaultEndpointHost, parseHost } from "../host.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
+import { readFileOrInput } from "../user-file.ts";
+import { readContextArchive } from "./context-archive.ts";
+
+const create: CommandSpec = {
+  name: "create",
+  usage: "[OPTIONS] CONTEXT",
+  summary: "Create a context",
+  arguments: [1, 1],
+  flags: [
+    { name: "description", kind: "string", help: "Description of the context" },
+    { name: "docker", kind: "string", help: "The daemon's address, as host=ssh://USER@HOST" },
+  ],
+  run: async ({ cli, args: [name = ""], flags }) => {
+    const setting = flags.text("docker") ?? "";
+    const [, host] = /^host=([^,]+)$/.exec(setting) ?? [];
+    if (host === undefined || parseHost(host, null) === null) {
+      throw failure(
+        "invalid",
+        `invalid --docker ${JSON.stringify(setting)}: use host=ssh://USER@HOST, or a tcp:// or unix:// address. For TLS settings, use "docker context create".`,
+      );
+    }
+    addContext(cli, { name, host, description: flags.text("description") ?? "", swarmId: null });
+    warn(cli, `Successfully created context ${JSON.stringify(name)}`);
+    return 0;
+  },
+};
+
+const importCommand: CommandSpec = {
+  name: "import",
+  usage: "CONTEXT FILE|-",
+  summary: "Import a context from a tar file",
+  arguments: [2, 2],
+  run: async ({ cli, args: [name = "", file = ""] }) => {
+    const archive = await readFileOrInput(file, cli.input);
+    addContext(cli, await readContextArchive(name, archive, file === "-" ? "STDIN" : file));
+    warn(cli, `Successfully imported context ${JSON.stringify(name)}`);
+    return 0;
+  },
+};
 
 const ls: CommandSpec = {
   name: "ls",
@@ -94,7 +136,22 @@ const rm: CommandSpec = {
     }),
 };
 
-export const contextCommands: readonly CommandSpec[] = [ls, rm, use];
+export const contextCommands: readonly CommandSpec[] = [create, importCommand, ls, rm, use];
+
+function addContext(cli: Cli, context: NewContext): void {
+  const { name } = context;
+  checkContextName(name);
+  if (findContext(cli.env, name) !== null) {
+    throw failure(
+      "conflict",
+      `context "${name}" already exists. To replace it, first run "shoal context rm --force ${name}".`,
+    );
+  }
+  // An interrupted import can have left TLS files.
+  removeContext(cli.env, name);
+  writeContext(cli.env, context);
+  printLine(cli, name);
+}
 
 function notFound(name: string): Error {
   return failure("not-found", `context ${JSON.stringify(name)}: context not found`);

@@ -1,7 +1,7 @@
 /** `shoal doctor`: checks the host on which it runs. */
 import { hostname } from "node:os";
 import { failure } from "../../lib/errors.ts";
-import { printLine } from "../cli.ts";
+import { printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { hostDoctorJson, hostDoctorText } from "../output/host-doctor.ts";
 
@@ -33,6 +33,13 @@ export const doctor: CommandSpec = {
       throw failure(
         "invalid",
         "shoal doctor checks only the host on which it runs: remove --host or --context, and run it on that host",
+      );
+    }
+    const context = cli.selectedContext?.() ?? null;
+    if (context !== null) {
+      warn(
+        cli,
+        `Warning: This checks ${hostname()}, and not the context "${context}". To check a server, run "shoal doctor" on it.`,
       );
     }
     // These modules are loaded here, so that other commands start without them.

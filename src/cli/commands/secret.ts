@@ -1,17 +1,14 @@
 /** The `shoal secret` commands, for a computer without the Docker CLI. */
 import { failure } from "../../lib/errors.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
-import { type Cli, printLine } from "../cli.ts";
+import { printLine } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { filterFlag, listFormatFlag, quietFlag } from "../common-flags.ts";
 import { forEach } from "../each.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { humanDuration, naturalOrder } from "../output/units.ts";
-import { readUserFile } from "../user-file.ts";
-
-/** Input beyond this size is not read. The daemon's own limit is lower. */
-const inputBytesMax: number = 2 * 1024 * 1024;
+import { readFileOrInput } from "../user-file.ts";
 
 interface SecretJson {
   readonly ID: string;
@@ -27,7 +24,7 @@ const create: CommandSpec = {
   arguments: [2, 2],
   flags: [{ name: "label", short: "l", kind: "list", help: "Secret labels" }],
   run: async ({ cli, args: [name, file = ""], flags }) => {
-    const data = file === "-" ? await readInput(cli) : readUserFile(file);
+    const data = await readFileOrInput(file, cli.input);
     if (data.length === 0) {
       throw failure(
         "invalid",
@@ -84,16 +81,3 @@ const rm: CommandSpec = {
 };
 
 export const secretCommands: readonly CommandSpec[] = [create, ls, rm];
-
-async function readInput(cli: Cli): Promise<Buffer> {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of cli.input()) {
-    chunks.push(Buffer.from(chunk));
-    bytes += chunk.length;
-    if (bytes > inputBytesMax) {
-      throw failure("invalid", `error reading from STDIN: it exceeds ${inputBytesMax} bytes`);
-    }
-  }
-  return Buffer.concat(chunks);
-}

@@ -131,6 +131,8 @@ async function run(
   report(null, `Checking ${servers.length === 1 ? "1 server" : `${servers.length} servers`}`);
   const plan = await checkServers(installation);
   try {
+    // Ctrl-C also ends ssh, which would be reported as a server that cannot be reached.
+    if (cli.signal.aborted) return reportInterruption(cli);
     printRemarks(cli, "Warning", plan.warnings);
     if (plan.problems.length > 0) {
       printRemarks(cli, "Error", plan.problems);
@@ -151,6 +153,7 @@ async function run(
       writeContext(cli.env, { name, host, swarmId, description: "Shoal swarm" });
     });
     if (problems.length > 0) {
+      if (cli.signal.aborted) return reportInterruption(cli);
       printRemarks(cli, "Error", problems);
       warn(cli, "The work is not complete. Run the same command again to continue it.");
       return 1;
@@ -168,6 +171,11 @@ async function run(
       visited.map(({ run }) => run("Removing the package file", cleanUpScript)),
     );
   }
+}
+
+function reportInterruption(cli: Cli): number {
+  warn(cli, "The command was interrupted. Run it again to continue.");
+  return 130;
 }
 
 /** A context is replaced only by one for the same swarm. */

@@ -57,7 +57,7 @@ const version: CommandSpec = {
       DefaultAPIVersion: "1.50",
       Os: process.platform,
       Arch: arch,
-      Context: "default",
+      Context: cli.selectedContext?.() ?? "default",
     };
     let server: VersionJson | null = null;
     let serverError: unknown = null;
@@ -99,7 +99,7 @@ const info: CommandSpec = {
     const format = flags.text("format");
     if (format === "json") printLine(cli, goJson(value));
     else if (format !== null) printLines(cli, parseTemplate(format)(value));
-    else cli.out.write(infoText(escapeValues(value)));
+    else cli.out.write(infoText(escapeValues(value), cli.selectedContext?.() ?? "default"));
     return 0;
   },
 };

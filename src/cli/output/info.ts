@@ -4,7 +4,7 @@ import { shoalVersion } from "../../lib/version.ts";
 import type { InfoJson, SwarmInfoJson } from "../../specs/engine-types.ts";
 import { bytesSize, humanDuration } from "./units.ts";
 
-export function infoText(info: InfoJson): string {
+export function infoText(info: InfoJson, context: string): string {
   const text = (key: string): string => {
     const value = info[key];
     return typeof value === "string" || typeof value === "number" ? String(value) : "";
@@ -12,7 +12,7 @@ export function infoText(info: InfoJson): string {
   const lines = [
     "Client:",
     ` Version:    ${shoalVersion}`,
-    " Context:    default",
+    ` Context:    ${context}`,
     " Debug Mode: false",
     "",
     "Server:",

@@ -63,11 +63,12 @@ function formatService(service: ServicePlanJson): string[] {
   return [heading, ...details.map((line) => `    ${line}`)];
 }
 
-function describeAction({ Action, Tasks }: ServicePlanJson): string {
+function describeAction({ Action, Tasks, Unschedulable }: ServicePlanJson): string {
   if (Action === "create") return "created";
   if (Action === "remove") return "removed";
   if (Action === "none") return "unchanged";
-  return Tasks.some((task) => task.Action === "replace") ? "tasks replaced" : "changed in place";
+  if (Tasks.some((task) => task.Action === "replace")) return "tasks replaced";
+  return Unschedulable.length > 0 ? "needs new tasks" : "changed in place";
 }
 
 function formatTask({ Action, ID, Name, Node, NewNode }: PlannedTaskJson): string {

@@ -75,7 +75,6 @@ export async function loadStack(
     );
   }
   checkStackName(name);
-  if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
   for (const warning of warnings) warn(cli, warning);
   const stack = sources.withLocation(null, () =>
     toDesiredStack(name, createStack(name, { file, path: toAbsolute }), (path, definition) => {
@@ -86,6 +85,8 @@ export async function loadStack(
       }
     }),
   );
+  // This comes after the conversion, which refuses some values of these keys.
+  if (ignored.length > 0) warn(cli, `Ignoring unsupported options: ${ignored.join(", ")}\n`);
   return {
     stack,
     file: hasComposeFlags ? null : sources.findCompleteText(),
