@@ -12,6 +12,7 @@ import { present } from "../lib/assert.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
 import { SerialQueue } from "../lib/serial-queue.ts";
 import { Timeouts } from "../lib/timeouts.ts";
+import { absenceWarnings } from "../manager/absence-warnings.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { parseUnlockKey } from "../manager/ca/unlock-key.ts";
@@ -365,6 +366,7 @@ class DefaultSwarmNode implements SwarmNode {
         if (manager === null) return [];
         const view = manager.store.view();
         return [
+          ...absenceWarnings(view),
           ...conditionWarnings(view, state?.nodeId ?? ""),
           ...raftDiskWarnings(manager.raft.diskStatus(), view),
           ...massOutageWarnings(view),
