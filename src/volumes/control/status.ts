@@ -224,9 +224,17 @@ function rejoinAdvice(volume: ManagedVolume): string {
 
 function recoveryAdvice(volume: ManagedVolume): string {
   const { name, backup } = volume;
+  const spare = findSpareCopy(volume);
+  const formatTime = (at: number) => new Date(at).toISOString().replace(/\.\d+/, "");
   const commands = [
-    ...(findSpareCopy(volume) === null ? [] : [`"shoal volume promote ${name}"`]),
-    ...(backup?.last == null ? [] : [`"shoal volume restore ${name}"`]),
+    ...(spare === null
+      ? []
+      : [`"shoal volume promote ${name}" for the copy of ${formatTime(spare.takenAt)}`]),
+    ...(backup?.last == null
+      ? []
+      : [
+          `"shoal volume restore ${name}" for the backup of ${formatTime(backup.last.snapshot.time)}`,
+        ]),
   ];
   const recovery = commands.length === 0 ? "" : `${commands.join(" or ")}, or `;
   const unknownBackup = backup?.last == null ? " (or restore a backup, if it has one)" : "";
