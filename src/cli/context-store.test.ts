@@ -68,6 +68,22 @@ test("an imported context has its TLS files, and replaces no other one", async (
   expect(lstatSync(key).mode & 0o777).toBe(0o600);
 });
 
+test("the error for a manager that is down leads to another one, with the same certificate", async () => {
+  const { directory, shoal } = setUp();
+  const env = { DOCKER_CONFIG: directory };
+  const tlsFiles = { "ca.pem": Buffer.from("ca") };
+  writeContext(env, {
+    name: "ana",
+    description: "",
+    host: "tcp://127.0.0.1:1",
+    swarmId: null,
+    tlsFiles,
+  });
+  const [, advice = ""] = /'shoal (.*)'/.exec((await shoal("--context ana node ls")).err) ?? [];
+  expect(await shoal(advice.replace("HOST", "m2"))).toMatchObject({ code: 0 });
+  expect(readDockerContext(env, "ana")).toMatchObject({ host: "tcp://m2:1", ca: "ca" });
+});
+
 test("info and version name the selected context", async () => {
   const { shoal } = setUp();
   const engine = await FixtureEngine.open({

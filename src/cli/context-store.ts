@@ -69,6 +69,14 @@ export function writeContext(env: Environment, context: NewContext): void {
   });
 }
 
+/** The other settings of the context are kept. */
+export function setContextHost(env: Environment, name: string, Host: string): void {
+  const path = join(contextDirectory(env, "meta", name), "meta.json");
+  const metadata = readJson<ContextMetadata>(path);
+  const docker = { ...metadata.Endpoints?.docker, Host };
+  writeJson(path, { ...metadata, Endpoints: { ...metadata.Endpoints, docker } });
+}
+
 export function removeContext(env: Environment, name: string): void {
   for (const kind of ["meta", "tls"] as const) {
     rmSync(contextDirectory(env, kind, name), { recursive: true, force: true });

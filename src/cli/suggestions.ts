@@ -9,7 +9,7 @@ import { escapeLine } from "./output/escape.ts";
 const dockerCommands: Readonly<Record<string, string>> = {
   shoal:
     "attach build buildx commit compose config container cp create diff exec export history kill login logout pause port pull push rename restart rm run save search start stats stop unpause update wait",
-  "shoal context": "export inspect show update",
+  "shoal context": "export inspect show",
   "shoal secret": "inspect",
   "shoal image": "build history prune pull push save",
   "shoal network": "connect disconnect prune",
@@ -36,10 +36,24 @@ export function commandHint(path: string, word: string, commandNames: readonly s
 /** Returns a hint to append to an error about a missing object, or an empty string. */
 export async function errorHint(cli: Cli, message: string): Promise<string> {
   return (
+    otherManagerHint(cli, message) ||
     (await contextHint(cli, message)) ||
     (await serviceHint(cli, message)) ||
     (await shareHint(cli, message))
   );
+}
+
+/** A context names one manager, although each of them can answer. */
+function otherManagerHint(cli: Cli, message: string): string {
+  const pattern = /^(?:Cannot connect to the daemon at|error during connect:) (?:tcp|ssh):/;
+  if (!pattern.test(message) || !/Is shoald running|cannot be reached|ETIMEDOUT/.test(message))
+    return "";
+  const name = cli.selectedContext?.() ?? null;
+  if (name === null) return "";
+  const host = cli
+    .engine()
+    .endpoint.host.replace(/(?<=\/\/(?:[^@]*@)?)(?:\[.*\]|[^:/@]+)(?=[:/]|$)/, "HOST");
+  return `\n\nIf that manager is down, name another one as HOST in 'shoal context update ${escapeLine(name)} --docker host=${escapeLine(host)}'.`;
 }
 
 /** An operator's computer has no daemon, and it is easy to forget to select a context. */

@@ -10,36 +10,49 @@ import {
   type NewContext,
   removeContext,
   type StoredContext,
+  setContextHost,
   setCurrentContext,
   writeContext,
 } from "../context-store.ts";
 import { readDockerConfig } from "../docker-config.ts";
 import { forEach } from "../each.ts";
+import type { FlagSpec, Flags } from "../flag.ts";
 import { defaultEndpointHost, parseHost } from "../host.ts";
 import { type ListLayout, renderList } from "../output/list.ts";
 import { readFileOrInput } from "../user-file.ts";
 import { readContextArchive } from "./context-archive.ts";
+
+const dockerFlag: FlagSpec = {
+  name: "docker",
+  kind: "string",
+  help: "The daemon's address, as host=ssh://USER@HOST",
+};
 
 const create: CommandSpec = {
   name: "create",
   usage: "[OPTIONS] CONTEXT",
   summary: "Create a context",
   arguments: [1, 1],
-  flags: [
-    { name: "description", kind: "string", help: "Description of the context" },
-    { name: "docker", kind: "string", help: "The daemon's address, as host=ssh://USER@HOST" },
-  ],
+  flags: [{ name: "description", kind: "string", help: "Description of the context" }, dockerFlag],
   run: async ({ cli, args: [name = ""], flags }) => {
-    const setting = flags.text("docker") ?? "";
-    const [, host] = /^host=([^,]+)$/.exec(setting) ?? [];
-    if (host === undefined || parseHost(host, null) === null) {
-      throw failure(
-        "invalid",
-        `invalid --docker ${JSON.stringify(setting)}: use host=ssh://USER@HOST, or a tcp:// or unix:// address. For TLS settings, use "docker context create".`,
-      );
-    }
+    const host = readHost(flags);
     addContext(cli, { name, host, description: flags.text("description") ?? "", swarmId: null });
     warn(cli, `Successfully created context ${JSON.stringify(name)}`);
+    return 0;
+  },
+};
+
+const update: CommandSpec = {
+  name: "update",
+  usage: "[OPTIONS] CONTEXT",
+  summary: "Change the address of a context, and keep its certificates",
+  arguments: [1, 1],
+  flags: [dockerFlag],
+  run: async ({ cli, args: [name = ""], flags }) => {
+    if (findContext(cli.env, name) === null) throw notFound(name);
+    setContextHost(cli.env, name, readHost(flags));
+    printLine(cli, name);
+    warn(cli, `Successfully updated context ${JSON.stringify(name)}`);
     return 0;
   },
 };
@@ -136,7 +149,19 @@ const rm: CommandSpec = {
     }),
 };
 
-export const contextCommands: readonly CommandSpec[] = [create, importCommand, ls, rm, use];
+export const contextCommands: readonly CommandSpec[] = [create, importCommand, ls, rm, update, use];
+
+function readHost(flags: Flags): string {
+  const setting = flags.text("docker") ?? "";
+  const [, host] = /^host=([^,]+)$/.exec(setting) ?? [];
+  if (host === undefined || parseHost(host, null) === null) {
+    throw failure(
+      "invalid",
+      `invalid --docker ${JSON.stringify(setting)}: use host=ssh://USER@HOST, or a tcp:// or unix:// address. For TLS settings, use "docker context create".`,
+    );
+  }
+  return host;
+}
 
 function addContext(cli: Cli, context: NewContext): void {
   const { name } = context;
