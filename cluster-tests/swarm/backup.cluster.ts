@@ -2,9 +2,10 @@
  * Verifies that a swarm that has lost its only manager can be restored from a backup on another
  * node. Uses three real daemons and the commands in docs/operate/swarm-backups.md.
  */
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { must, programs, until } from "../lib/command.ts";
+import { isLong, must, programs, until } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 const nodes: LoneNode[] = [];
@@ -47,6 +48,7 @@ test("restores services, secrets, networks, labels and the unlock key, and the o
   const file = join(spare.folder, "swarm.shoal");
   await shoal(lost, "backup", file);
   await lost.stop("KILL");
+  expect(await shoal(lost, "backup", "unlock-key", file)).toBe(unlockKey);
 
   await shoal(spare, "restore", "--advertise-addr", spare.address, file);
   expect(await shoal(spare, "unlock-key", "-q")).toBe(unlockKey);
@@ -63,4 +65,33 @@ test("restores services, secrets, networks, labels and the unlock key, and the o
     "cat /run/secrets/word; hostname -i",
   );
   expect(seen).toMatch(/^Linux\n10\.44\.0\./);
+});
+
+test.runIf(isLong)("a new swarm finds the data of a swarm whose unlock key is lost", async () => {
+  const [manager, worker] = [await started("locked"), await started("w2")];
+  const deploy = async (...constraint: string[]) => {
+    await manager.init();
+    const token = await manager.docker("swarm", "join-token", "-q", "worker");
+    await worker.docker("swarm", "join", "--token", token, `${manager.address}:2377`);
+    await manager.nodesReady(2);
+    await manager.docker(
+      ...["service", "create", "-d", "--no-resolve-image", "--name", "db", ...constraint],
+      ...["--mount", "source=data,target=/data,volume-label=shoal.volume=follow"],
+      ...["busybox", "sleep", "1d"],
+    );
+    await manager.converged("db", 1);
+    return await worker.docker("ps", "-q", "--latest");
+  };
+  for (const node of [manager, worker]) await node.loadBusybox();
+  await worker.docker("exec", await deploy("--constraint=node.role==worker"), "touch", "/data/row");
+  await manager.docker("swarm", "update", "--autolock");
+  await until("the key to be locked", async () => {
+    const key = await readFile(join(manager.dataRoot, "swarm/certificates/swarm-node.pem"), "utf8");
+    return key.includes("PRIVATE KEY") ? null : true;
+  });
+  await manager.stop("KILL");
+  await manager.start();
+
+  for (const node of [manager, worker]) await shoal(node, "leave", "--force");
+  expect(await worker.docker("exec", await deploy(), "ls", "/data")).toBe("row");
 });

@@ -96,7 +96,7 @@ const passphraseFlag: FlagSpec = {
 
 export const backup: CommandSpec = {
   name: "backup",
-  usage: "[OPTIONS] FILE | inspect FILE",
+  usage: "[OPTIONS] FILE | inspect FILE | unlock-key FILE",
   summary: "Back up the swarm's state and keys to a file, or inspect a backup",
   arguments: [1, 2],
   flags: [
@@ -106,9 +106,10 @@ export const backup: CommandSpec = {
   run: async (context) => {
     const [first = "", second] = context.args;
     if (second === undefined) return await writeBackup(context, first);
+    if (first === "unlock-key") return await printUnlockKey(context, second);
     if (first !== "inspect") {
       throw new CommandError(
-        "expected 'shoal swarm backup FILE' or 'shoal swarm backup inspect FILE'",
+        "expected 'shoal swarm backup FILE', 'shoal swarm backup inspect FILE' or 'shoal swarm backup unlock-key FILE'",
         1,
       );
     }
@@ -151,6 +152,13 @@ async function inspectBackup({ cli, flags }: CommandContext, path: string): Prom
   const summary = summarizeBackup(await readBackup(path, flags.text("passphrase-file")));
   if (format === "json") printLines(cli, JSON.stringify(summary, null, 2));
   else cli.out.write(backupText(escapeValues(summary), cli.now()));
+  return 0;
+}
+
+async function printUnlockKey({ cli, flags }: CommandContext, path: string): Promise<number> {
+  if (flags.has("format")) throw new CommandError("--format applies only to inspect", 1);
+  const { readUnlockKey } = await import("../../membership/recovery/backup-content.ts");
+  printLine(cli, readUnlockKey(await readBackup(path, flags.text("passphrase-file"))));
   return 0;
 }
 

@@ -91,3 +91,13 @@ export function summarizeBackup(bytes: Uint8Array): BackupSummary {
     Configs: view.table("configs").size,
   };
 }
+
+/** Returns the unlock key at the time of the backup. Throws `not-found` if autolock was off. */
+export function readUnlockKey(bytes: Uint8Array): string {
+  const { spec, unlockKey } = requireCluster(decodeBackup(bytes).store.view());
+  if (spec.autoLockManagers && unlockKey) return unlockKey;
+  throw failure(
+    "not-found",
+    "the backup has no unlock key, because autolock was off when it was taken; use a later backup, or restore this one",
+  );
+}
