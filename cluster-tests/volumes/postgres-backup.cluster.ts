@@ -159,13 +159,18 @@ describe.runIf(isLong && hasPostgres)(title, { timeout: 600_000 }, () => {
     await exec("psql", "-c", "delete from orders");
     await shoal.volume("restore", "shop_db", "--as", "shop_db_old");
     const page = await readFile(join(checkout, "docs/operate/recover-data.md"), "utf8");
-    const [, commands = ""] =
-      /^```sh\n(shoal service create --name shop_old.*?)^```/ms.exec(page) ?? [];
+    const blocks = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = ""]) => block);
+    const commands = blocks.filter((block) => /^job shop_/m.test(block)).join("");
     const env = { ...swarm.dockerEnvironment(manager), PATH: `${programs}:${process.env["PATH"]}` };
     const script = commands.replaceAll("postgres:17", "postgres:15");
     await must("sh", ["-ec", script], { env, timeoutMs: 120_000 });
-    const readLog = async () => (await shoal.run("service", "logs", "shop_copy")).out;
-    await until("the copy", async () => (await readLog()).includes("COPY 1") || null, 120_000);
+    for (const [job, text] of [
+      ["shop_read", "(1 row)"],
+      ["shop_copy", "COPY 1"],
+    ] as const) {
+      const hasText = async () => (await shoal.run("service", "logs", job)).out.includes(text);
+      await until(`the result of ${job}`, async () => (await hasText()) || null, 120_000);
+    }
     expect(await exec("psql", "-Atc", "select id from orders")).toBe("42");
   });
 
