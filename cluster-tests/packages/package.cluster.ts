@@ -13,7 +13,7 @@ import { packageSettings } from "../lib/release.ts";
 import { busyboxTar } from "../lib/swarm.ts";
 
 /** The installation timeout is long, because npm builds packages from a git URL. */
-const installMsMax = 400_000;
+const installMsMax = 900_000;
 
 const daemonPattern = "^/usr/lib/shoal/bin/node .*/shoald ";
 
