@@ -111,9 +111,14 @@ export const intendedDifferences: readonly IntendedDifference[] = [
     explains: ({ path }, { docker }) => path === "refusal" && /^panic: /.test(docker.refusal ?? ""),
   },
   {
-    reason: "With --with-registry-auth, an image ID needs no credentials. Docker refuses it.",
-    explains: ({ path }, { docker }) =>
-      path === "refusal" && /cannot specify 64-byte hexadecimal/.test(docker.refusal ?? ""),
+    reason:
+      "With --with-registry-auth, an image ID needs no credentials. Docker refuses it, or sends those of Docker Hub.",
+    explains: ({ path, shoal }, { docker }) =>
+      path === "refusal"
+        ? /cannot specify 64-byte hexadecimal/.test(docker.refusal ?? "")
+        : path === "registryUser" &&
+          shoal === "" &&
+          /"Image":"sha256:/.test(JSON.stringify(docker.spec)),
   },
   {
     reason:

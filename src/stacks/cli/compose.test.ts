@@ -1,6 +1,6 @@
 /**
- * Checks the features of Docker Compose, and the locations in errors. With SHOAL_TEST_COMPOSE=1, the
- * table is also checked against `docker compose config`.
+ * Checks the features of Docker Compose, and the locations in errors. If SHOAL_TEST_COMPOSE names the
+ * program of Compose 2 or later, the table is also checked against its `config` command.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -67,16 +67,16 @@ test.each(composeCases)("$title", async (project) => {
   expect(describeStack((await load(project)).stack)).toEqual(expected);
 });
 
-describe.runIf(process.env["SHOAL_TEST_COMPOSE"] === "1")(
-  "docker compose config (needs SHOAL_TEST_COMPOSE=1)",
+describe.runIf(process.env["SHOAL_TEST_COMPOSE"])(
+  "docker compose config (needs SHOAL_TEST_COMPOSE)",
   () => {
     test.each(composeCases)("$title", async (project) => {
       writeFiles(project.files);
       const files = listComposeFiles(project).flatMap((path) => ["-f", path]);
       const { PATH, DOCKER_CONFIG } = process.env;
       const resolved = execFileSync(
-        "docker",
-        ["compose", "-p", "st", ...files, ...(project.flags ?? []), "config"],
+        process.env["SHOAL_TEST_COMPOSE"] ?? "",
+        ["-p", "st", ...files, ...(project.flags ?? []), "config"],
         {
           cwd: directory,
           env: { PATH, DOCKER_CONFIG, ...project.env },

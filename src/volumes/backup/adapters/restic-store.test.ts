@@ -152,8 +152,8 @@ test.runIf(hasRootAndCore)(
       "wrong password",
     );
     await expect(backUp("db", true)).rejects.toThrow("the directory contains other files");
-    await expect(backUp("gone", false)).rejects.toThrow("create a new one with restic init");
-    shell("restic init --repo gone");
+    await expect(backUp("gone", false)).rejects.toThrow('"restic -r REPOSITORY init"');
+    shell("restic -r gone init");
     expect((await backUp("gone", false)).warning).toBeNull();
   },
 );
