@@ -257,7 +257,8 @@ test("firewalld: ports work with firewalld instead of ufw, even after a reload",
   await eventually("the container's published port", async () => {
     expect(await get(guest.address, 8082, "/")).toBe("hello");
   });
-  await expectEgress(guest);
+  // A published port needs no zone, so it can work before Shoal has assigned its interfaces to one.
+  await eventually("connections from containers", () => expectEgress(guest));
   // The firewall still blocks the host's own ports.
   expect(await guest.sh("curl -fsS http://127.0.0.1:8083/")).toBe("hello");
   expect(await accepts(guest.address, 8083)).toBe(false);
