@@ -9,7 +9,10 @@ import { copyFile, mkdir, rm, symlink, writeFile } from "node:fs/promises";
 import { request } from "node:http";
 import { join } from "node:path";
 import { MachineStore } from "../../src/machine/store.ts";
-import { must, type Outcome, programs, run, until } from "./command.ts";
+import { isLong, must, type Outcome, programs, run, until } from "./command.ts";
+
+/** The long tests leave hundreds of thousands of files to delete. */
+export const removalMsMax: number = isLong ? 600_000 : 120_000;
 
 export interface ApiTask {
   readonly ID: string;
@@ -294,7 +297,7 @@ export class Swarm {
     if (names.length > 0) {
       const removal = await run(shoal, ["machine", "rm", "-f", ...names], {
         env,
-        timeoutMs: 120_000,
+        timeoutMs: removalMsMax,
       });
       if (removal.code !== 0)
         throw new Error(`machines were left behind: ${removal.out}${removal.err}`);

@@ -1,9 +1,9 @@
 /** Sets up one swarm for a test file. */
 import { afterAll, beforeAll, expect } from "vitest";
 import { type Holdings, holdings, leaked } from "./leaks.ts";
-import { Swarm } from "./swarm.ts";
+import { removalMsMax, Swarm } from "./swarm.ts";
 
-/** The timeout for creating or removing a swarm on a busy host, in milliseconds. */
+/** The timeout for creating a swarm on a busy host, in milliseconds. */
 const makeMsMax = 180_000;
 
 /**
@@ -21,6 +21,6 @@ export function testSwarm(name: string, managers: number, workers: number): Swar
   afterAll(async () => {
     await swarm.destroy();
     expect(leaked(before, await holdings(), swarm.marks)).toEqual([]);
-  }, makeMsMax);
+  }, removalMsMax + 60_000);
   return swarm;
 }
