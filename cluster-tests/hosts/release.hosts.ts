@@ -95,7 +95,10 @@ test("tutorial: one command makes a swarm of three servers with only sshd and uf
     );
   }
   for (const client of ["docker", `docker -H ssh://ubuntu@${addresses[2]}`]) {
-    expect(await shell(`${client} node ls -q | wc -l`), client).toMatchObject({ out: "3\n" });
+    await eventually(`the nodes in "${client} node ls"`, async () => {
+      const { out, err } = await shell(`${client} node ls -q | wc -l`);
+      expect(out, err).toBe("3\n");
+    });
   }
 });
 
