@@ -75,7 +75,7 @@ test("tutorial: one command makes a swarm of three servers with only sshd and uf
   await Promise.all(
     guests.map(async (guest, index) => {
       const user = index === 2 ? "ubuntu" : "root";
-      await guest.sh("dpkg --purge restic rsync; ufw allow 22/tcp; ufw --force enable");
+      await guest.sh("dpkg --purge restic rsync docker-cli; ufw allow 22/tcp; ufw --force enable");
       if (user !== "root") await guest.sh(addUser);
       await guest.sh(`mkdir -p ~${user}/.ssh; echo '${key}' >> ~${user}/.ssh/authorized_keys`);
     }),
