@@ -55,7 +55,7 @@ const ownApi: readonly Intended[] = [
   },
   {
     difference:
-      "Empty labels and options of a volume or of an endpoint are `null` in inspect, also if the request had an empty list or object.",
+      "Empty labels and options of a volume or of an endpoint are `null` in inspect, also if the request had an empty list or object. A commit omits an empty `Healthcheck`.",
     reason: "Shoal stores the settings, not the request, and both forms mean the same.",
     rules: [
       {
@@ -63,6 +63,7 @@ const ownApi: readonly Intended[] = [
         shoal: "null",
         dockerd: /^(\[\]|\{\})$/,
       },
+      { key: "Healthcheck", shoal: absent, dockerd: "{}", command: /^docker image inspect/ },
       { key: "Labels", shoal: "null", dockerd: "{}", command: /\/volumes\// },
       { key: "Options", shoal: "null", dockerd: "{}", history: /"DriverOpts":\{\}/ },
     ],
