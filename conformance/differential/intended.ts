@@ -420,13 +420,21 @@ const ownNetworks: readonly Intended[] = [
     ],
   },
   {
-    difference: "A renamed container has no `DNSNames` on `bridge`, `host` or `none`.",
-    reason: "These networks do not resolve names. dockerd lists them after a rename only.",
+    difference:
+      "A renamed container has no `DNSNames` on `bridge`, `host` or `none`, and keeps its new name on other networks after a restart of the daemon.",
+    reason:
+      "These networks do not resolve names. dockerd lists them after a rename only, and returns to the old name when it restarts.",
     rules: [
       {
         key: /^NetworkSettings\.Networks\.(bridge|host|none)\.DNSNames$/,
         shoal: "null",
         history: /docker rename/,
+      },
+      {
+        key: endpoint("DNSNames"),
+        shoal: /^\["onex",/,
+        equalWithout: /^\["onex?"/,
+        history: /docker rename[\s\S]*restart the daemon/,
       },
     ],
   },
