@@ -48,4 +48,16 @@ export function sleep(clock: Clock, durationMs: number): Promise<void> {
   return new Promise((resolve) => clock.wakeAt(after(clock.now(), durationMs), resolve));
 }
 
+/** Settles like `work`, or resolves after `durationMs` while the work continues in the background. */
+export function waitAtMost(
+  clock: Clock,
+  durationMs: number,
+  work: Promise<unknown>,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const cancel = clock.wakeAt(after(clock.now(), durationMs), resolve);
+    work.finally(cancel).then(() => resolve(), reject);
+  });
+}
+
 export const nsPerMs = 1_000_000;

@@ -119,6 +119,16 @@ test("a port can be published on two specific addresses, but not on both a speci
   node.stop();
 });
 
+test("a container's host ports are closed when its release resolves", async () => {
+  const { node, start, ops } = createNetworkFixture();
+  start();
+  await node.containers.connect(container("a", { ports: [port(80, 8080)] }));
+  await node.containers.attach("a");
+  await node.containers.release("a");
+  expect(ops()).toContainEqual(expect.objectContaining({ op: "port-remove", port: 8080 }));
+  node.stop();
+});
+
 test("--publish-all allocates host ports for exposed ports that are not published", async () => {
   const { node, start } = createNetworkFixture();
   start();

@@ -184,9 +184,14 @@ export class UserContainerNetworks implements ContainerNetworks {
 
   async release(containerId: string): Promise<void> {
     const { reconciler, users } = this.#options;
+    const hadPorts = (users.get(containerId)?.hostPorts.length ?? 0) > 0;
     if (users.remove(containerId)) reconciler.requestPass();
     this.#publishChanges(containerId, []);
-    await this.#swarmAttachments.leave(containerId);
+    // Another program must be able to bind the ports as soon as `docker stop` returns.
+    await Promise.all([
+      hadPorts && reconciler.applyRelease(),
+      this.#swarmAttachments.leave(containerId),
+    ]);
   }
 
   /** Releases all attachments to swarm networks when this node leaves the swarm. */

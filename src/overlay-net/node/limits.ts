@@ -14,10 +14,10 @@ export const networkOpsMax = 20_000;
 /** How long a container that joins a swarm network waits for its node to receive the attachment. */
 export const attachmentAssignedTimeoutMs = 20_000;
 /**
- * How long a container's exit waits for its swarm network attachments to be released. After that,
- * they are released in the background.
+ * How long a container's exit waits for its host ports and swarm network attachments to be
+ * released. After that, they are released in the background.
  */
-export const attachmentReleaseTimeoutMs = 2_000;
+export const releaseTimeoutMs = 2_000;
 /** The delay before a failed attachment request to the managers is retried. */
 export const attachmentRetryMs = 5_000;
 /** The first delay before a failed reconciliation is retried. It doubles up to the maximum. */

@@ -3,7 +3,7 @@
  * containers need. Only one pass runs at a time.
  */
 
-import { after, type Clock, sleep } from "../../lib/clock.ts";
+import { after, type Clock, sleep, waitAtMost } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { PolicyReconciler } from "../../policy/node/policy-reconciler.ts";
@@ -21,6 +21,7 @@ import {
   networkOpsMax,
   networkReconcileMs,
   portInUseRetryMs,
+  releaseTimeoutMs,
   retryMsMax,
   retryMsMin,
 } from "./limits.ts";
@@ -212,6 +213,11 @@ export class NetworkReconciler {
       outcome.passError ?? this.#findBlockingReason(userId, outcome.want, outcome.failures);
     if (reason !== null) throw failure("unavailable", reason);
     return outcome.passError === null ? outcome.failures : noFailures;
+  }
+
+  /** Runs a pass that frees what is no longer used, and waits for it for a limited time. */
+  async applyRelease(): Promise<void> {
+    if (this.#started) await waitAtMost(this.#options.clock, releaseTimeoutMs, this.#nextPass());
   }
 
   /**

@@ -9,7 +9,7 @@ import type { EndpointConfig } from "../../model/host-config.ts";
 import { aNetwork } from "../../model/testing/rows.ts";
 import type { AttachReply, AttachRequest } from "../../wire/session.ts";
 import { noManagers } from "../../worker/testing/fakes.ts";
-import { attachmentReleaseTimeoutMs, attachmentRetryMs } from "./limits.ts";
+import { attachmentRetryMs, releaseTimeoutMs } from "./limits.ts";
 import type { HeldAttachment } from "./networks.ts";
 import type { AttachmentClient } from "./overlay-attachments.ts";
 import { createNetworkFixture } from "./testing/network-fixture.ts";
@@ -151,7 +151,7 @@ test("unresponsive managers do not block a container's exit", async () => {
   await containers.connect(container("a"));
   fallSilent();
   const released = containers.release("a");
-  await clock.advance(attachmentReleaseTimeoutMs);
+  await clock.advance(releaseTimeoutMs);
   await released;
   node.stop();
 });

@@ -3,7 +3,7 @@
  * from a manager before the container starts and released after it exits. Every new assignment from
  * the managers is reconciled with the attachments that containers need.
  */
-import { after, type Clock } from "../../lib/clock.ts";
+import { after, type Clock, waitAtMost } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Container } from "../../model/container.ts";
@@ -11,11 +11,7 @@ import { type InterfaceSettings, planInterfaces } from "../../model/endpoint-opt
 import type { EndpointConfig } from "../../model/host-config.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { AttachableNetwork, AttachReply, AttachRequest } from "../../wire/session.ts";
-import {
-  attachmentAssignedTimeoutMs,
-  attachmentReleaseTimeoutMs,
-  attachmentRetryMs,
-} from "./limits.ts";
+import { attachmentAssignedTimeoutMs, attachmentRetryMs, releaseTimeoutMs } from "./limits.ts";
 import type { NetworkReconciler } from "./network-reconciler.ts";
 import type { HeldAttachment } from "./networks.ts";
 
@@ -123,14 +119,7 @@ export class OverlayAttachments {
     );
     if (leaving.length === 0) return;
     for (const [key] of leaving) this.#attachments.delete(key);
-    const { clock } = this.#options;
-    await new Promise<void>((resolve) => {
-      const cancel = clock.wakeAt(after(clock.now(), attachmentReleaseTimeoutMs), resolve);
-      void this.#reconcile().finally(() => {
-        cancel();
-        resolve();
-      });
-    });
+    await waitAtMost(this.#options.clock, releaseTimeoutMs, this.#reconcile());
   }
 
   /**
