@@ -68,6 +68,21 @@ test("an imported context has its TLS files, and replaces no other one", async (
   expect(lstatSync(key).mode & 0o777).toBe(0o600);
 });
 
+test("TLS files without a context are kept until the user removes them", async () => {
+  const { directory, shoal } = setUp();
+  const env = { DOCKER_CONFIG: directory };
+  const tlsFiles = { "key.pem": Buffer.from("key") };
+  writeContext(env, { name: "ana", description: "", host: "tcp://a:1", swarmId: null, tlsFiles });
+  rmSync(contextDirectory(env, "meta", "ana"), { recursive: true });
+  const create = () => shoal("context create ana --docker host=tcp://b:1");
+
+  const { err } = await create();
+  const key = join(contextDirectory(env, "tls", "ana"), "docker/key.pem");
+  expect(readFileSync(key, "utf8")).toBe("key");
+  await shoal(/run "shoal (.*)"/.exec(err)?.[1] ?? "");
+  expect(await create()).toMatchObject({ code: 0, out: "ana\n" });
+});
+
 test("the error for a manager that is down leads to another one, with the same certificate", async () => {
   const { directory, shoal } = setUp();
   const env = { DOCKER_CONFIG: directory };

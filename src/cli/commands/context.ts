@@ -1,4 +1,5 @@
 /** The `shoal context` commands, for a computer without the Docker CLI. Both share the contexts. */
+import { existsSync } from "node:fs";
 import { failure } from "../../lib/errors.ts";
 import { type Cli, printLine, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
@@ -14,7 +15,7 @@ import {
   setCurrentContext,
   writeContext,
 } from "../context-store.ts";
-import { readDockerConfig } from "../docker-config.ts";
+import { contextDirectory, readDockerConfig } from "../docker-config.ts";
 import { forEach } from "../each.ts";
 import type { FlagSpec, Flags } from "../flag.ts";
 import { defaultEndpointHost, parseHost } from "../host.ts";
@@ -172,8 +173,13 @@ function addContext(cli: Cli, context: NewContext): void {
       `context "${name}" already exists. To replace it, first run "shoal context rm --force ${name}".`,
     );
   }
-  // An interrupted import can have left TLS files.
-  removeContext(cli.env, name);
+  const tlsDirectory = contextDirectory(cli.env, "tls", name);
+  if (existsSync(tlsDirectory)) {
+    throw failure(
+      "conflict",
+      `cannot create context "${name}": ${tlsDirectory} has TLS files for this name, possibly from an interrupted import. Choose another name, or to delete them, run "shoal context rm --force ${name}".`,
+    );
+  }
   writeContext(cli.env, context);
   printLine(cli, name);
 }
