@@ -121,7 +121,10 @@ test("a deployer deploys and updates a stack, and reads its logs", async () => {
 });
 
 test("a second team has its own service web on the shared network", async () => {
-  await shoal(..."user create cy --role deployer --stack pay --share network:proxy".split(" "));
+  const create = "user create cy --role deployer --share network:proxy".split(" ");
+  const { err } = await run(shoalProgram, create, { env: adminEnv });
+  const [, advice = ""] = /"shoal (.*)"/.exec(err) ?? [];
+  await shoal(...advice.replace("STACK", "pay").split(" "));
   await importContext("cy", first, "cy");
   const web = { image: "busybox", command: "sleep 1d", stop_signal: "KILL", networks: ["proxy"] };
   await writeFile(
@@ -281,7 +284,11 @@ test("revoking a certificate closes its exec session on another manager, and kee
   await shoal("user", "revoke", "ana", serial ?? "");
   const since = String(Date.now() / 1000);
   expect((await docker("ana2", "service", "ls")).err).toContain("has been revoked");
-  expect(await readAudit("--user", "ana", "--since", since)).toHaveLength(1);
+  // The client of the closed session also asks for its exit code, at about the same time.
+  const entries = await readAudit("--user", "ana", "--since", since);
+  expect(entries.filter(({ Request }) => !Request.includes("/exec/"))).toMatchObject([
+    { Result: "denied" },
+  ]);
   await closed;
   await mustDocker("ana", "stack", "rm", "shop");
   expect(await swarm.docker(first, "service", "ls", "--format", "{{.Name}}")).toBe("blog_web");

@@ -274,6 +274,15 @@ test.skipIf(!hasRunc)(
       "other\nother",
     );
     expect(await shoal("service", "explain", "-v", "ml_train")).toContain("0 of 2 are free");
+
+    const late = { ...service, runtime: "late", gpus: undefined, deploy: undefined };
+    await writeFile(file, JSON.stringify({ services: { late } }));
+    await shoal("stack", "deploy", "-d", "--resolve-image=never", "-c", file, "ml");
+    await expect
+      .poll(() => shoal("service", "explain", "-v", "ml_late"), { timeout: 15_000 })
+      .toContain('add it to "runtimes" in daemon.json and restart the daemon');
+    await restart({ ...settings, runtimes: { ...settings.runtimes, late: { path: runc } } });
+    await node.converged("ml_late", 1);
     await node.docker("swarm", "leave", "--force");
   },
 );
