@@ -263,7 +263,7 @@ class SocketNativeClient implements NativeClient {
   }
 }
 
-function encodeFrame(request: object): Buffer {
+export function encodeFrame(request: object): Buffer {
   const body = Buffer.from(JSON.stringify(request), "utf8");
   const frame = Buffer.allocUnsafe(headerBytes + body.byteLength);
   frame.writeUInt32BE(body.byteLength, 0);

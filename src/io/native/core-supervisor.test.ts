@@ -41,6 +41,37 @@ test("a missing core binary is reported immediately", async () => {
   await expect(spawnCore({ ...options, binary: "/nowhere", socketPath })).rejects.toThrow("ENOENT");
 });
 
+test("a frozen core is replaced, also by a later daemon, but no other process is killed", async () => {
+  const binary = join(directory, "program");
+  const socketPath = join(directory, "core.sock");
+  const program = `#!${process.execPath}
+require("node:fs").rmSync(${JSON.stringify(socketPath)}, { force: true });
+require("node:net").createServer((socket) => socket.on("error", () => {}).pipe(socket)).listen(${JSON.stringify(socketPath)});
+`;
+  await writeFile(binary, program, { mode: 0o755 });
+  const errors: string[] = [];
+  const log = { ...silentLog, error: (_: object, message: string) => void errors.push(message) };
+  const options = { binary, execRoot: directory, socketPath, cgroupParent: "/x", log };
+  const pidPath = join(directory, "core.pid");
+  const readPid = () => Number(readFileSync(pidPath, "utf8"));
+  (await spawnCore(options)).close();
+  const first = readPid();
+  process.kill(first, "SIGSTOP");
+  const supervisor = await spawnCore({ ...options, probeIntervalMs: 200 });
+  await expect.poll(readPid, { timeout: 20_000 }).not.toBe(first);
+
+  const second = readPid();
+  await writeFile(pidPath, String(process.pid));
+  process.kill(second, "SIGSTOP");
+  await expect.poll(() => errors.length, { timeout: 20_000 }).toBe(2);
+  supervisor.close();
+  process.kill(second, "SIGKILL");
+  expect(errors).toEqual([
+    expect.stringContaining("restarting it"),
+    expect.stringContaining("kill the process"),
+  ]);
+}, 45_000);
+
 test("a core from another build is stopped and replaced, and one from this build is kept", async () => {
   const binary = join(directory, "program");
   const socketPath = join(directory, "core.sock");

@@ -1,6 +1,6 @@
 /**
  * Keeps `shoal-core serve` running. The core is detached so that it outlives the daemon, and it is
- * restarted when it exits.
+ * restarted when it exits or stops responding.
  */
 import { spawn } from "node:child_process";
 import {
@@ -19,6 +19,7 @@ import type { Log } from "../../lib/log.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import { execute } from "../programs/execute.ts";
 import { connectNative } from "./client.ts";
+import { startWatchdog } from "./core-watchdog.ts";
 
 /**
  * The initial delay before an exited core is restarted. It doubles up to the maximum while starts
@@ -55,6 +56,7 @@ export interface CoreOptions {
   readonly socketPath: string;
   /** The parent cgroup of containers, as a path `/NAME` in each cgroup hierarchy. */
   readonly cgroupParent: string;
+  readonly probeIntervalMs?: number;
   readonly log: Log;
 }
 export interface CoreSupervisor {
@@ -101,16 +103,12 @@ class ProcessSupervisor implements CoreSupervisor {
     this.#watchSocket?.destroy();
   }
 
-  /**
-   * Watches the core through an idle connection, which closes as soon as the core exits. This
-   * avoids polling.
-   */
+  /** Watches the core through its own connection, which closes as soon as the core exits. */
   #watch(socket: Socket | null): void {
     this.#watchSocket = socket;
     if (this.#closed || socket === null) return void socket?.destroy();
     socket.unref();
-    // Discard incoming data, which would otherwise fill the socket's buffer.
-    socket.resume();
+    startWatchdog(socket, { ...this.#options, pidPath: this.#pidPath });
     socket.on("error", (error) =>
       this.#options.log.debug(
         { error: errorMessage(error) },
@@ -147,6 +145,10 @@ class ProcessSupervisor implements CoreSupervisor {
 
   get #buildPath(): string {
     return join(this.#options.execRoot, "core.build");
+  }
+
+  get #pidPath(): string {
+    return join(this.#options.execRoot, "core.pid");
   }
 
   async #stopCore(socket: Socket): Promise<void> {
@@ -201,6 +203,7 @@ class ProcessSupervisor implements CoreSupervisor {
     const output = openSync(logPath, "a", 0o600);
     const logStart = fstatSync(output).size;
     let exitReason: string | null = null;
+    let pid: number | undefined;
     let deadline = performance.now() + startTimeoutMs;
     try {
       const child = spawn(
@@ -217,7 +220,8 @@ class ProcessSupervisor implements CoreSupervisor {
         deadline = Math.min(deadline, performance.now() + previousCoreWaitMs);
       });
       child.unref();
-      log.info({ pid: child.pid ?? 0 }, "native core started");
+      pid = child.pid;
+      log.info({ pid: pid ?? 0 }, "native core started");
     } finally {
       closeSync(output);
     }
@@ -225,6 +229,7 @@ class ProcessSupervisor implements CoreSupervisor {
     for (let pollMs = startPollMsMin; ; pollMs = Math.min(pollMs * 1.2, startPollMsMax)) {
       const isPastDeadline = performance.now() > deadline;
       const socket = await tryConnect(socketPath);
+      if (socket !== null && exitReason === null) writePid(this.#pidPath, pid);
       if (socket !== null || this.#closed) return socket;
       if (isPastDeadline) {
         const reason = exitReason ?? `no response at ${socketPath} within ${startTimeoutMs} ms`;
@@ -266,6 +271,14 @@ function writeBuildFingerprint(path: string, binary: string): void {
   } catch {
     // A missing binary is reported by the start itself. Without this file, the next daemon merely
     // restarts the core, which is harmless.
+  }
+}
+
+function writePid(path: string, pid: number | undefined): void {
+  try {
+    writeFileSync(path, `${pid}\n`);
+  } catch {
+    // The core must also start on a full disk. The watchdog then only reports that it hangs.
   }
 }
 
