@@ -5,7 +5,7 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { programs } from "../lib/command.ts";
+import { isLong, programs } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 interface Check {
@@ -54,6 +54,32 @@ test("reports a firewall and an address clash without a daemon, and recognizes t
   expect(after(node.socket)?.Message).toBe("Shoal listens here.");
   expect(after("data root")?.Message).toContain(node.dataRoot);
 }, 60_000);
+
+test.skipIf(!isLong)(
+  "a frozen core is restarted, a frozen daemon is reported, and containers survive both",
+  async () => {
+    await node.loadBusybox();
+    await node.docker("run", "-d", "--name=kept", "--stop-signal=KILL", "busybox", "sleep", "1d");
+    const state = () => node.docker("inspect", "-f", "{{.State.Pid}} {{.State.Status}}", "kept");
+    const before = await state();
+    const cores = () => node.processes("[^ ]*shoal-core serve .*");
+    const [frozen = ""] = await cores();
+    await node.inside("kill", "-STOP", frozen);
+    await expect.poll(cores, { timeout: 60_000, interval: 1_000 }).not.toContain(frozen);
+    expect(await node.docker("exec", "kept", "echo", "up")).toBe("up");
+    expect((await doctor())("daemon")?.Status).toBe("ok");
+
+    await node.signal("STOP");
+    const finding = (await doctor())("daemon");
+    expect(finding?.Status).toBe("failed");
+    await node.inside("sh", "-ec", finding?.Commands.join("\n") ?? "");
+    await node.signal("CONT");
+    await expect.poll(() => node.exitCode, { timeout: 10_000 }).not.toBeNull();
+    await node.start();
+    expect(await state()).toBe(before);
+  },
+  180_000,
+);
 
 test("warns about an old restic, and accepts the host's own programs", async () => {
   const installed = await doctor();

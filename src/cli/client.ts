@@ -16,6 +16,8 @@ import { createSshAgent } from "./ssh-agent.ts";
 const apiVersion = "1.50";
 /** The maximum size of a JSON response. */
 const responseBytesMax = 256 * 1024 * 1024;
+/** The time for the first response, which may include an SSH login and the start of the daemon. */
+const firstResponseMsMax = 90_000;
 
 export interface RequestOptions {
   readonly query?: Readonly<Record<string, string | null | undefined>>;
@@ -119,7 +121,18 @@ export class EngineClient {
   }
 
   async #negotiate(signal?: AbortSignal): Promise<string> {
-    const response = await this.#send("HEAD", "/_ping", signal === undefined ? {} : { signal });
+    const deadline = new AbortController();
+    const timer = setTimeout(() => deadline.abort(), firstResponseMsMax);
+    const either = AbortSignal.any([deadline.signal, ...(signal === undefined ? [] : [signal])]);
+    const response = await this.#send("HEAD", "/_ping", { signal: either })
+      .catch((error: unknown) => {
+        if (!deadline.signal.aborted) throw error;
+        throw failure(
+          "unavailable",
+          `The daemon at ${this.endpoint.host} did not respond within ${firstResponseMsMax / 1000} seconds. Log in to its host as root, and run "shoal doctor".`,
+        );
+      })
+      .finally(() => clearTimeout(timer));
     // The connection is free for the next request only after this. A new one costs an SSH login.
     await new Promise((resolve) => response.resume().once("close", resolve));
     const serverVersion = response.headers["api-version"];

@@ -3,6 +3,7 @@
  * that it would start with.
  */
 import { join, resolve } from "node:path";
+import { pingDaemon } from "../doctor/adapters/daemon.ts";
 import { readFirewall } from "../doctor/adapters/firewall.ts";
 import { readNetwork } from "../doctor/adapters/network.ts";
 import {
@@ -74,11 +75,13 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
   const api = config?.hosts.map((host) =>
     host.kind === "tcp" ? host.port : host.kind === "unix" ? host.path : defaultSocket,
   );
+  const socket = api?.find((address) => typeof address === "string");
   const kernel = readKernel();
   return {
     isRoot,
     osRelease: readOsRelease(),
     daemonPid,
+    isDaemonResponsive: daemon === null || socket === undefined ? null : await pingDaemon(socket),
     inSwarm,
     inDockerSwarm,
     configuration,

@@ -66,6 +66,7 @@ const apiHeldBy = (name: string) =>
 const healthy: HostFacts = {
   isRoot: true,
   daemonPid: null,
+  isDaemonResponsive: null,
   inSwarm: false,
   inDockerSwarm: false,
   configuration: { error: null },
@@ -169,7 +170,8 @@ test.each<[string, string, string, Partial<HostFacts>]>([
   ],
   ["cgroups", "failed", "Mount cgroup2", { cgroups: noCgroups }],
   ["data root", "failed", "overlayfs", storage({ type: "nfs4" })],
-  ["data root", "failed", "read-only", storage({ readOnly: true })],
+  ["daemon", "failed", "kill -KILL 7", { daemonPid: 7, isDaemonResponsive: false }],
+  ["data root", "failed", "mount it read-write", storage({ readOnly: true })],
   ["data root", "failed", "ftype=0", storage({ type: "xfs", xfsFileTypes: false })],
   ["data root", "skipped", "xfs_info", storage({ type: "xfs" })],
   ["data root", "warning", "reboot", storage({ type: "tmpfs" })],

@@ -17,6 +17,7 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
   const { storage } = facts;
   return [
     configurationFinding(facts),
+    ...daemonFindings(facts),
     distributionFinding(facts.osRelease),
     ...kernelFindings(facts.kernel),
     cgroupFinding(facts),
@@ -40,6 +41,16 @@ function configurationFinding({ configuration }: HostFacts): Finding {
   if (error === null) return { check, status: "ok", message: "The daemon's settings are valid." };
   const advice = "Correct the setting. The other checks assumed the default settings.";
   return { check, status: "failed", message: error, advice };
+}
+
+function daemonFindings({ daemonPid, isDaemonResponsive }: HostFacts): readonly Finding[] {
+  const check = "daemon";
+  if (isDaemonResponsive === null) return [];
+  if (isDaemonResponsive) return [{ check, status: "ok", message: "The daemon responds." }];
+  const message = `The daemon (PID ${daemonPid}) is running, but does not respond.`;
+  const advice =
+    "Unless its log shows that it is still starting, kill it and start its service again. Containers keep running.";
+  return [{ check, status: "failed", message, advice, commands: [`kill -KILL ${daemonPid}`] }];
 }
 
 function cgroupFinding({ cgroups }: HostFacts): Finding {
@@ -91,7 +102,11 @@ function fileSystemFinding({ dataRoot, readOnly, type, xfsFileTypes }: StorageFa
   const problem = (status: Finding["status"], reason: string): Finding => {
     return { check, status, message: `${subject}, which ${reason}.`, advice };
   };
-  if (readOnly) return problem("failed", "is mounted read-only");
+  if (readOnly) {
+    const advice =
+      "Look for disk errors in the kernel's log, repair the file system, and mount it read-write. Another \"data-root\" would lack this node's identity and volumes.";
+    return { ...problem("failed", "is mounted read-only"), advice };
+  }
   if (unsupportedTypes.test(type)) return problem("failed", "cannot hold overlayfs layers");
   if (type === "tmpfs") return problem("warning", "loses its contents at a reboot");
   if (type === "zfs") return problem("warning", "supports overlayfs only since OpenZFS 2.2");

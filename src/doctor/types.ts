@@ -110,6 +110,8 @@ export interface HostFacts {
   readonly osRelease: string | null;
   /** The process ID of shoald, or null if it is not running. */
   readonly daemonPid: number | null;
+  /** Whether shoald answers on its Unix socket, or null if it could not be asked. */
+  readonly isDaemonResponsive: boolean | null;
   /** Null if the node's swarm state is unreadable. */
   readonly inSwarm: boolean | null;
   /** Whether dockerd on this host is a member of a swarm. */
