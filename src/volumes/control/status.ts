@@ -13,7 +13,7 @@ import {
 } from "../model/managed-volume.ts";
 import { isStoppedForBackup } from "../model/volume-backup.ts";
 import { stoppedMsMax } from "./backups/limits.ts";
-import { backupNotices } from "./backups/status.ts";
+import { backupNotices, directoryCaveat } from "./backups/status.ts";
 import { downtimeLimitMs, formatLimit } from "./deadlines.ts";
 import { awaitsVolumeMove, canGoBack, nodeName, servicesUsing, tasksOnVolume } from "./lookup.ts";
 import { namesakeNotice } from "./namesakes.ts";
@@ -41,17 +41,17 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
     return `volume ${name} ${problem}; choose one with "shoal volume adopt ${name} NODE"`;
   }
   if (state === "unplaced") return null;
-  if (nodeId === null) return `volume ${name} has no data; ${recoveryAdvice(volume)}`;
+  if (nodeId === null) return `volume ${name} has no data; ${recoveryAdvice(volume, view)}`;
   const node = view.table("nodes").get(nodeId);
   if (node === undefined) {
-    return `volume ${name} was on ${holder}, which was removed from the swarm; ${rejoinAdvice(volume)}`;
+    return `volume ${name} was on ${holder}, which was removed from the swarm; ${rejoinAdvice(volume, view)}`;
   }
   if (node.state === "down") {
     if (volume.transfer !== null) return describeTransfer(volume, view);
     if (node.silence?.hasLeft === true) {
-      return `volume ${name} is on ${holder}, which has left the swarm; remove its entry with "docker node rm ${nodeId}"; ${rejoinAdvice(volume)}`;
+      return `volume ${name} is on ${holder}, which has left the swarm; remove its entry with "docker node rm ${nodeId}"; ${rejoinAdvice(volume, view)}`;
     }
-    return `volume ${name} is on ${holder}, which is down; if the node does not return, ${recoveryAdvice(volume)}`;
+    return `volume ${name} is on ${holder}, which is down; if the node does not return, ${recoveryAdvice(volume, view)}`;
   }
   if (isBelowLevel(node, featureLevels.storage)) {
     return `volume ${name} is on ${holder}, which runs an earlier release; upgrade that node`;
@@ -60,7 +60,7 @@ export function unavailableReason(volume: ManagedVolume, view: View): string | n
     return `the tasks of volume ${name} are stopped for a backup, for at most ${formatLimit(stoppedMsMax)}; "shoal volume cancel ${name}" ends it`;
   }
   if (state === "missing") {
-    return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run "shoal volume adopt ${name} NODE"; otherwise, ${recoveryAdvice(volume)}`;
+    return `volume ${name} is missing on ${holder}: ${problem}; if another node has it, run "shoal volume adopt ${name} NODE"; otherwise, ${recoveryAdvice(volume, view)}`;
   }
   return null;
 }
@@ -102,11 +102,7 @@ export function volumeNotice(volume: ManagedVolume, view: View): string | null {
   if (problem !== null && state !== "missing" && state !== "ambiguous") {
     notices.push(`volume ${name} on ${holder}: ${problem}`);
   }
-  const failure = volume.failures.at(-1);
-  if (failure !== undefined) {
-    const target = nodeName(view, failure.nodeId);
-    notices.push(`the last transfer of volume ${name}, to ${target}, failed: ${failure.reason}`);
-  }
+  notices.push(describeLastFailure(volume, view));
   if (standby?.error != null) {
     notices.push(`the standby copy of volume ${name} was not updated: ${standby.error}`);
   }
@@ -184,7 +180,11 @@ function describeTransfer(volume: ManagedVolume, view: View): string {
   if (transfer.phase === "last-pass")
     return `${subject}: copying the last changes; ${describeWayOut(volume)}`;
   if (transfer.isPhaseDone) return `${subject}: waiting for other tasks of its services to start`;
-  if (transfer.progress === null || transfer.progress.pass === 0) return `${subject}: preparing`;
+  if (transfer.progress === null || transfer.progress.pass === 0) {
+    // An attempt that cannot connect is repeated at once, and never gets beyond this step.
+    const failure = describeLastFailure(volume, view);
+    return `${subject}: preparing${failure === null ? "" : `; ${failure}`}`;
+  }
   const { pass, bytes, totalBytes: expectedBytes = sizeBytes ?? 0 } = transfer.progress;
   if (transfer.restore !== undefined) {
     const { sizeBytes: totalBytes } = transfer.restore.snapshot;
@@ -194,6 +194,13 @@ function describeTransfer(volume: ManagedVolume, view: View): string {
   const total =
     pass === 1 && bytes <= expectedBytes ? ` of about ${formatMebibytes(expectedBytes)}` : "";
   return `${subject}: copying, pass ${pass}, ${formatMebibytes(bytes)}${total}`;
+}
+
+function describeLastFailure({ name, failures }: ManagedVolume, view: View): string | null {
+  const failure = failures.at(-1);
+  if (failure === undefined) return null;
+  const target = nodeName(view, failure.nodeId);
+  return `the last transfer of volume ${name}, to ${target}, failed: ${failure.reason}`;
 }
 
 function describeSearch(volume: ManagedVolume, view: View): string {
@@ -218,14 +225,17 @@ function describeSearch(volume: ManagedVolume, view: View): string {
 }
 
 /** A node that joins again has a new ID, so the managers do not recognize its copy. */
-function rejoinAdvice(volume: ManagedVolume): string {
-  return `if it joins again, run "shoal volume adopt ${volume.name} NODE"; otherwise, ${recoveryAdvice(volume)}`;
+function rejoinAdvice(volume: ManagedVolume, view: View): string {
+  return `if it joins again, run "shoal volume adopt ${volume.name} NODE"; otherwise, ${recoveryAdvice(volume, view)}`;
 }
 
-function recoveryAdvice(volume: ManagedVolume): string {
+function recoveryAdvice(volume: ManagedVolume, view: View): string {
   const { name, backup } = volume;
   const spare = findSpareCopy(volume);
   const formatTime = (at: number) => new Date(at).toISOString().replace(/\.\d+/, "");
+  // A node that only lacks the volume can still read its own directory.
+  const isHolderReady = view.table("nodes").get(volume.nodeId ?? "")?.state === "ready";
+  const caveat = isHolderReady ? "" : directoryCaveat(volume, view);
   const commands = [
     ...(spare === null
       ? []
@@ -233,7 +243,7 @@ function recoveryAdvice(volume: ManagedVolume): string {
     ...(backup?.last == null
       ? []
       : [
-          `"shoal volume restore ${name}" for the backup of ${formatTime(backup.last.snapshot.time)}`,
+          `"shoal volume restore ${name}" for the backup of ${formatTime(backup.last.snapshot.time)}${caveat}`,
         ]),
   ];
   const recovery = commands.length === 0 ? "" : `${commands.join(" or ")}, or `;

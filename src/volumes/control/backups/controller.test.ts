@@ -313,3 +313,19 @@ test("a volume that has left the directory with its backups says so until the ne
   finish("a", null, "n2");
   expect(notice("a")).toBeNull();
 });
+
+test("the advice for a lost node says that a backup directory is on that node", () => {
+  const { request, finish, setNodeState, notice } = setUp("a");
+  request("a");
+  finish("a");
+  setNodeState("down");
+  expect(notice("a")).toMatch(/restore a" for .* mounts the backup directory of n1\)/);
+});
+
+test("a transfer that is being prepared says why the previous one failed", () => {
+  const { change, restore, notice } = setUp("a");
+  const failure = { transferId: "t", nodeId: "n2", reason: "no answer", at: 0 as InstantMs };
+  change("a", { failures: [failure] });
+  restore("a");
+  expect(notice("a")).toMatch(/: preparing; the last transfer .* failed: no answer$/);
+});

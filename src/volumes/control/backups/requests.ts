@@ -26,6 +26,7 @@ import { withSchedule } from "./controller.ts";
 import { findSecret } from "./jobs.ts";
 import {
   describeMissingSecret,
+  directoryCaveat,
   findBackupObstacle,
   findVerificationObstacle,
   validateBackupSecret,
@@ -174,7 +175,7 @@ export function chooseRestoreNode(
   const advice =
     otherId === null
       ? ""
-      : `; to restore it on another node, add --node ${nodeName(view, otherId)}`;
+      : `; to restore it on another node, add --node ${nodeName(view, otherId)}${directoryCaveat(volume, view)}`;
   throw refusal("restore", `${name} on ${nodeName(view, nodeId)}`, `${problem}${advice}`);
 }
 

@@ -56,14 +56,27 @@ export function findSecretProblem(view: View, name: string): string | null {
   }
 }
 
-/** Only the next backup shows whether the volume's new node has the same directory. */
-function describeDistantDirectory(volume: ManagedVolume, secretName: string, view: View): string[] {
-  const { name, nodeId, backup } = volume;
+/** Returns the ID of the node that wrote the last backup, if the repository is a directory. */
+function findDirectoryNodeId({ labels, backup }: ManagedVolume, view: View): string | undefined {
+  const secretName = readBackupPolicy(labels)?.secretName;
+  if (secretName === undefined || findSecretProblem(view, secretName) !== null) return undefined;
   const secret = findSecret(view, secretName);
-  const writer = view.table("nodes").get(backup?.last?.nodeId ?? "");
-  if (secret === undefined || secret.id !== backup?.last?.secretId) return [];
+  if (secret === undefined || secret.id !== backup?.last?.secretId) return undefined;
+  const { kind } = parseBackupRepository(secretName, secret.spec.data).location;
+  return kind === "directory" ? backup.last.nodeId : undefined;
+}
+
+/** Returns the caveat for any advice to restore the volume on another node, or "". */
+export function directoryCaveat(volume: ManagedVolume | undefined, view: View): string {
+  if (volume?.nodeId == null || findDirectoryNodeId(volume, view) !== volume.nodeId) return "";
+  return ` (only if another node mounts the backup directory of ${volume.nodeName})`;
+}
+
+/** Only the next backup shows whether the volume's new node has the same directory. */
+function describeDistantDirectory(volume: ManagedVolume, view: View): string[] {
+  const { name, nodeId } = volume;
+  const writer = view.table("nodes").get(findDirectoryNodeId(volume, view) ?? "");
   if (writer === undefined || nodeId === null || writer.id === nodeId) return [];
-  if (parseBackupRepository(secretName, secret.spec.data).location.kind !== "directory") return [];
   const former = nodeName(view, writer.id);
   return [
     `volume ${name} was last backed up to a directory on ${former}; unless ${volume.nodeName} mounts the same one, backups and restores fail until you use S3 or SFTP, or make ${former} active and run "shoal volume move ${name} ${former}"`,
@@ -78,7 +91,7 @@ export function backupNotices(volume: ManagedVolume, view: View): string[] {
   const notices: string[] = [];
   const secretProblem = findSecretProblem(view, policy.secretName);
   if (secretProblem !== null) notices.push(`volume ${name} is not backed up: ${secretProblem}`);
-  else notices.push(...describeDistantDirectory(volume, policy.secretName, view));
+  else notices.push(...describeDistantDirectory(volume, view));
   if (backup?.failure != null) {
     notices.push(`the last backup of volume ${name} failed: ${backup.failure.reason}`);
   } else if (backup?.last?.warning != null) {
