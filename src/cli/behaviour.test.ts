@@ -2,10 +2,12 @@
  * Tests behavior that cannot be compared with the Docker CLI: waiting, host selection, streams and
  * unreachable daemons.
  */
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, expect, it, onTestFinished } from "vitest";
+import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { shoalVersion } from "../lib/version.ts";
 import { noProxy } from "./commands/machine-connect.ts";
 import { resolveEndpoint } from "./host.ts";
@@ -307,6 +309,29 @@ it("adds the machine's address to NO_PROXY only once", () => {
   expect(noProxy({}, "10.0.0.1")).toEqual({ NO_PROXY: "10.0.0.1" });
   expect(noProxy({ no_proxy: "a,b" }, "10.0.0.1")).toEqual({ no_proxy: "a,b,10.0.0.1" });
   expect(noProxy({ NO_PROXY: "10.0.0.1" }, "10.0.0.1")).toEqual({ NO_PROXY: "10.0.0.1" });
+});
+
+it("a daemon that accepts the connection but never responds is given up on", async () => {
+  const server = createServer((socket) => socket.resume()).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  onTestFinished(() => {
+    vi.useRealTimers();
+    server.close();
+  });
+  const { port } = server.address() as AddressInfo;
+  const result = runCli(["-H", `tcp://127.0.0.1:${port}`, "info"], {});
+  await once(server, "connection");
+  vi.advanceTimersByTime(90_000);
+  expect(await result).toMatchObject({ code: 1, err: expect.stringContaining("did not respond") });
+});
+
+it("node drain --dry-run warns that a node is down", async () => {
+  engine = await FixtureEngine.open({
+    "GET /nodes": { json: [{ ...leaderNode, Status: { State: "down" } }] },
+    "GET /shoal/v1/nodes/forecast": { json: { KeepsMajority: true, Tasks: [] } },
+  });
+  expect((await engine.run("node", "drain", "--dry-run", "m10")).err).toContain("m10 is down");
 });
 
 it("node drain --dry-run prints the forecast of a drain and changes nothing", async () => {

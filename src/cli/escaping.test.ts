@@ -3,6 +3,7 @@
  * logs. The tests use a fixture engine whose text fields contain such characters.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { infoText } from "./output/info.ts";
 import { FixtureEngine, type Routes } from "./testing/fixture-engine.ts";
 import { leaderNode, swarmRoutes, webService } from "./testing/swarm-fixture.ts";
 
@@ -52,6 +53,13 @@ test.each([
   const { out, err } = await engine.run(...command.split(" "));
   expect(out + err).toContain("FORGED");
   expect(out + err).not.toMatch(/(?![\n\t])\p{Cc}|\u202e|^FORGED/mu);
+});
+
+test("a warning keeps its indented lines, but cannot start another line", () => {
+  const Warnings = ["WARNING: a\nFORGED\n         The remedy."];
+  expect(infoText({ Warnings }, "default")).toContain(
+    "WARNING: a\\nFORGED\n         The remedy.\n",
+  );
 });
 
 test("JSON output still parses to the exact values", async () => {

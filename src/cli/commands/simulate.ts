@@ -1,7 +1,7 @@
 /** `shoal simulate` predicts the effect of losing nodes, using a copy of the cluster state. */
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson } from "../../specs/engine-types.ts";
-import { type Cli, printLine, terminalWidth } from "../cli.ts";
+import { type Cli, printLine, terminalWidth, warn } from "../cli.ts";
 import type { CommandSpec } from "../command.ts";
 import { renderWrappedTable } from "../output/table.ts";
 
@@ -42,6 +42,14 @@ export async function showForecast(
     cli.engine().unversionedJson<ForecastJson>("GET", `/shoal/v1/nodes/forecast?${query}`),
     cli.engine().json<readonly NodeJson[]>("GET", "/nodes"),
   ]);
+  for (const node of nodes) {
+    const isNamed = names.some((name) => name === nodeName(node) || name === node.ID);
+    if (event !== "drain" || !isNamed || node.Status.State !== "down") continue;
+    warn(
+      cli,
+      `Warning: ${nodeName(node)} is down, so a drain can neither stop its containers nor move its volumes until it returns.`,
+    );
+  }
   return printForecast(
     cli,
     forecast,

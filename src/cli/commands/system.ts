@@ -8,7 +8,6 @@ import { printLine, printLines, warn } from "../cli.ts";
 import { filterQuery } from "../client.ts";
 import type { CommandSpec } from "../command.ts";
 import { filterFlag, inspectFormatFlag } from "../common-flags.ts";
-import { escapeValues } from "../output/escape.ts";
 import { infoText } from "../output/info.ts";
 import { readJsonLines } from "../output/json-lines.ts";
 import { renderColumns } from "../output/table.ts";
@@ -99,7 +98,7 @@ const info: CommandSpec = {
     const format = flags.text("format");
     if (format === "json") printLine(cli, goJson(value));
     else if (format !== null) printLines(cli, parseTemplate(format)(value));
-    else cli.out.write(infoText(escapeValues(value), cli.selectedContext?.() ?? "default"));
+    else cli.out.write(infoText(value, cli.selectedContext?.() ?? "default"));
     return 0;
   },
 };

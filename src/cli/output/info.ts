@@ -2,9 +2,14 @@
 
 import { shoalVersion } from "../../lib/version.ts";
 import type { InfoJson, SwarmInfoJson } from "../../specs/engine-types.ts";
+import { escapeLine, escapeValues } from "./escape.ts";
 import { bytesSize, humanDuration } from "./units.ts";
 
-export function infoText(info: InfoJson, context: string): string {
+/** Starts each further line of a warning. */
+const continuation = "\n         ";
+
+export function infoText(response: InfoJson, context: string): string {
+  const info = escapeValues(response);
   const text = (key: string): string => {
     const value = info[key];
     return typeof value === "string" || typeof value === "number" ? String(value) : "";
@@ -54,9 +59,14 @@ export function infoText(info: InfoJson, context: string): string {
     lines.push(" Labels:", ...labels.map((label) => `  ${String(label)}`));
   }
   lines.push(` Experimental: ${String(info["ExperimentalBuild"] ?? false)}`);
-  const warnings = info["Warnings"];
+  const warnings = response["Warnings"];
   const warningText = Array.isArray(warnings)
-    ? warnings.map((warning) => `${String(warning)}\n`).join("")
+    ? warnings
+        .map(
+          (warning) =>
+            `${String(warning).split(continuation).map(escapeLine).join(continuation)}\n`,
+        )
+        .join("")
     : "";
   return `${lines.join("\n")}\n\n${warningText}`;
 }

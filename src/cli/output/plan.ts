@@ -63,12 +63,13 @@ function formatService(service: ServicePlanJson): string[] {
   return [heading, ...details.map((line) => `    ${line}`)];
 }
 
-function describeAction({ Action, Tasks, Unschedulable }: ServicePlanJson): string {
+function describeAction({ Action, Tasks, Unschedulable, Warnings }: ServicePlanJson): string {
   if (Action === "create") return "created";
   if (Action === "remove") return "removed";
   if (Action === "none") return "unchanged";
   if (Tasks.some((task) => task.Action === "replace")) return "tasks replaced";
-  return Unschedulable.length > 0 ? "needs new tasks" : "changed in place";
+  const isHeld = Warnings.some(({ Message }) => Message.startsWith("the update would"));
+  return Unschedulable.length > 0 || isHeld ? "needs new tasks" : "changed in place";
 }
 
 function formatTask({ Action, ID, Name, Node, NewNode }: PlannedTaskJson): string {
