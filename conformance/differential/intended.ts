@@ -321,7 +321,7 @@ const ownRuntime: readonly Intended[] = [
         key: "State.Health.Status",
         shoal: '"starting"',
         dockerd: '"unhealthy"',
-        history: /--health-start-period[\s\S]*docker (commit|pause)/,
+        history: /(--health-start-period|"Healthcheck":)[\s\S]*(docker |\/)(commit|pause)/,
       },
       { key: "Config.Hostname", dockerd: '"<side-short>"', history: /--network container:/ },
       {
