@@ -184,8 +184,7 @@ test("script: install.sh makes a swarm of one server, and a second one joins thr
   const script = `set -e; curl -fsSL ${releaseUrl}/install.sh | sh -s -- --client
 .local/bin/shoal swarm create --accept-host-keys ${servers}
 .local/bin/shoal --context shoal node ls --format '{{.Status}}'`;
-  expect(await shell(script)).toMatchObject({
-    code: 0,
-    out: expect.stringMatching(/Ready\nReady\n$/),
-  });
+  const { code, out, err } = await shell(script);
+  console.log(out + err);
+  expect([code, out]).toEqual([0, expect.stringMatching(/Ready\nReady\n$/)]);
 });

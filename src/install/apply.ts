@@ -1,4 +1,5 @@
 /** The second half of `shoal swarm create`. After any failure, the command can run again. */
+import { setTimeout as delay } from "node:timers/promises";
 import { errorMessage, failure } from "../lib/errors.ts";
 import {
   type CheckedPlan,
@@ -26,6 +27,8 @@ import {
 const installTimeoutMs = 2_400_000;
 /** ufw takes about a second for each rule. */
 const firewallTimeoutMs = 1_200_000;
+const networkTestsMax = 8;
+const networkTestPauseMs = 5_000;
 
 /** Returns the problems that ended the work. `onSwarm` is called as soon as the swarm exists. */
 export async function applyPlan(
@@ -75,7 +78,8 @@ export async function applyPlan(
   });
   if (problems.length > 0 || plan.servers.length === 1) return problems;
   installation.report(null, "Testing the network between the nodes");
-  const found = await onEach([manager], problems, () => findNetworkProblems(manager, plan.servers));
+  const test = () => findNetworkProblems(manager, plan.servers);
+  const found = await onEach([manager], problems, () => confirmProblems(test, installation.report));
   return [...problems, ...found.flat()];
 }
 
@@ -144,6 +148,21 @@ async function join(
     const { cluster, dataPath } = swarm.ports;
     const advice = `If your provider has a firewall, allow TCP ${cluster} and UDP ${dataPath} between the servers.`;
     throw failure("unavailable", `Joining failed: ${errorMessage(error)}\n    ${advice}`, error);
+  }
+}
+
+/** A node is ready before its networks and its firewall zone are, so a failed test is repeated. */
+export async function confirmProblems(
+  test: () => Promise<readonly Remark[]>,
+  report: Installation["report"],
+  pauseMs: number = networkTestPauseMs,
+): Promise<readonly Remark[]> {
+  for (let attempt = 1; ; attempt++) {
+    const problems = await test();
+    const [first] = problems;
+    if (first === undefined || attempt === networkTestsMax) return problems;
+    report(null, `Testing again (${first.text.split("\n")[0]})`);
+    await delay(pauseMs);
   }
 }
 
