@@ -185,6 +185,6 @@ test("script: install.sh makes a swarm of one server, and a second one joins thr
 .local/bin/shoal swarm create --accept-host-keys ${servers}
 .local/bin/shoal --context shoal node ls --format '{{.Status}}'`;
   const { code, out, err } = await shell(script);
-  console.log(out + err);
+  process.stdout.write(out + err);
   expect([code, out]).toEqual([0, expect.stringMatching(/Ready\nReady\n$/)]);
 });
