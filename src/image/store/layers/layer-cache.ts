@@ -33,7 +33,8 @@ export class LayerCache {
   readonly #log: Log;
   /** The sizes of the completely unpacked layers. */
   readonly #sizes = new Map<Digest, LayerSize>();
-  readonly #unpacking = new Map<Digest, Promise<void>>();
+  /** The operations in progress, by the directory that each writes or removes. */
+  readonly #busy = new Map<Digest, Promise<void>>();
   readonly #slots = new Semaphore(availableParallelism());
 
   constructor(root: string, unpack: Unpack, log: Log) {
@@ -77,15 +78,12 @@ export class LayerCache {
   async ensureUnpacked(diffId: Digest, archive: string, digest: Digest | null): Promise<boolean> {
     for (;;) {
       if (this.#sizes.has(diffId)) return false;
-      const current = this.#unpacking.get(diffId);
+      const current = this.#busy.get(diffId);
       if (current === undefined) break;
       // If the other caller's archive is corrupt, try again with this one.
       await current.catch(() => {});
     }
-    const operation = this.#unpackLayer(diffId, archive, digest);
-    const unpacking = operation.finally(() => this.#unpacking.delete(diffId));
-    this.#unpacking.set(diffId, unpacking);
-    await unpacking;
+    await this.#whileBusy(diffId, () => this.#unpackLayer(diffId, archive, digest));
     return true;
   }
 
@@ -99,13 +97,13 @@ export class LayerCache {
     const work = this.#slots.run(
       async () => void (await this.#unpack(archive, diffId, scratch, digest)),
     );
-    this.#unpacking.set(`sha256:${name}`, work);
+    this.#busy.set(`sha256:${name}`, work);
     try {
       await work;
       return true;
     } finally {
       await removeRecursively(scratch);
-      this.#unpacking.delete(`sha256:${name}`);
+      this.#busy.delete(`sha256:${name}`);
     }
   }
 
@@ -130,25 +128,36 @@ export class LayerCache {
 
   /** Moves an unpacked layer from the same filesystem into the cache. */
   async adopt(unpacked: string, diffId: Digest, size: LayerSize): Promise<void> {
+    while (this.#busy.has(diffId)) await this.#busy.get(diffId)?.catch(() => {});
     if (this.#sizes.has(diffId)) return;
-    await rename(unpacked, this.directory(diffId));
-    await syncDirectory(this.#root);
-    this.#sizes.set(diffId, size);
+    await this.#whileBusy(diffId, async () => {
+      await rename(unpacked, this.directory(diffId));
+      await syncDirectory(this.#root);
+      this.#sizes.set(diffId, size);
+    });
   }
 
   /** Removes the layers for which `isUsed` returns false. */
   async removeUnused(isUsed: (diffId: Digest) => boolean): Promise<void> {
     for (const name of await listManagedEntries(this.#root, "layers/sha256")) {
       const diffId = `sha256:${name}`;
-      if (isUsed(diffId) || this.#unpacking.has(diffId)) continue;
+      // The core unpacks into a staging directory, and would publish whatever is left of it.
+      const owner = diffId.replace(/\.unpacking-.*/, "");
+      if (isUsed(diffId) || this.#busy.has(owner)) continue;
       this.#sizes.delete(diffId);
       try {
-        await removeTree(join(this.#root, name));
+        await this.#whileBusy(owner, () => removeTree(join(this.#root, name)));
       } catch (error) {
         // The next start tries again, and the images are consistent either way.
         this.#log.warn({ layer: name, error: errorMessage(error) }, "removing a layer failed");
       }
     }
+  }
+
+  #whileBusy(key: Digest, work: () => Promise<void>): Promise<void> {
+    const operation = work().finally(() => this.#busy.delete(key));
+    this.#busy.set(key, operation);
+    return operation;
   }
 
   async #unpackLayer(diffId: Digest, archive: string, digest: Digest | null): Promise<void> {
