@@ -232,6 +232,17 @@ test("fetches a pinned image from another node, and tries the next node on failu
   expect(registry.requests).toEqual([]);
 });
 
+test("a full disk remains the reported cause, whatever other nodes would answer", async () => {
+  const failing = (error: Error) => {
+    const reject = () => Promise.reject(error);
+    return { digest, source: { blob: reject, manifest: reject } };
+  };
+  const full = Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
+  peers = [failing(full), failing(failure("unavailable", "gone"))];
+  refusal = 404;
+  await expect(fetch(`mine:1@${digest}`)).rejects.toThrow("no space left on device");
+});
+
 test("fetches a name without a digest from a manager, and replaces a local image only with a newer one", async () => {
   const bytes = new Uint8Array();
   const asked: string[] = [];

@@ -3,6 +3,7 @@
  * daemon/cluster/executor/container/adapter.go).
  */
 
+import { isDiskFull } from "../../io/files/disk-full.ts";
 import { abortable } from "../../lib/abortable.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
@@ -270,6 +271,8 @@ async function fetchFromNodes(
         { image: name, pin: pinnedDigest, error: reason },
         "could not fetch the image from another node",
       );
+      // No other node can help, and its error would hide the cause.
+      if (isDiskFull(error)) break;
     }
   }
   return reason;

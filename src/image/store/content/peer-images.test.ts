@@ -161,6 +161,11 @@ test("an image pinned by ID resolves to its manifest and blobs", async () => {
   await expect(found.source.blob(missing, 0, signal)).rejects.toMatchObject({ code: "not-found" });
 });
 
+test("a node that has only the configuration of an image is passed over", async () => {
+  const pulling = bytesOf('{"os":"linux","rootfs":{}}');
+  expect(await sourceOf(asking([await serve(pulling)]), computeDigest(pulling))).toBeNull();
+});
+
 test("finds no peer for an unknown digest", async () => {
   expect(await sourceOf(asking([await serve()]), id)).toBeNull();
 });

@@ -10,7 +10,7 @@ import { after, type Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { type Digest, isDigest } from "../../format/content-store.ts";
-import { parseOciManifest } from "../../format/manifest.ts";
+import { manifestKind, parseOciManifest } from "../../format/manifest.ts";
 import type { BlobSource, Descriptor } from "../../format/registry.ts";
 import { readBytes } from "../../registry-client/http/read.ts";
 import { computeDigest } from "./content-store.ts";
@@ -59,6 +59,8 @@ export async function* findPeers(
     const source = new PeerSource(options, address);
     try {
       const bytes = await source.fetchManifestBytes(pinnedDigest, signal, true);
+      // A node that is still pulling the image answers an image ID with the configuration.
+      manifestKind(bytes, "", "its manifest");
       const digest = computeDigest(bytes);
       // For an image ID, the node responds with a manifest that references it.
       const matchesPin =
