@@ -1,8 +1,8 @@
 /** Lists what a machine holds: processes, mounts, links, rules and files. */
 import type { Swarm } from "../../cluster-tests/lib/swarm.ts";
 
-/** A node mounts these file systems when it first needs them. Their contents are listed. */
-const lastingMounts = / \/run\/shoal\/(secrets|task-sockets)$/;
+/** These directories are created for their first user, and then stay. Their contents must go. */
+const lastingDirectories = / \/run\/shoal\/(secrets|task-sockets|image-mounts)$/;
 
 /**
  * Each item is one line that does not change while nothing happens. Images stay until garbage
@@ -23,7 +23,7 @@ export async function listHoldings(
     done 2>/dev/null
     find /run/shoal ${dataRoot}/containers ${dataRoot}/volumes ${dataRoot}/restic/scratch -mindepth 1 -name .copies -prune -o -print 2>/dev/null | sed 's/^/file /'`;
   const output = await swarm.machine("ssh", node, script);
-  const lines = output.split("\n").filter((line) => !lastingMounts.test(line));
+  const lines = output.split("\n").filter((line) => !lastingDirectories.test(line));
   const counts = new Map<string, number>();
   return lines.map((line) => {
     const count = (counts.get(line) ?? 0) + 1;
