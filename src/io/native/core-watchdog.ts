@@ -48,7 +48,7 @@ function killCore({ socketPath, pidPath, log }: WatchdogOptions): void {
   } catch (error) {
     log.error(
       { error: errorMessage(error) },
-      'the native core does not respond; kill the process "shoal-core serve", which does not affect running containers',
+      'the native core does not respond; kill the process "shoal-core serve" with SIGKILL, which does not affect running containers',
     );
   }
 }
