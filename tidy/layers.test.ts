@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
-const features = ["volumes", "access", "stacks", "policy"];
+const features = ["volumes", "access", "stacks", "policy", "http"];
 
 /**
  * Code that only decides, apart from its adapters. It uses no Node module, package, clock,
@@ -26,7 +26,7 @@ const pure = [
 const impure = ["stacks/files/deploy/deployment.ts"];
 /** The only directories that may import each package. */
 const packageOwners: Readonly<Record<string, string>> = {
-  "@peculiar/x509": "io access/node/adapters",
+  "@peculiar/x509": "io access/node/adapters http/node/adapters",
   "@xterm/addon-fit": "dashboard",
   "@xterm/xterm": "dashboard",
   bcryptjs: "image",
@@ -38,7 +38,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   pino: "io",
   preact: "dashboard",
   re2js: "patterns",
-  "reflect-metadata": "io access/node/adapters",
+  "reflect-metadata": "io access/node/adapters http/node/adapters",
   undici: "image",
   ws: "io",
   yaml: "engine/adapters stacks/files/adapters",

@@ -111,6 +111,7 @@ export async function startDaemon(
   await node.taskSockets.start(api);
   await swarm.resume();
   nodeEngine.networks.start();
+  if (swarm.local().state === "inactive") await nodeEngine.http.proxy.leave();
   node.housekeeping.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
@@ -143,6 +144,7 @@ export async function startDaemon(
       await node.userListener.close();
       await api.close();
       node.audit.close();
+      nodeEngine.http.proxy.close();
       await swarm.stop();
       await node.taskSockets.close();
       nodeEngine.networks.stop();
@@ -200,6 +202,7 @@ async function openNode(
     proxies: config.proxies,
     identity: () => swarm.identity(),
     networks,
+    httpProxy: nodeEngine.http.proxy,
     engine: metrics?.timedEngine() ?? engine,
     clock,
     random,
@@ -236,13 +239,14 @@ async function openNode(
   });
   openedSwarm = swarm;
   nodeEngine.plugins.onChange(worker.refreshDescription);
+  nodeEngine.http.proxy.onStatus(worker.refreshDescription);
   swarm.onManager(createSwarmEvents(engine.events).follow);
   swarm.onManager(createVolumeEvents(engine.events, log).follow);
   swarm.onManager((manager) => housekeeping.follow(manager));
   swarm.onManager((manager) => metrics?.follow(manager));
   const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
-  const shutdown = new NodeShutdown({ engine, swarm, clock, log });
+  const shutdown = new NodeShutdown({ engine, swarm, proxy: nodeEngine.http.proxy, clock, log });
   const dashboard = new NodeDashboard(swarm, clock, log);
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });

@@ -26,6 +26,8 @@ export function shutdownGraceMs(container: Pick<Container, "stopTimeoutSeconds">
 export interface HostShutdownDependencies {
   readonly engine: Pick<Engine, "blockStarts" | "list" | "stop">;
   readonly swarm: Pick<SwarmNode, "hostShutdown" | "managerOrNull">;
+  /** The node's HTTP proxy. */
+  readonly proxy?: { shutDown(): Promise<void> };
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -78,6 +80,10 @@ export class NodeShutdown {
     const remaining = await this.#listRunning();
     const lastGraceMs = (container: Container) => Math.min(gracePeriodMs(container), stepTimeoutMs);
     await this.#waitAtMost(this.#stopContainers(remaining, lastGraceMs), stopMarginMs);
+    await this.#waitAtMost(
+      this.#dependencies.proxy?.shutDown() ?? Promise.resolve(),
+      2 * stepTimeoutMs,
+    );
     // This manager may have been elected again in the meantime.
     await this.#transferLeadership(swarm.managerOrNull());
 

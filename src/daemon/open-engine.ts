@@ -53,6 +53,7 @@ import { scanDataRoot } from "./data-root-warnings.ts";
 import { createDiskMeter } from "./housekeeping/disk-usage.ts";
 import { createLargestDiskUse } from "./housekeeping/largest-disk-use.ts";
 import { NodePlugins } from "./node-plugins.ts";
+import { getProxyContainerId, type NodeProxy, openHttpProxy } from "./open-http-proxy.ts";
 import { openNetworks } from "./open-networks.ts";
 
 export interface EngineOptions {
@@ -80,6 +81,7 @@ export interface NodeEngine {
   readonly records: ContainerRecords;
   readonly engine: Engine;
   readonly plugins: NodePlugins;
+  readonly http: NodeProxy;
   readonly appArmor: AppArmor;
   readonly files: ContainerFiles;
   readonly commit: ContainerBackend["commit"];
@@ -172,7 +174,9 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     logs: jsonFileLogs,
     host,
     volumePlugins: { drivers: plugins.drivers, store: plugins.volumeStore },
-    isPlugin: (containerId) => plugins.managed.list().some(({ id }) => id === containerId),
+    isUnlisted: (containerId) =>
+      containerId === getProxyContainerId(engineId) ||
+      plugins.managed.list().some(({ id }) => id === containerId),
     networks: networks.containers,
     readFile: (id, path) => readSmallFile(files, id, path),
     clock,
@@ -184,6 +188,13 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   });
   await Promise.all([engine.open(), firewall.start()]);
   plugins.start();
+  const http = await openHttpProxy({
+    ...options,
+    memoryBytes: options.host.memoryBytes,
+    native: retryingNative,
+    networks: networks.proxy,
+    baseLayer: records.baseLayer,
+  });
   const foreignFiles = await scanDataRoot(dataRoot, engine.volumes.foreignPaths, log);
   const files = createContainerFiles({
     native: retryingNative,
@@ -218,6 +229,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
     records,
     engine,
     plugins,
+    http,
     appArmor,
     files,
     commit,
@@ -227,6 +239,9 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
       ...firewall.warnings(),
       ...engine.warnings(),
       ...plugins.warnings(),
+      ...(http.proxy.status?.problem
+        ? [`WARNING: The HTTP proxy of this node has a problem: ${http.proxy.status.problem}.`]
+        : []),
       ...appArmor.warnings(),
       ...bridge.warnings,
       ...networks.warnings(),
@@ -272,8 +287,9 @@ export async function describeNode(
   {
     ownNetworks,
     plugins,
+    http,
     devices: readDevices,
-  }: Pick<NodeEngine, "ownNetworks" | "plugins" | "devices">,
+  }: Pick<NodeEngine, "ownNetworks" | "plugins" | "http" | "devices">,
 ): Promise<NodeDescription> {
   const { isExternal, mtu } = await inspectDataPath(dataPathAddress, peers);
   // ESP in transport mode does not survive address translation. A single node sends no ESP.
@@ -303,6 +319,7 @@ export async function describeNode(
     ...(volumeDrivers.length > 0 && { volumeDrivers }),
     ...(devices.length > 0 && { devices }),
     ...(runtimes.length > 0 && { runtimes }),
+    ...(http.proxy.status && { httpProxy: http.proxy.status }),
   };
 }
 

@@ -6,6 +6,8 @@
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import type { Engine } from "../engine/engine.ts";
+import type { HttpProxy } from "../http/node/proxy.ts";
+import { withProxy } from "../http/node/with-proxy.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
 import { openEngineConnection } from "../io/cluster/client.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
@@ -40,6 +42,8 @@ export interface WorkerOpener {
   openAgent(options: AgentOptions): Promise<AgentHandle>;
   /** Returns the networks of this node's tasks. */
   networks(): Promise<readonly Network[]>;
+  /** Returns true while the node has a session with the leader. */
+  isConnected(): boolean;
   /** Sends the node's description to the managers if it has changed. */
   refreshDescription(): void;
   /** Serves a connection from a node that copies a managed volume. */
@@ -53,6 +57,7 @@ export interface WorkerOpener {
 export function createWorkerOpener(dependencies: {
   readonly conditions: ConditionMonitor;
   readonly networks: NodeNetworks;
+  readonly httpProxy: HttpProxy;
   readonly engine: Engine;
   readonly images: TaskImages;
   readonly sockets: TaskSocketProvider;
@@ -64,7 +69,7 @@ export function createWorkerOpener(dependencies: {
   readonly random: Random;
   readonly log: Log;
 }): WorkerOpener {
-  const { engine, clock, random, log } = dependencies;
+  const { engine, httpProxy, clock, random, log } = dependencies;
   let agent: Agent | null = null;
   const volumeHost = new DiskVolumeHost({
     engine,
@@ -91,6 +96,7 @@ export function createWorkerOpener(dependencies: {
     serveVolumeCopy: (connection, peerNodeId) =>
       volumeHost.serve(connection, peerNodeId, (name) => agent?.volumes.holder(name)),
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
+    isConnected: () => agent?.connected === true,
     refreshDescription: () => agent?.describe(),
     async openAgent(options) {
       const db = await openWorkerDb(options.databaseDirectory, {
@@ -115,9 +121,10 @@ export function createWorkerOpener(dependencies: {
           clock,
           corePath: dependencies.corePath,
           runReadinessProbe: (...args) => watchReadiness(dependencies.corePath, ...args),
-          waitForDrain: (pid, timeoutMs) => waitForNoClients(clock, pid, timeoutMs),
+          waitForDrain: (...args) => waitForNoClients(clock, ...args),
         }),
-        networks: dependencies.networks.createTaskNetworks(),
+        networks: withProxy(dependencies.networks.createTaskNetworks(), httpProxy, clock),
+        httpProxy,
         volumeHost,
         db,
         clock,
@@ -156,6 +163,7 @@ export function createWorkerOpener(dependencies: {
         },
         async leave() {
           await newAgent.leave();
+          await httpProxy.leave();
           await newAgent.stop();
           await cleanUp();
         },

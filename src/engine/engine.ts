@@ -49,8 +49,8 @@ export interface EngineOptions {
   readonly records: ContainerRecords;
   readonly volumes: VolumeStore;
   readonly volumePlugins?: VolumesOptions["plugins"];
-  /** Returns true if a container in the core belongs to a managed plugin. */
-  readonly isPlugin?: (containerId: string) => boolean;
+  /** Returns true if a container in the core belongs to a managed plugin or is the HTTP proxy. */
+  readonly isUnlisted?: (containerId: string) => boolean;
   readonly logs: ContainerLogs;
   readonly host: HostFacts;
   readonly readFile: ReadContainerFile;
@@ -467,7 +467,7 @@ class NativeEngine implements Engine {
     );
     this.#unrecordedPids.clear();
     for (const coreContainer of containers) {
-      if (this.#options.isPlugin?.(coreContainer.containerId)) continue;
+      if (this.#options.isUnlisted?.(coreContainer.containerId)) continue;
       const entry = this.#table.find(coreContainer.containerId);
       if (entry !== undefined) {
         if (entry.container.host === undefined)

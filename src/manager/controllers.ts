@@ -1,4 +1,6 @@
 /** The list of controllers. The leader and every rehearsal run it. */
+
+import { httpHostController } from "../http/control/hosts.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { PeerId } from "../raft/types.ts";
 import { backupController } from "../volumes/control/backups/controller.ts";
@@ -7,6 +9,7 @@ import { volumeDeclarationController } from "../volumes/control/declare.ts";
 import { createFallbackController } from "../volumes/control/fallback.ts";
 import { nodeListController } from "../volumes/control/node-lists.ts";
 import { allocatorController } from "./allocator/allocator.ts";
+import { httpProxyController } from "./allocator/http-proxies.ts";
 import { networkRemovalController } from "./allocator/network-removal.ts";
 import { nodeAddressController } from "./allocator/node-addresses.ts";
 import { rootRotationController } from "./ca/root-rotation.ts";
@@ -27,6 +30,8 @@ export function createControllers(
   return [
     createSilenceController(clock),
     ...orchestratorControllers,
+    httpHostController,
+    httpProxyController,
     allocatorController,
     nodeAddressController,
     networkRemovalController,

@@ -1,9 +1,10 @@
 /** Canaries are additional tasks with a new spec, which an update starts before it replaces any task. */
 import { listCandidateNames } from "./depends-on.ts";
 import { isExclusive } from "./exclusive.ts";
+import { isRouted } from "./http-routes.ts";
 import { invalidLabel, labelText, readLabel, shoalLabels } from "./labels.ts";
 import { isSticky } from "./placement-labels.ts";
-import type { Service, ServiceSpec } from "./service.ts";
+import type { CanaryTraffic, Service, ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 import { localVolumes } from "./task-volumes.ts";
 import { declaredWriters } from "./volume-declarations.ts";
@@ -17,7 +18,11 @@ export interface CanaryPolicy {
   readonly promoteAfterMs: number | null;
   /** The job that must succeed before a promotion, as the label names it, or null. */
   readonly checkJob: string | null;
+  /** The number of requests that the canaries must answer before they are promoted automatically. */
+  readonly requestsMin: number;
 }
+
+export const canaryRequestsDefault = 20;
 
 /** The status message of an update that waits for an operator begins with this text. */
 export const heldMessagePrefix = "update held";
@@ -37,7 +42,20 @@ export function readCanaryPolicy({ labels, mode }: ServiceSpec): CanaryPolicy | 
     isBlueGreen: wanted >= mode.replicas,
     promoteAfterMs: promote === "manual" ? null : promote,
     checkJob,
+    requestsMin: readRequestsMin(labels),
   };
+}
+
+/** Canaries get requests to count only if the service has a route and they have a share. */
+function readRequestsMin(labels: Labels): number {
+  if (!isRouted(labels)) return 0;
+  const hasShare = readLabel(shoalLabels.canaryTraffic, labels) !== 0;
+  return readLabel(shoalLabels.canaryRequests, labels) ?? (hasShare ? canaryRequestsDefault : 0);
+}
+
+/** Returns what the proxies have reported about the canaries of the service's current spec. */
+export function currentTraffic({ canary, specVersion }: Service): CanaryTraffic | undefined {
+  return canary?.traffic?.specVersion === specVersion ? canary.traffic : undefined;
 }
 
 /**
@@ -84,8 +102,9 @@ export function validateCanary(spec: ServiceSpec): void {
 }
 
 function findCanaryLabel(labels: Labels) {
-  const { canary, canaryTraffic, canaryPromote, canaryCheck } = shoalLabels;
-  return [canaryTraffic, canaryPromote, canaryCheck, canary].find(
+  const { canary, canaryTraffic, canaryPromote, canaryCheck, canaryHeader, canaryRequests } =
+    shoalLabels;
+  return [canaryTraffic, canaryPromote, canaryCheck, canaryHeader, canaryRequests, canary].find(
     (label) => labelText(label, labels) !== undefined,
   );
 }
@@ -103,7 +122,7 @@ function findConflict(spec: ServiceSpec): string | null {
   const [volume = soleWriter?.source] = localVolumes({ mounts: written });
   if (volume !== undefined) return `${additional}, which would write to volume ${volume}`;
   const hasShare = labelText(shoalLabels.canaryTraffic, labels) !== undefined;
-  return hasShare && endpointMode === "dnsrr"
+  return hasShare && endpointMode === "dnsrr" && !isRouted(labels)
     ? "a share of the traffic needs a virtual IP, and the endpoint mode is dnsrr"
     : null;
 }

@@ -31,11 +31,13 @@ export const featureLevels = {
   teams: 10,
   /** Other OCI runtimes, image mounts, and reservations of CDI devices. */
   runtimes: 11,
+  /** HTTP routes and their certificates. */
+  http: 12,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.runtimes;
+export const currentLevel: FeatureLevel = featureLevels.http;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {

@@ -89,6 +89,19 @@ export const positiveDurationMs: LabelParser<number> = {
   parse: (value) => toMs(goDurationNs(value)) || undefined,
 };
 
+export const responseTimeoutMs: LabelParser<number> = {
+  expected: "a duration from 1s to 24h, such as 10m",
+  parse(value) {
+    const ms = durationMs.parse(value) ?? 0;
+    return ms >= 1_000 && ms <= 86_400_000 ? ms : undefined;
+  },
+};
+
+export const networkPolicy: LabelParser<"stack" | "http"> = {
+  ...oneOf("stack", "http"),
+  valueLevel: (value) => (value === "http" ? featureLevels.http : undefined),
+};
+
 const leaseMsMin = 10_000;
 const leaseMsMax = 3_600_000;
 

@@ -9,6 +9,7 @@ import { type AllowRule, allowFromRules } from "./allow-from.ts";
 import { type BackupRetention, backupRetention } from "./backup-retention.ts";
 import { type DeviceReservation, deviceReservations } from "./device-reservations.ts";
 import { type FeatureLevel, featureLevels } from "./feature-level.ts";
+import * as http from "./http-labels.ts";
 import * as parse from "./label-parsers.ts";
 import { backupSecretName } from "./label-parsers.ts";
 import { type ProbeAddress, probeAddress } from "./probe-address.ts";
@@ -81,7 +82,9 @@ interface LabelValues {
   build: string | null;
   canary: parse.CanarySize | null;
   canaryCheck: string | null;
+  canaryHeader: string | null;
   canaryPromote: "manual" | number | null;
+  canaryRequests: number | null;
   canaryTraffic: number | null;
   dataWait: number | null;
   dependsOn: string | null;
@@ -89,9 +92,16 @@ interface LabelValues {
   drain: "start-first" | "stop-first" | null;
   exclusive: "wait" | number | null;
   health: ProbeAddress | null;
+  http: readonly http.HttpRoute[] | null;
+  httpAllow: readonly string[] | null;
+  httpAuth: string | null;
+  httpRedirect: readonly string[] | null;
+  httpSticky: boolean;
+  httpTimeout: number;
+  httpTls: http.TlsChoice | null;
   nodeGrace: number | null;
   placement: "spread" | "binpack";
-  policy: "stack" | null;
+  policy: "stack" | "http" | null;
   priority: number;
   publish: "nat" | "keep" | "local";
   ready: ProbeAddress | null;
@@ -248,6 +258,7 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "refused",
     nodeLevel: null,
   }),
+  canaryHeader: routeOption("shoal.canary.header", http.canaryHeaderValue, null),
   canaryPromote: label({
     key: "shoal.canary.promote",
     targets: ["service"],
@@ -258,6 +269,7 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "refused",
     nodeLevel: null,
   }),
+  canaryRequests: routeOption("shoal.canary.requests", parse.integer(0, 1_000_000), null),
   canaryTraffic: label({
     key: "shoal.canary.traffic",
     targets: ["service"],
@@ -330,6 +342,24 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "refused",
     nodeLevel: featureLevels.delivery,
   }),
+  http: label({
+    key: "shoal.http",
+    targets: ["service"],
+    parser: http.httpRoutes,
+    fallback: null,
+    change: "replaces-task",
+    level: featureLevels.http,
+    withOlderManager: "refused",
+    nodeLevel: featureLevels.http,
+    // A task joins the proxies' network and opens its ports to them. Host names and paths are live.
+    taskPart: http.listRoutedPorts,
+  }),
+  httpAllow: routeOption("shoal.http.allow", http.allowedSubnets, null),
+  httpAuth: routeOption("shoal.http.auth", http.passwordSecret, null),
+  httpRedirect: routeOption("shoal.http.redirect", http.redirectHosts, null),
+  httpSticky: routeOption("shoal.http.sticky", parse.boolean, false),
+  httpTimeout: routeOption("shoal.http.timeout", parse.responseTimeoutMs, 300_000),
+  httpTls: routeOption("shoal.http.tls", http.tlsChoice, null),
   nodeGrace: label({
     key: "shoal.node-grace",
     targets: ["service", "swarm"],
@@ -353,7 +383,7 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
   policy: label({
     key: "shoal.policy",
     targets: ["network"],
-    parser: { ...parse.oneOf("stack"), expected: "stack" },
+    parser: parse.networkPolicy,
     fallback: null,
     change: "live",
     level: featureLevels.accessControl,
@@ -621,7 +651,23 @@ export function validateLabelValues(target: LabelTarget, labels: Labels): void {
 }
 
 export function invalidLabel(key: string, text: string, reason: string): ShoalError {
-  return failure("invalid", `invalid label ${key}=${text}: ${reason}`);
+  // Errors are printed on terminals, so control characters are escaped.
+  const shown = text.replace(/\p{Cc}/gu, (character) => JSON.stringify(character).slice(1, -1));
+  return failure("invalid", `invalid label ${key}=${shown}: ${reason}`);
+}
+
+/** Defines a label that only the HTTP proxies and the managers apply. */
+function routeOption<T>(
+  key: string,
+  parser: parse.LabelParser<NonNullable<NoInfer<T>>>,
+  fallback: NoInfer<T>,
+): LabelDefinition<T> {
+  const support = {
+    level: featureLevels.http,
+    withOlderManager: "refused",
+    nodeLevel: null,
+  } as const;
+  return label<T>({ key, targets: ["service"], parser, fallback, change: "live", ...support });
 }
 
 function label<T>(row: LabelRow<NoInfer<T>>): LabelDefinition<T> {

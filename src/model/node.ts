@@ -80,6 +80,14 @@ export interface NodeDescription {
   readonly conditions?: readonly NodeCondition[];
   /** The part of `resources.memoryBytes` that tasks cannot reserve. Absent in earlier releases. */
   readonly reservedMemoryBytes?: number;
+  /** Absent unless the node is an entry node. */
+  readonly httpProxy?: HttpProxyStatus;
+}
+export interface HttpProxyStatus {
+  /** True if the proxy runs and has both of its ports. */
+  readonly isServing: boolean;
+  /** What is wrong and what to do, or null. A proxy with a problem may still serve its last routes. */
+  readonly problem: string | null;
 }
 /** A node's resource utilization. Each value is between 0 and 1. */
 export interface NodeLoad {

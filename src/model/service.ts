@@ -111,6 +111,19 @@ export interface CanaryState {
   readonly check: { readonly iteration: number; readonly hasPassed: boolean } | null;
   /** The reason for the phase `aborting`. It is null if the spec itself was changed back. */
   readonly abortReason: string | null;
+  /** Absent until the canaries have answered a request of the HTTP proxies. */
+  readonly traffic?: CanaryTraffic;
+}
+
+export interface CanaryTraffic {
+  /** The record applies only while the service has this spec version. */
+  readonly specVersion: number;
+  /** The canaries have answered at least this many requests. */
+  readonly served: number;
+  /** With `doubtful`, their error rate is higher than that of the other tasks, but that may be chance. */
+  readonly verdict: "good" | "doubtful" | "bad";
+  /** Both error rates in words. It is empty if the verdict is `good`. */
+  readonly comparison: string;
 }
 
 /** The current run of a job. */

@@ -16,6 +16,7 @@ import { validateDependsOn } from "./depends-on.ts";
 import { validateEtcEntries } from "./etc-entries.ts";
 import { validateExclusive } from "./exclusive.ts";
 import { sampleContainerSpec } from "./expand.ts";
+import { validateRouting } from "./http-routes.ts";
 import { validateImageMounts } from "./image-mounts.ts";
 import { validateLabelValues } from "./labels.ts";
 import { parseLogOptions } from "./log-options.ts";
@@ -79,6 +80,7 @@ function validateLabels(spec: ServiceSpec): void {
     validateDependsOn(spec.labels);
     validateExclusive(spec);
     validateCanary(spec);
+    validateRouting(spec);
     validateProbes(spec);
     checkClientAddressLabels(spec);
     parseTaskDevices(spec.labels);

@@ -136,6 +136,20 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.nodeVolumes,
     name: (row) => row.id,
   },
+  http: {
+    noun: "HTTP settings",
+    level: featureLevels.http,
+    feature: "HTTP routes",
+    indexes: tableIndexes.http,
+    name: (row) => row.id,
+  },
+  httpHosts: {
+    noun: "host name",
+    level: featureLevels.http,
+    feature: "HTTP routes",
+    indexes: tableIndexes.httpHosts,
+    name: (row) => row.name,
+  },
 };
 
 export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];

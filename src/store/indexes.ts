@@ -1,11 +1,13 @@
 /** The indexes of each table, and which of them are unique. */
 
 import { getStack } from "../access/model/user.ts";
+import { listHttpSecrets } from "../http/model/secrets.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { parseDependencies } from "../model/depends-on.ts";
 import { needsEndpointAllocation } from "../model/endpoint.ts";
 import { isExclusive, leaseDurationMs } from "../model/exclusive.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
+import { isHttpNetwork, isRouted, proxyContainerId, readRouting } from "../model/http-routes.ts";
 import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import { rebalanceMode } from "../model/placement-labels.ts";
@@ -101,6 +103,14 @@ export const tableIndexes: TableIndexes = {
       indexValues: (row: Service) =>
         row.isRebalancing === true || rebalanceMode(row.spec) === "auto" ? ["yes"] : [],
     },
+    // The only value is "yes", for services with HTTP routes.
+    routed: { unique: null, indexValues: ({ spec }) => (isRouted(spec.labels) ? ["yes"] : []) },
+    "http-host": { unique: null, indexValues: ({ spec }) => readRouting(spec.labels).hosts },
+    // The names that the secrets in the HTTP labels can have.
+    "http-secret": {
+      unique: null,
+      indexValues: ({ spec }) => [...new Set(listHttpSecrets(spec.labels).flat())],
+    },
   },
   tasks: {
     service: { unique: null, indexValues: (row: Task) => [row.serviceId] },
@@ -133,6 +143,12 @@ export const tableIndexes: TableIndexes = {
     },
     // The only value is "yes", for assigned tasks that have a lease and have not ended.
     leased: { unique: null, indexValues: (row: Task) => (holdsLease(row) ? ["yes"] : []) },
+    // The tasks that reserve the addresses of the HTTP proxies, under their node's ID and "all".
+    "http-proxy": {
+      unique: null,
+      indexValues: ({ attached, nodeId }) =>
+        attached?.id === proxyContainerId ? ["all", nodeId ?? ""] : [],
+    },
   },
   networks: {
     name: {
@@ -148,6 +164,15 @@ export const tableIndexes: TableIndexes = {
       unique: "stale",
       indexValues: (row: Network) => (row.spec.ingress && !row.removed ? ["yes"] : []),
     },
+    // The only value is "yes", so at most one network connects the HTTP proxies to the tasks.
+    http: {
+      unique: "stale",
+      indexValues: (row: Network) => (isHttpNetwork(row) && !row.removed ? ["yes"] : []),
+    },
+  },
+  http: {},
+  httpHosts: {
+    name: { unique: "stale", indexValues: ({ name }) => [name] },
   },
   secrets: {
     name: { unique: "name-taken", indexValues: (row: Secret) => [row.spec.name.toLowerCase()] },

@@ -2,6 +2,8 @@
 
 import type { Quota } from "../access/model/quota.ts";
 import type { User } from "../access/model/user.ts";
+import type { HttpHost } from "../http/model/host.ts";
+import type { HttpState } from "../http/model/settings.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Steps } from "../lib/steps.ts";
 import type { Cluster } from "../model/cluster.ts";
@@ -33,6 +35,8 @@ export interface Tables {
   serviceRevisions: ServiceRevision;
   stackRevisions: StackRevision;
   registryLogins: RegistryLogin;
+  http: HttpState;
+  httpHosts: HttpHost;
 }
 export type TableName = keyof Tables;
 
@@ -91,7 +95,10 @@ export interface Indexes {
     | "lacks-endpoint"
     | "mounts-volumes"
     | "writes-volume"
-    | "rebalances";
+    | "rebalances"
+    | "routed"
+    | "http-host"
+    | "http-secret";
   tasks:
     | "service"
     | "stopping"
@@ -102,8 +109,9 @@ export interface Indexes {
     | "state"
     | "exclusive"
     | "leased"
+    | "http-proxy"
     | "writes-volume";
-  networks: "name" | "vni" | "subnet" | "ingress";
+  networks: "name" | "vni" | "subnet" | "ingress" | "http";
   secrets: "name";
   configs: "name";
   hostedManifests: "repository" | "tag";
@@ -115,6 +123,8 @@ export interface Indexes {
   stackRevisions: "stack";
   /** `key` is `HOST/STACK` and `stack` is `/STACK`. STACK is empty for the logins of the whole swarm. */
   registryLogins: "key" | "host" | "stack";
+  http: never;
+  httpHosts: "name";
 }
 export interface TableView<T extends TableName> {
   readonly size: number;

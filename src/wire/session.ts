@@ -8,6 +8,7 @@ import type { GenericResource } from "../model/resources.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { AttachedContainer, Attachment, Task, TaskStatus } from "../model/task.ts";
 import type { PolicyLabels } from "../policy/model/network-policy.ts";
+import type { HttpAssignment, TrafficSample } from "./http.ts";
 import type { RightsSummary } from "./node-rights.ts";
 import type { VolumeAssignment, VolumeReport } from "./volumes.ts";
 
@@ -59,6 +60,8 @@ export type ToManager =
   | { readonly kind: "status"; readonly updates: readonly StatusReport[] }
   /** Earlier releases ignore it. */
   | { readonly kind: "volume-report"; readonly report: VolumeReport }
+  /** The responses of the node's HTTP proxy since its last report. Earlier releases ignore it. */
+  | { readonly kind: "http-traffic"; readonly samples: readonly TrafficSample[] }
   /**
    * The daemon is stopping while its containers keep running, or the node is leaving the swarm.
    * Earlier releases ignore it.
@@ -159,6 +162,8 @@ export type ToAgent =
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
   /** All volume assignments of the node. Earlier releases ignore it. */
   | { readonly kind: "volumes"; readonly volumes: readonly VolumeAssignment[] }
+  /** Only entry nodes receive it. */
+  | ({ readonly kind: "http" } & HttpAssignment)
   /** How far the node's clock is ahead of the swarm's. It answers heartbeats with `wallClockMs`. */
   | { readonly kind: "clock-offset"; readonly offsetMs: number }
   | { readonly kind: "heartbeat-reply"; readonly sequence: number }
@@ -303,6 +308,8 @@ export interface NetworkPeer {
   readonly isCanary?: true;
   /** True if a sysctl disables IPv6 on the peer's interface. */
   readonly ipv6Disabled?: true;
+  /** The ports that the task opens to the HTTP proxies. It is set only on their network. */
+  readonly routedPorts?: readonly number[];
 }
 
 /** The image that a name resolves to on a node. */

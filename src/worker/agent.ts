@@ -10,13 +10,15 @@ import { Semaphore } from "../lib/semaphore.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
+import { proxyContainerId } from "../model/http-routes.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
-import type { HeldAttachment, Networks } from "../overlay-net/node/networks.ts";
+import type { HeldAttachment, NetworkAssignment, Networks } from "../overlay-net/node/networks.ts";
 import { markSuspects } from "../overlay-net/plan/backends.ts";
 import { VolumeReconciler } from "../volumes/node/reconciler.ts";
 import type { VolumeHost } from "../volumes/node/volume-host.ts";
+import type { HttpAssignment, TrafficSample } from "../wire/http.ts";
 import {
   type AssignedTask,
   sessionVersion,
@@ -64,6 +66,13 @@ export type AgentMembership = Omit<
   "kind" | "networkSecrets"
 >;
 
+/** The proxy learns its tasks from the networks, and everything else from the session. */
+export interface AgentProxy {
+  receive(assignment: HttpAssignment): void;
+  apply(): Promise<void>;
+  onTraffic(send: (samples: readonly TrafficSample[]) => void): void;
+}
+
 export interface AgentOptions {
   readonly nodeId: string;
   /** Returns the current `host:port` on which this node listens for managers. */
@@ -76,6 +85,8 @@ export interface AgentOptions {
   readonly executor: Executor;
   readonly networks: Networks;
   readonly volumeHost: VolumeHost;
+  /** If absent, the node runs no HTTP proxy. */
+  readonly httpProxy?: AgentProxy;
   readonly db: WorkerDb;
   readonly clock: Clock;
   readonly random: Random;
@@ -327,6 +338,9 @@ class WorkerAgent implements Agent {
       const revision = applied - this.#revisionBase;
       if (this.#isAssigned && revision > 0) this.#session.send({ kind: "applied", revision });
     });
+    this.#options.httpProxy?.onTraffic((samples) =>
+      this.#session.send({ kind: "http-traffic", samples }),
+    );
     this.#assignNetworks(this.#assignments);
     networks.start();
     for (const task of this.#assignments.tasks.values()) this.#runTask(task);
@@ -415,6 +429,11 @@ class WorkerAgent implements Agent {
         return;
       case "volumes":
         this.volumes.assign(message.volumes);
+        return;
+      case "http":
+        this.#options.httpProxy?.receive(message);
+        // A new session's routes wait for its tasks, which are sent next.
+        if (this.#isAssigned) void this.#options.httpProxy?.apply();
         return;
       case "status-stored":
         this.#reports.stored(message.taskIds);
@@ -591,6 +610,7 @@ class WorkerAgent implements Agent {
       tasks: [...state.tasks.values()],
       ...(this.#networkSecrets !== undefined && { secrets: this.#networkSecrets }),
       ...(state.isSynced && { places: heldAttachments(state.tasks.values()) }),
+      ...findProxyAttachment(state.tasks.values()),
     });
   }
 
@@ -684,10 +704,19 @@ class WorkerAgent implements Agent {
 
 function heldAttachments(tasks: Iterable<AssignedTask>): readonly HeldAttachment[] {
   return [...tasks].flatMap(({ id: taskId, attached, attachments }) =>
-    attached === undefined
+    attached === undefined || attached.id === proxyContainerId
       ? []
       : attachments.map(({ networkId }) => ({ taskId, containerId: attached.id, networkId })),
   );
+}
+
+/** An orphaned reservation can remain next to its successor for a moment. */
+function findProxyAttachment(
+  tasks: Iterable<AssignedTask>,
+): Pick<NetworkAssignment, "proxyAttachment"> {
+  const task = [...tasks].findLast(({ attached }) => attached?.id === proxyContainerId);
+  const [proxyAttachment] = task?.attachments ?? [];
+  return proxyAttachment === undefined ? {} : { proxyAttachment };
 }
 
 function isSameSecrets(a: NetworkSecrets | undefined, b: NetworkSecrets | undefined): boolean {

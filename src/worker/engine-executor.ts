@@ -42,8 +42,9 @@ export interface EngineExecutorOptions {
   readonly memoryBytes: number;
   /**
    * Resolves when the container with this init PID has no client connections, or after `timeoutMs`.
+   * With `address`, only the connections to that address of the container count.
    */
-  readonly waitForDrain: (pid: number, timeoutMs: number) => Promise<void>;
+  readonly waitForDrain: (pid: number, timeoutMs: number, address?: string) => Promise<void>;
   /** The path of the core's executable, which makes health and readiness checks. */
   readonly corePath: string;
   /** Runs the core with `args` until `signal` aborts, and passes on each result that it prints. */
@@ -107,10 +108,14 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const { pid } = await engine.get(taskContainerId(taskId));
       if (pid > 0) options.runReadinessProbe(readinessArguments(probe, pid), onChange, signal);
     },
-    async shutdown(taskId, graceMs, drainMs = drainMsMax) {
+    async shutdown(taskId, graceMs, drainMs = drainMsMax, routedAddress = undefined) {
       const id = taskContainerId(taskId);
       const findContainer = async () => (await engine.list()).find((item) => item.id === id);
       const running = await findContainer();
+      // The proxies close their idle connections, so each one that is left carries a request.
+      if (running?.state === "running" && routedAddress !== undefined) {
+        await waitForDrain(running.pid, graceMs, routedAddress);
+      }
       const startedAt = monotonic(clock).now();
       // The task has left the load balancer, so let its open requests finish.
       if (running?.state === "running" && running.networks.length > 0) {

@@ -91,9 +91,15 @@ export interface Executor {
   ): Promise<void>;
   /**
    * Stops the container, and kills it after the grace period. Its open connections get `drainMs`
-   * before the signal. Resolves to null if it never ran.
+   * before the signal, and those of the HTTP proxies to `routedAddress` get another grace period
+   * before that. Resolves to null if it never ran.
    */
-  shutdown(taskId: string, graceMs: number, drainMs?: number): Promise<TaskExit | null>;
+  shutdown(
+    taskId: string,
+    graceMs: number,
+    drainMs?: number,
+    routedAddress?: string,
+  ): Promise<TaskExit | null>;
   remove(taskId: string): Promise<void>;
   /**
    * Registers a listener that is called when an "unavailable" step may succeed again. Returns a

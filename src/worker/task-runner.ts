@@ -12,6 +12,7 @@ import type { Log } from "../lib/log.ts";
 import type { Semaphore } from "../lib/semaphore.ts";
 import { defaultStopGraceNs } from "../model/defaults.ts";
 import { isExclusive } from "../model/exclusive.ts";
+import { isRouted } from "../model/http-routes.ts";
 import { readReadinessProbe } from "../model/probes.ts";
 import { notReadyPrefix, type TaskStatus, taskName } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
@@ -215,7 +216,10 @@ export class TaskRunner {
       case "shutdown": {
         const graceMs = (this.#task.spec.container.stopGraceNs ?? defaultStopGraceNs) / nsPerMs;
         const drainMs = this.#options.volumes.isMoving(this.#task) ? moveDrainMsMax : undefined;
-        const exit = await executor.shutdown(id, graceMs, drainMs);
+        // A move of a volume is downtime, which a long request must not extend.
+        const isDrained = drainMs === undefined && isRouted(this.#task.serviceLabels);
+        const routedAddress = isDrained ? this.#task.attachments.at(-1)?.address : undefined;
+        const exit = await executor.shutdown(id, graceMs, drainMs, routedAddress);
         networks.release(id);
         return this.#report("shutdown", "shutdown", {
           pid: 0,

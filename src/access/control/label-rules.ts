@@ -30,7 +30,9 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   build: "admin",
   canary: "free",
   canaryCheck: checkCanaryJob,
+  canaryHeader: "free",
   canaryPromote: "free",
+  canaryRequests: "free",
   canaryTraffic: "free",
   dataWait: "free",
   dependsOn: "free",
@@ -39,9 +41,18 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   exclusive: "free",
   // Probes connect only to the task's own loopback interface.
   health: "free",
+  http: "admin",
+  httpAllow: "free",
+  httpAuth: "admin",
+  httpRedirect: "admin",
+  httpSticky: "free",
+  httpTimeout: "free",
+  httpTls: "admin",
   nodeGrace: "free",
   placement: "free",
-  policy: "free",
+  policy: (text, context) => {
+    if (text === "http") requireAdmin(context, "create the network of the HTTP proxy");
+  },
   priority: (text, context) => {
     if ((shoalLabels.priority.parser.parse(text) ?? 0) <= 0) return;
     requireGrant(context, "priority", "set shoal.priority above 0");

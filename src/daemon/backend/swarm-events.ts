@@ -90,6 +90,8 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "serviceRevisions":
     case "stackRevisions":
     case "registryLogins":
+    case "http":
+    case "httpHosts":
     case "hostedManifests":
     case "clusters":
       return null;

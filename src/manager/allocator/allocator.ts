@@ -3,8 +3,10 @@
  * to the pending state.
  */
 
+import { findHttpNetwork, hasRoutedServices } from "../../http/control/lookup.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { needsEndpointAllocation, publishesIngress } from "../../model/endpoint.ts";
+import { isRouted } from "../../model/http-routes.ts";
 import type { Service } from "../../model/service.ts";
 import type { NetworkAttachmentSpec, Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -13,7 +15,7 @@ import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import type { Controller, Decision } from "../common/controller.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { allocateEndpoint } from "./endpoints.ts";
-import { NetworkAddresses } from "./network-addresses.ts";
+import { type AttachResult, NetworkAddresses } from "./network-addresses.ts";
 import { PublishedPorts } from "./published-ports.ts";
 
 /** The maximum number of tasks that get addresses in one pass. The next pass handles the rest. */
@@ -29,6 +31,8 @@ const decisionJsonLengthMax: number = 512 * 1024;
  * be handled together.
  */
 const controllerKey = "addresses";
+const noHttpNetworkMessage =
+  "the network of the HTTP proxy does not exist yet; if the address pools are exhausted, create it with `docker network create --driver overlay --internal --label shoal.policy=http --subnet SUBNET shoal-http`";
 
 export const allocatorController: Controller = {
   name: "allocator",
@@ -100,8 +104,7 @@ function decide(view: View, now: InstantMs): Decision {
     const reason = services.waitReasons.get(task.serviceId);
     // The service's endpoint is being written. The task is handled after that write.
     if (reason === undefined && service !== undefined && needsEndpointAllocation(service)) continue;
-    const result =
-      reason === undefined ? addresses.attach(taskNetworks(task, service, view)) : { reason };
+    const result = reason === undefined ? attachTask(task, service, view, addresses) : { reason };
     if ("reason" in result) {
       if (task.status.error !== result.reason)
         reasonUpdates.push([waiting(task, result.reason, now)]);
@@ -154,6 +157,23 @@ function allocateEndpoints(
     bundles.add(networkIds, updateRow("services", service, { endpoint }));
   }
   return { waitReasons, jsonLength };
+}
+
+/** The network of the HTTP proxies comes last, so that a route does not rename a task's interfaces. */
+function attachTask(
+  task: Task,
+  service: Service | undefined,
+  view: View,
+  addresses: NetworkAddresses,
+): AttachResult {
+  const networks = taskNetworks(task, service, view);
+  if (!isRouted(task.serviceLabels)) return addresses.attach(networks);
+  const http = findHttpNetwork(view);
+  if (http !== undefined) return addresses.attach([...networks, { target: http.id, aliases: [] }]);
+  // During a canary update, a task can have a route that its service no longer has.
+  return hasRoutedServices(view)
+    ? { kind: "waits", reason: noHttpNetworkMessage }
+    : addresses.attach(networks);
 }
 
 /**

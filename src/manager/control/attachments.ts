@@ -2,17 +2,19 @@
  * Attaches standalone containers to cluster networks. Each attachment is a task that has no service
  * and runs nothing.
  */
+import { isProxyTask } from "../../http/control/lookup.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { canEncrypt, isEncrypted } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
-import type { ContainerSpec, Task, TaskSpec } from "../../model/task.ts";
+import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import type { AttachReply, AttachRequest } from "../../wire/session.ts";
 import { NetworkAddresses } from "../allocator/network-addresses.ts";
+import { attachmentTask } from "../common/attachment-task.ts";
 import { lookUp } from "../common/lookup.ts";
 import { rpcError } from "./commit.ts";
 
@@ -68,37 +70,7 @@ export function attachContainer(
   }
   const sysctls = ipv6Disabled ? { "net.ipv6.conf.all.disable_ipv6": "1" } : {};
   const id = random.id();
-  const row: Omit<Task, "meta"> = {
-    id,
-    serviceId: "",
-    serviceName: "",
-    serviceLabels: {},
-    slot: 0,
-    nodeId,
-    spec: {
-      ...emptyTaskSpec,
-      container: { ...emptyContainerSpec, sysctls },
-      networks: [{ target: network.id, aliases }],
-    },
-    specVersion: 0,
-    desired: "running",
-    startNotBefore: null,
-    waitsFor: null,
-    status: {
-      state: "running",
-      message: "attached",
-      error: null,
-      exitCode: null,
-      containerId: container.id,
-      pid: 0,
-      at: now,
-      appliedAt: now,
-    },
-    attachments: [attachment],
-    hostPorts: [],
-    genericResources: [],
-    attached: container,
-  };
+  const row = attachmentTask(id, nodeId, container, attachment, now, sysctls);
   return {
     reply: { taskId: id, attachment },
     group: [
@@ -118,7 +90,9 @@ export function detachContainers(
   taskIds: readonly string[],
 ): { readonly group: ActionGroup } {
   const tasks = [...new Set(taskIds)].flatMap((id) => view.table("tasks").get(id) ?? []);
-  const releasable = tasks.filter((task) => task.attached !== undefined && task.nodeId === nodeId);
+  const releasable = tasks.filter(
+    (task) => task.attached !== undefined && task.nodeId === nodeId && !isProxyTask(task),
+  );
   return { group: releasable.map((task) => removeRow("tasks", task)) };
 }
 
@@ -150,47 +124,3 @@ function findNetwork(view: View, reference: string): Network {
     throw rpcError(error.code, error.message);
   }
 }
-
-const emptyContainerSpec: ContainerSpec = {
-  image: "",
-  labels: {},
-  command: [],
-  args: [],
-  hostname: null,
-  env: [],
-  dir: null,
-  user: null,
-  groups: [],
-  readOnly: false,
-  stopSignal: null,
-  stopGraceNs: null,
-  hosts: [],
-  dns: null,
-  capabilityAdd: [],
-  capabilityDrop: [],
-  sysctls: {},
-  ulimits: [],
-  mounts: [],
-  noNewPrivileges: false,
-  oomScoreAdj: 0,
-  init: null,
-  isolation: null,
-  tty: false,
-  openStdin: false,
-  health: null,
-  secrets: [],
-  configs: [],
-  seccomp: null,
-  registryAuth: null,
-};
-const emptyTaskSpec: TaskSpec = {
-  container: emptyContainerSpec,
-  limits: null,
-  reservations: null,
-  genericReservations: [],
-  restart: null,
-  placement: null,
-  networks: [],
-  logDriver: null,
-  forceUpdate: 0,
-};

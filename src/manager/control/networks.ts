@@ -1,5 +1,6 @@
 /** Creates networks with their VNI and subnet, and removes unused networks. */
 
+import { checkHttpNetwork, checkNetworkRemoval } from "../../http/control/checks.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { canEncrypt, encryptedOption, isEncrypted } from "../../model/encryption.ts";
@@ -47,6 +48,7 @@ export function createNetwork(
     throw rpcError("conflict", `ingress network (${ingress.id}) is already present`);
   }
   checkNetworkPolicy(view, spec);
+  checkHttpNetwork(view, spec);
   if (isEncrypted({ spec })) requireEncryptionSupport(view, spec);
   const allocation = planNetwork(view, spec);
   if (allocation instanceof ShoalError) throw allocation;
@@ -65,6 +67,7 @@ export function removeNetwork(
   reference: string,
 ): { readonly network: Network; readonly group: ActionGroup } {
   const network = lookUp(view, "networks", reference);
+  checkNetworkRemoval(view, network);
   for (const service of view.table("services").by("network", network.id)) {
     throw rpcError(
       "failed-precondition",

@@ -1,5 +1,6 @@
 /** Creates, updates and removes secrets and configs. */
 
+import { listSecretUsers } from "../../http/control/checks.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -82,7 +83,11 @@ export function removeFile(
 ): { readonly row: Secret; readonly group: ActionGroup } {
   const row = lookUp(view, table, reference);
   const noun = nouns[table];
-  const serviceNames = [...view.table("services").by(noun, row.id)].map(({ spec }) => spec.name);
+  const users = new Set([
+    ...view.table("services").by(noun, row.id),
+    ...(table === "secrets" ? listSecretUsers(view, row) : []),
+  ]);
+  const serviceNames = [...users].map(({ spec }) => spec.name);
   if (serviceNames.length > 0) {
     throw rpcError(
       "invalid",

@@ -3,12 +3,14 @@
  * actions to commit.
  */
 
+import { checkServiceRoutes } from "../../http/control/checks.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { usesCanaryLabels } from "../../model/canary.ts";
 import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
+import { isHttpNetwork } from "../../model/http-routes.ts";
 import {
   isJob,
   nextJobStatus,
@@ -62,6 +64,7 @@ export function createService(
   checkServiceLabels(view, spec, null);
   checkVolumeDeclarations(view, spec, null);
   checkServicePolicy(view, spec, null);
+  checkServiceRoutes(view, spec, null);
   checkCanarySupport(view, spec);
   checkJobLabels(view, spec, null);
   const fileChecks = checkFiles(view, spec);
@@ -108,6 +111,7 @@ export function updateService(
   checkServiceLabels(view, spec, service.spec);
   checkVolumeDeclarations(view, spec, service);
   checkServicePolicy(view, spec, service);
+  checkServiceRoutes(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   checkCanarySupport(view, spec);
   checkJobLabels(view, spec, service.spec);
@@ -220,6 +224,7 @@ export function rollBackService(
   const spec = withCurrentFileNames(view, service.previousSpec);
   checkServiceLabels(view, spec, service.spec);
   checkServicePolicy(view, spec, service);
+  checkServiceRoutes(view, spec, service);
   const fileChecks = checkFiles(view, spec);
   const { checks } = resolveNetworks(view, spec, service.spec);
   const changes = {
@@ -286,6 +291,12 @@ function resolveNetworks(view: View, spec: ServiceSpec, currentSpec: ServiceSpec
     const network = lookUp(view, "networks", attachment.target);
     if (network.spec.ingress) {
       throw rpcError("invalid", "Service cannot be explicitly attached to the ingress network");
+    }
+    if (isHttpNetwork(network)) {
+      throw failure(
+        "invalid",
+        `a service cannot be attached to network ${network.spec.name}; its tasks join it when the service has the label shoal.http`,
+      );
     }
     if (networks.some((other) => other.target === network.id)) {
       throw failure(

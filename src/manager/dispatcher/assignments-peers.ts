@@ -1,11 +1,13 @@
 /** Builds the network peers and service endpoints that are sent to nodes. */
 
 import { getStack } from "../../access/model/user.ts";
+import { findHttpNetwork } from "../../http/control/lookup.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
 import { interfaceSettings } from "../../model/endpoint-options.ts";
 import { expandHostname } from "../../model/expand.ts";
+import { readRouting } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import { scopeAliases } from "../../model/scoped-names.ts";
@@ -56,6 +58,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     ),
     task.spec.container.sysctls,
   );
+  const routedPorts = readRouting(task.serviceLabels).ports;
   const peers = task.attachments.map(({ networkId, address, mac, aliases, isScoped }, index) => ({
     key: peerKey(networkId, taskId),
     networkId,
@@ -74,6 +77,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     ...(allowFrom !== undefined && { hasPolicy: true as const }),
     ...(task.isCanary === true && { isCanary: true as const }),
     ...(interfaces[index]?.ipv6Disabled && { ipv6Disabled: true as const }),
+    ...(routedPorts.length > 0 && networkId === findHttpNetwork(view)?.id && { routedPorts }),
   }));
   peerCache.set(task, { node, labels, peers });
   return peers;

@@ -28,6 +28,8 @@ import {
 import { touchedBy } from "./assignments-touched.ts";
 import { ClockOffsets } from "./clock-offsets.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
+import { HttpSessions } from "./http-sessions.ts";
+import { HttpTraffic, type RecentTraffic } from "./http-traffic.ts";
 import { Leases } from "./leases.ts";
 import {
   isArriving,
@@ -80,6 +82,8 @@ export interface Dispatcher {
   accept(channel: AgentChannel, peer: SessionPeer): void;
   /** Returns all sessions, in no particular order. */
   sessions(): readonly SessionInfo[];
+  /** Returns the responses that the HTTP proxies have reported in about the last minute. */
+  httpTraffic(): RecentTraffic;
 }
 
 type GoodbyeReason = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
@@ -110,6 +114,8 @@ class LeaderDispatcher implements Dispatcher {
   readonly #heartbeats: HeartbeatMonitor;
   readonly #states: NodeStates;
   readonly #volumes: VolumeSessions;
+  readonly #http = new HttpSessions(this.#sessions);
+  readonly #httpTraffic: HttpTraffic;
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
   readonly #leavingTasks = new LeavingTasks();
@@ -129,6 +135,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#writer = createRowWriter(options);
     this.#clockOffsets = new ClockOffsets(options.clock, () => this.#sessions.values());
     this.#leases = new Leases({ ...input, writer: this.#writer });
+    this.#httpTraffic = new HttpTraffic({ ...options, writer: this.#writer });
     this.#volumes = new VolumeSessions({
       ...input,
       writer: this.#writer,
@@ -164,6 +171,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#ingressNetworkId = activeIngressNetwork(view)?.id ?? null;
     this.#absentNodes.expectAll();
     this.#states.start();
+    this.#http.start(view);
     this.#leases.observe();
     // Hold the pending stop requests again. The previous leader may have been delaying them, or may
     // not have told the other nodes to stop routing to these tasks.
@@ -198,6 +206,10 @@ class LeaderDispatcher implements Dispatcher {
         load,
       }),
     );
+  }
+
+  httpTraffic(): RecentTraffic {
+    return this.#httpTraffic.recent();
   }
 
   accept(channel: AgentChannel, peer: SessionPeer): void {
@@ -283,6 +295,7 @@ class LeaderDispatcher implements Dispatcher {
     syncHeartbeatScale(session, view, this.#timeouts.minimumFactor);
     this.#sendMembership(session, view, managerAddresses(view), cluster);
     this.#volumes.sessionOpened(session);
+    this.#http.sessionOpened(session, view);
     channel.send({
       kind: "assign-all",
       revision: session.revision,
@@ -319,6 +332,9 @@ class LeaderDispatcher implements Dispatcher {
         return;
       case "volume-report":
         this.#volumes.receive(session, message.report);
+        return;
+      case "http-traffic":
+        this.#httpTraffic.receive(session.nodeId, message.samples);
         return;
       case "applied":
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
@@ -408,6 +424,7 @@ class LeaderDispatcher implements Dispatcher {
         }
       }
       this.#volumes.observe(change);
+      if (this.#http.observe(change, view)) this.#scheduleFlush();
       if (change.table === "nodes") this.#observeNode(change);
       if (change.table === "clusters") this.#markMembershipStale();
       if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);
@@ -520,6 +537,8 @@ class LeaderDispatcher implements Dispatcher {
     const view = this.#options.store.view();
     const stale = [...this.#staleSessions];
     this.#staleSessions.clear();
+    // A node that confirms a revision has then also applied the routes of the same change.
+    this.#http.flush(view);
     for (const session of stale) this.#sendDiff(session, view);
     this.#releaseTasks(this.#leavingTasks.markSent((nodeId) => this.#sessions.get(nodeId) ?? null));
     if (!this.#membershipStale) return;

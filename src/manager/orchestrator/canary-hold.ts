@@ -1,7 +1,12 @@
 /** Decides what happens to canaries that are starting or being held: wait, promote or abort. */
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
-import { type CanaryPolicy, findCheckJob, heldMessagePrefix } from "../../model/canary.ts";
+import {
+  type CanaryPolicy,
+  currentTraffic,
+  findCheckJob,
+  heldMessagePrefix,
+} from "../../model/canary.ts";
 import { waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { type CanaryState, isJob, type Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
@@ -14,6 +19,8 @@ import type { ReconcileContext } from "./context.ts";
 
 /** How often the tasks of a check job are examined. */
 const checkPollMs = 500;
+/** After this wait for requests, the update is reported as held, so that commands stop waiting for it. */
+export const requestsWaitMs = 120_000;
 
 export interface HoldDecision {
   readonly state: CanaryState;
@@ -48,6 +55,8 @@ export function decideHold(
   if (failed !== undefined && service.spec.update?.failureAction !== "continue") {
     return abort(state, `canary task ${failed.id} has ended (${failed.status.state})`, now);
   }
+  const traffic = currentTraffic(service);
+  if (traffic?.verdict === "bad") return abort(state, traffic.comparison, now);
   const running = current.filter((task) => isLive(task) && task.status.state === "running").length;
   const isClockBack = isInFuture(state.phaseStartedAt, now);
   if (running < policy.count) {
@@ -76,10 +85,35 @@ export function decideHold(
     return { state: held, message: `${heldMessagePrefix} at ${countCanaries(policy)}; ${advice}` };
   }
   const promoteAt = after(held.phaseStartedAt, promoteAfterMs);
-  if (promoteAt <= now) return { state: promote(held, policy, now), message: "canaries promoted" };
+  if (promoteAt <= now) return decidePromotion(context, held, policy, promoteAt);
   builder.requeueAt(promoteAt);
   const condition = `after ${formatMs(promoteAfterMs)} without a failure`;
   return { state: held, message: `observing ${countCanaries(policy)}, to promote ${condition}` };
+}
+
+/** Canaries that have served too few requests are no verdict, so they stay until more arrive. */
+function decidePromotion(
+  { service, now, builder }: ReconcileContext,
+  state: CanaryState,
+  policy: CanaryPolicy,
+  dueAt: InstantMs,
+): HoldDecision {
+  const { served = 0, verdict = "good", comparison = "" } = currentTraffic(service) ?? {};
+  const { requestsMin } = policy;
+  if (requestsMin === 0 || (served >= requestsMin && verdict === "good")) {
+    return { state: promote(state, policy, now), message: "canaries promoted" };
+  }
+  const reason =
+    served < requestsMin
+      ? `the canaries have served ${served} of the ${requestsMin} requests that a promotion needs`
+      : `${comparison}, which is not conclusive yet`;
+  const holdAt = after(dueAt, requestsWaitMs);
+  if (holdAt > now) builder.requeueAt(holdAt);
+  const message =
+    holdAt > now
+      ? `waiting for requests: ${reason}`
+      : `${heldMessagePrefix}: ${reason}; send more, or ${holdAdvice(service.spec.name)}`;
+  return { state, message };
 }
 
 /** A job that is missing or has not finished is no verdict, so the canaries stay held. */

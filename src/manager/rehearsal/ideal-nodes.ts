@@ -1,7 +1,9 @@
 /** The nodes of a rehearsal. Every task that they get starts, and stops when it is told to. */
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
+import { currentTraffic, readCanaryPolicy } from "../../model/canary.ts";
 import { parseDependencies } from "../../model/depends-on.ts";
 import { isBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
+import type { Service } from "../../model/service.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
 import { updateRow } from "../../store/actions.ts";
@@ -33,6 +35,7 @@ export class IdealNodes {
     this.#options = options;
     store.watch(({ changes }) => {
       for (const change of changes) {
+        if (change.table === "services" && change.after !== null) this.#serveRequests(change.after);
         if (change.table !== "tasks" || change.after === null) continue;
         const { before, after: task } = change;
         const hasStarted = before?.status.state !== task.status.state;
@@ -47,6 +50,8 @@ export class IdealNodes {
       this.#handle(task, false);
       if (hasLease(task) && !this.responds(task.nodeId)) this.#expireLease(task);
     });
+    for (const service of this.#store.view().table("services").by("routed", "yes"))
+      this.#serveRequests(service);
     const { nodeIds = [], detectionMs = 0 } = this.#options.loss ?? {};
     for (const id of nodeIds) {
       this.#loop.reportAfter(detectionMs, () => {
@@ -78,6 +83,24 @@ export class IdealNodes {
       if (task.desired !== "ready") this.#report(task, startMs, "running");
       else if (isBefore(state, "ready")) this.#report(task, prepareMs, "ready");
     }
+  }
+
+  /** Canaries with a route get the requests that their promotion needs, and fail none. */
+  #serveRequests({ id, spec, canary }: Service): void {
+    if (canary?.phase !== "holding" || !readCanaryPolicy(spec)?.requestsMin) return;
+    this.#loop.reportAfter(prepareMs, () => {
+      const service = this.#store.view().table("services").get(id);
+      const served = service && readCanaryPolicy(service.spec)?.requestsMin;
+      if (service?.canary == null || !served || (currentTraffic(service)?.served ?? 0) >= served)
+        return null;
+      const traffic = {
+        specVersion: service.specVersion,
+        served,
+        verdict: "good",
+        comparison: "",
+      } as const;
+      return [updateRow("services", service, { canary: { ...service.canary, traffic } })];
+    });
   }
 
   #canStart(task: Task): boolean {

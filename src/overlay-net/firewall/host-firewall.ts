@@ -4,13 +4,13 @@
  */
 
 import { after, type Clock } from "../../lib/clock.ts";
+import { CoalescedJob } from "../../lib/coalesced-job.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { NativeResults } from "../../wire/native.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { HostFirewall } from "../node/host-firewall.ts";
 import { ChangeRecord } from "./change-record.ts";
-import { CoalescedJob } from "./coalesced-job.ts";
 import { Firewalld } from "./firewalld.ts";
 import { enableForwarding, type Family, forwardsSelectively, isForwarding } from "./forwarding.ts";
 import { Iptables } from "./iptables.ts";

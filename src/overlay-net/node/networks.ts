@@ -7,6 +7,7 @@ import type { Container } from "../../model/container.ts";
 import type { NetworkSecrets } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
+import type { Attachment } from "../../model/task.ts";
 import type { PolicyTask } from "../../policy/node/policy.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 
@@ -32,6 +33,8 @@ export interface NetworkAssignment {
    * Absent until a manager sends them after the daemon starts.
    */
   readonly places?: readonly HeldAttachment[];
+  /** The address of the node's HTTP proxy. Only an entry node has one. */
+  readonly proxyAttachment?: Attachment;
 }
 export interface HeldAttachment {
   readonly taskId: string;

@@ -17,10 +17,12 @@ import { NetworkReconciler } from "./network-reconciler.ts";
 import { NetworkUsers } from "./network-users.ts";
 import type { Networks } from "./networks.ts";
 import type { AttachmentClient } from "./overlay-attachments.ts";
+import { ProxyNetworks } from "./proxy-networks.ts";
 import { TaskNetworks } from "./task-networks.ts";
 
 export interface NodeNetworks {
   readonly containers: ContainerNetworks;
+  readonly proxy: ProxyNetworks;
   /** Returns the IDs of the tasks and containers that are attached to a network. */
   attachedIds(networkId: string): readonly string[];
   /**
@@ -81,6 +83,7 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
   const containers = new UserContainerNetworks({ ...options, reconciler, users });
   return {
     containers,
+    proxy: new ProxyNetworks(reconciler, users, options.locals),
     leaveCluster: () => containers.leaveCluster(),
     check: (request, canConnect) =>
       checkNetworks({ native: options.native, reconciler, connects: canConnect }, request),

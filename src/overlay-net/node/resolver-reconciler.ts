@@ -7,6 +7,8 @@ import { taskContainerId } from "../../engine/containers/task-container-id.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
+import { isHttpNetwork } from "../../model/http-routes.ts";
+import type { Network } from "../../model/network.ts";
 import type { ResolverClient, ResolverZone } from "../../wire/native.ts";
 import type { NativeArguments, NativeCore } from "../../wire/native-core.ts";
 import type { LocalNetwork } from "../plan/local-network.ts";
@@ -143,10 +145,8 @@ function buildZones(
   const localStacks = new Set(stacks.values());
   const attached = users.filter(({ containerId }) => containerId !== null);
   return [
-    // The ingress network has no zone, because services discover each other only on networks that
-    // they joined explicitly.
     ...networks
-      .filter(({ id, spec }) => networkIds.has(id) && !spec.ingress)
+      .filter((network) => networkIds.has(network.id) && hasZone(network))
       .flatMap((network) =>
         buildScopedZones(network, { peers, endpoints, localStacks, shortContainerId }),
       ),
@@ -157,6 +157,11 @@ function buildZones(
       .filter(hasLinks)
       .map(({ attachments, id }) => buildLinkZone(linkZoneId(id), attachments, attached)),
   ];
+}
+
+/** Services discover each other only on networks that they joined explicitly. */
+function hasZone(network: Network): boolean {
+  return !network.spec.ingress && !isHttpNetwork(network);
 }
 
 /** As in Docker, containers on `bridge` and `docker_gwbridge` cannot resolve each other by name. */
@@ -180,7 +185,7 @@ function buildClients(
   const { assignment, locals, nameservers, users } = input;
   const gateways = egressGateways(assignment.networks, locals);
   const networksWithDns = new Set([
-    ...assignment.networks.filter(({ spec }) => !spec.ingress).map(({ id }) => id),
+    ...assignment.networks.filter(hasZone).map(({ id }) => id),
     ...locals.filter(hasDnsNames).map(({ id }) => id),
   ]);
   return users.flatMap((user) => {

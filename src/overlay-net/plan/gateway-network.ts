@@ -3,6 +3,7 @@
  * sandbox to the host.
  */
 import { formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
+import { isHttpNetwork } from "../../model/http-routes.ts";
 import type { LocalNetworkSpec, Network } from "../../model/network.ts";
 import { localIpv6Subnet, planIpv6, requireSubnet } from "./ipv6.ts";
 import { type LocalNetwork, localAttachment } from "./local-network.ts";
@@ -99,7 +100,9 @@ export function findGatewayRequirement(
   if (!overlays.every((overlay) => isDisjoint(network, overlay))) return null;
   const isOverlay = (networkId: string | undefined) => overlays.some(({ id }) => id === networkId);
   const egress = findEgress({ attachments }, egressGateways(overlays, localNetworks));
-  const hasOnlyIngress = ids.size === 1 && overlays[0]?.spec.ingress === true;
+  const isImplied = (overlay: Network) => overlay.spec.ingress || isHttpNetwork(overlay);
+  const hasOnlyIngress =
+    ids.size === overlays.filter(isImplied).length && overlays.some(({ spec }) => spec.ingress);
   if (!hasOnlyIngress && !isOverlay(egress?.attachment.networkId)) return null;
   const ipv6Egress = findIpv6Egress({ attachments }, ipv6EgressGateways(overlays, localNetworks));
   return { network, hasIpv6: isOverlay(ipv6Egress?.attachment.networkId) };

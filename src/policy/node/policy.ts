@@ -1,5 +1,6 @@
 /** Computes the packet filters that enforce network policy on one node. */
 import type { PolicyPort } from "../../model/allow-from.ts";
+import { isHttpNetwork, readRouting } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { DesiredPort } from "../../overlay-net/plan/desired-port.ts";
@@ -18,7 +19,8 @@ import {
 } from "../model/network-policy.ts";
 
 /** The fields of a task that determine its policy. */
-export type PolicyTask = Pick<AssignedTask, "id" | "serviceId" | "serviceName" | "policy">;
+export type PolicyTask = Pick<AssignedTask, "id" | "serviceId" | "serviceName" | "policy"> &
+  Partial<Pick<AssignedTask, "serviceLabels">>;
 export interface PolicyInput
   extends Pick<PlanInput, "networks" | "peers" | "endpoints" | "users" | "dataPathPort"> {
   readonly tasks?: readonly PolicyTask[];
@@ -35,7 +37,11 @@ interface TaskInterface {
  * applied. The list is empty if no policy affects the node.
  */
 export function planPolicy(input: PolicyInput, state: NetworkState): readonly PolicyOp[] {
-  const guardedIds = new Set(input.networks.filter(hasStackPolicy).map(({ id }) => id));
+  const guardedIds = new Set(
+    input.networks
+      .filter((item) => hasStackPolicy(item) || isHttpNetwork(item))
+      .map(({ id }) => id),
+  );
   for (const peer of input.peers) if (peer.hasPolicy) guardedIds.add(peer.networkId);
   const hasLabel = input.tasks?.some(({ policy }) => policy?.allowFrom !== undefined);
   if (guardedIds.size === 0 && !hasLabel) return [];
@@ -66,6 +72,10 @@ function planTaskFilters(input: PolicyInput, state: NetworkState): readonly Poli
     ),
     ({ port }) => port.containerId,
   );
+  // Nothing but the proxies can be attached to their network without a service.
+  const proxyAddresses = (peersByNetwork.get(input.networks.find(isHttpNetwork)?.id ?? "") ?? [])
+    .filter(({ serviceId }) => serviceId === "")
+    .map(({ address }) => address);
   const tasksByService = groupBy(
     (input.tasks ?? []).filter(({ id }) => users.has(id)),
     ({ serviceId }) => serviceId,
@@ -83,12 +93,16 @@ function planTaskFilters(input: PolicyInput, state: NetworkState): readonly Poli
       return clients;
     };
     const ingressPorts = endpoints.get(first.serviceId)?.ingressPorts ?? [];
-    return tasks.flatMap(({ id }): PolicyOp[] => {
+    return tasks.flatMap(({ id, serviceLabels = {} }): PolicyOp[] => {
       const { containerId = null, hostPorts = [] } = users.get(id) ?? {};
       const all = interfacesByContainer.get(containerId ?? "") ?? [];
       const isOnStackNetwork = all.some(({ network }) => network && hasStackPolicy(network));
-      if (containerId === null || !isRestricted(target, isOnStackNetwork)) return [];
+      if (containerId === null) return [];
       const interfaces = all.flatMap(({ port, network }): ProtectedInterface[] => {
+        if (network !== undefined && isHttpNetwork(network)) {
+          return [planRoutedInterface(port, proxyAddresses, readRouting(serviceLabels).ports)];
+        }
+        if (!isRestricted(target, isOnStackNetwork)) return [];
         const isServiceNetwork = network !== undefined && !network.spec.ingress;
         if (isServiceNetwork && !isRestricted(target, hasStackPolicy(network))) return [];
         // Host-mode ports arrive on the interface that has the default route.
@@ -106,9 +120,21 @@ function planTaskFilters(input: PolicyInput, state: NetworkState): readonly Poli
           },
         ];
       });
-      return [{ op: "policy-put", containerId, interfaces }];
+      const isOpen = interfaces.length === 0 && !isRestricted(target, isOnStackNetwork);
+      return isOpen ? [] : [{ op: "policy-put", containerId, interfaces }];
     });
   });
+}
+
+/** On the network of the HTTP proxies, only they may connect, and only to the ports of routes. */
+function planRoutedInterface(
+  port: DesiredPort,
+  addresses: readonly string[],
+  routedPorts: readonly number[],
+): ProtectedInterface {
+  const ports = routedPorts.map((number): PolicyPort => ({ protocol: "tcp", port: number }));
+  const clients = addresses.length > 0 && ports.length > 0 ? [{ addresses, ports }] : [];
+  return { name: port.name, addresses: listAddresses(port), openPorts: [], clients };
 }
 
 /** Returns the addresses that may connect to the target on a network, grouped by service. */

@@ -13,23 +13,30 @@ const pollIntervalMs = 20;
 
 /**
  * Counts inbound connections, which are those whose local port is one that the container listens
- * on.
+ * on. With `address`, only those to that IPv4 address count.
  */
-export function countClients(tables: readonly string[]): number {
+export function countClients(tables: readonly string[], address?: string): number {
+  // The kernel prints the bytes in reverse order, and ends an IPv4-mapped address with them.
+  const hex = Buffer.from((address?.split(".") ?? []).map(Number).reverse())
+    .toString("hex")
+    .toUpperCase();
   const sockets = tables.flatMap((table) =>
     table
       .split("\n")
       .slice(1)
       .map((line) => {
         const [, localAddress = "", , state] = line.trim().split(/\s+/);
-        return { port: localAddress.slice(localAddress.lastIndexOf(":") + 1), state };
+        const [host = "", port] = localAddress.split(":");
+        return { port, state, isCounted: host.endsWith(hex) };
       }),
   );
   const listeningPorts = new Set(
     sockets.filter((item) => item.state === listeningState).map(({ port }) => port),
   );
-  return sockets.filter(({ port, state }) => state === establishedState && listeningPorts.has(port))
-    .length;
+  return sockets.filter(
+    ({ port, state, isCounted }) =>
+      isCounted && state === establishedState && listeningPorts.has(port),
+  ).length;
 }
 
 /**
@@ -40,6 +47,7 @@ export async function waitForNoClients(
   wallClock: Clock,
   pid: number,
   timeoutMs: number,
+  address?: string,
 ): Promise<void> {
   const clock = monotonic(wallClock);
   const deadline = after(clock.now(), timeoutMs);
@@ -48,7 +56,7 @@ export async function waitForNoClients(
       // A process that has exited in the meantime has no clients.
       readFile(`/proc/${pid}/net/${name}`, "utf8").catch(() => ""),
     );
-    if (countClients(await Promise.all(tables)) === 0) return;
+    if (countClients(await Promise.all(tables), address) === 0) return;
     await new Promise<void>((resolve) => {
       clock.wakeAt(after(clock.now(), pollIntervalMs), resolve);
     });

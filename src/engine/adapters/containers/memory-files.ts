@@ -27,22 +27,12 @@ export interface MemoryFiles {
  * mounted when the daemon exits, because containers keep running.
  */
 export function createMemoryFiles(directory: string): MemoryFiles {
-  let mounted: Promise<void> | null = null;
-
-  async function mountOnce(): Promise<void> {
-    mounted ??= ensureTmpfs(directory);
-    try {
-      await mounted;
-    } catch (error) {
-      mounted = null;
-      throw error;
-    }
-  }
-
+  let isMounted = false;
   return {
     async write(containerId, files) {
       if (files.length === 0) return [];
-      await mountOnce();
+      if (!isMounted) await ensureTmpfs(directory);
+      isMounted = true;
       const containerPath = join(directory, containerId);
       await rm(containerPath, { recursive: true, force: true });
       await mkdir(containerPath, { mode: 0o700 });
@@ -78,7 +68,18 @@ export function createMemoryFiles(directory: string): MemoryFiles {
   };
 }
 
-async function ensureTmpfs(directory: string): Promise<void> {
+const pendingMounts = new Map<string, Promise<void>>();
+
+/** Mounts the tmpfs unless it is mounted. Concurrent calls share one attempt. */
+export function ensureTmpfs(directory: string): Promise<void> {
+  const mounting =
+    pendingMounts.get(directory) ??
+    mountTmpfs(directory).finally(() => pendingMounts.delete(directory));
+  pendingMounts.set(directory, mounting);
+  return mounting;
+}
+
+async function mountTmpfs(directory: string): Promise<void> {
   await makeDirectories(directory, 0o700);
   if ((await mountAt(directory)) !== null) return;
   await mountFileSystem({

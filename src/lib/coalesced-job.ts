@@ -1,5 +1,5 @@
 /** A job whose runs never overlap. All requests that arrive during a run share the next run. */
-import { SerialQueue } from "../../lib/serial-queue.ts";
+import { SerialQueue } from "./serial-queue.ts";
 
 export class CoalescedJob {
   readonly #work: () => Promise<void>;

@@ -1,0 +1,103 @@
+/** Creates the HTTP proxy of this node, and takes over the one that an earlier daemon started. */
+import { createHash } from "node:crypto";
+import { open } from "node:fs/promises";
+import { availableParallelism } from "node:os";
+import { join } from "node:path";
+import { hostFacts } from "../engine/adapters/host/facts.ts";
+import { accessLogPath } from "../http/model/proxy.ts";
+import { Haproxy } from "../http/node/adapters/haproxy.ts";
+import { findProgram, hostHasIpv6, ProxyContainer } from "../http/node/adapters/proxy-container.ts";
+import { ProxyFiles } from "../http/node/adapters/proxy-files.ts";
+import { bytesPerConnection, connectionsMax, threadsMax } from "../http/node/limits.ts";
+import { HttpProxy } from "../http/node/proxy.ts";
+import type { Clock } from "../lib/clock.ts";
+import type { Log } from "../lib/log.ts";
+import type { ProxyNetworks } from "../overlay-net/node/proxy-networks.ts";
+import type { NativeCore } from "../wire/native-core.ts";
+import type { Config } from "./config/config.ts";
+
+/** The descriptors that HAProxy needs besides two for each connection. */
+const reservedDescriptors = 256;
+const alertSearchBytes = 16_384;
+
+export interface NodeProxy {
+  readonly proxy: HttpProxy;
+  readonly files: ProxyFiles;
+}
+
+export function getProxyContainerId(engineId: string): string {
+  return createHash("sha256").update(`http-proxy/${engineId}`).digest("hex");
+}
+
+export async function openHttpProxy(options: {
+  readonly config: Config;
+  readonly engineId: string;
+  readonly memoryBytes: number;
+  readonly native: NativeCore;
+  readonly networks: ProxyNetworks;
+  readonly baseLayer: string;
+  readonly clock: Clock;
+  readonly log: Log;
+}): Promise<NodeProxy> {
+  const { config, native, clock } = options;
+  const id = getProxyContainerId(options.engineId);
+  const files = new ProxyFiles(config.execRoot);
+  const { directories } = files;
+  const logPath = join(config.dataRoot, accessLogPath);
+  const { cgroupParent } = config;
+  const connections = Math.min(
+    connectionsMax,
+    options.memoryBytes / bytesPerConnection,
+    ((await hostFacts.openFilesMax()) - reservedDescriptors) / 2,
+  );
+  const proxy = new HttpProxy({
+    ...options,
+    id,
+    files,
+    container: new ProxyContainer({
+      ...options,
+      id,
+      host: hostFacts,
+      directories,
+      logPath,
+      cgroupParent,
+    }),
+    haproxy: new Haproxy({
+      directory: directories.config,
+      socketDirectory: directories.sockets,
+      clock,
+    }),
+    findProgram,
+    readAlert: () => readAlert(logPath).catch(() => ""),
+    hasIpv6: hostHasIpv6,
+    capacity: {
+      threads: Math.min(threadsMax, availableParallelism()),
+      connectionsMax: Math.floor(connections),
+    },
+  });
+  await proxy.open();
+  native.onEvent((event) => {
+    if (event.event === "exit" && event.containerId === id) proxy.check();
+  });
+  return { proxy, files };
+}
+
+/** Returns the last line in which HAProxy names the cause of a failure. */
+async function readAlert(logPath: string): Promise<string> {
+  const file = await open(logPath, "r");
+  try {
+    const position = Math.max(0, (await file.stat()).size - alertSearchBytes);
+    const { buffer, bytesRead } = await file.read({
+      buffer: Buffer.alloc(alertSearchBytes),
+      position,
+    });
+    const alerts = [
+      ...buffer.toString("utf8", 0, bytesRead).matchAll(/\[ALERT\] +\(\d+\) : ([^\n]*?)\\n"/g),
+    ];
+    return (
+      alerts.findLast(([, text]) => !/Fatal errors|Error\(s\) found/.test(text ?? ""))?.[1] ?? ""
+    );
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,39 @@
+/** Parses the password files of `shoal.http.auth`. */
+
+export interface PasswordEntry {
+  readonly user: string;
+  readonly hash: string;
+}
+
+export const passwordsMax = 200;
+/** The proxy computes a hash on a thread that also serves other requests, so the cost has a limit. */
+export const bcryptCostMax = 12;
+
+const userPattern = /^\w[\w.@+-]{0,63}$/;
+const bcryptPattern = /^\$2[aby]\$(\d\d)\$[./A-Za-z0-9]{53}$/;
+const shaCryptPattern = /^\$[56]\$(rounds=\d{4,5}\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{43,86}$/;
+
+/** Returns the entries, or the reason why the file is invalid. The reason quotes none of its text. */
+export function parsePasswords(text: string): readonly PasswordEntry[] | string {
+  const entries = new Map<string, PasswordEntry>();
+  for (const [index, line] of text.split("\n").entries()) {
+    // This also removes a carriage return and a byte order mark.
+    const content = line.trim();
+    if (content === "" || content.startsWith("#")) continue;
+    const [user = "", hash = ""] = content.split(":", 2);
+    const problem = entries.has(user) ? "repeats a user" : findProblem(user, hash);
+    if (problem !== null) return `line ${index + 1} ${problem}`;
+    entries.set(user, { user, hash });
+    if (entries.size > passwordsMax) return `it has more than ${passwordsMax} users`;
+  }
+  return entries.size === 0 ? "it has no user" : [...entries.values()];
+}
+
+function findProblem(user: string, hash: string): string | null {
+  const advice = "create each line with `htpasswd -nB USER`";
+  if (!userPattern.test(user) || hash === "") return `is not of the form USER:HASH; ${advice}`;
+  if (shaCryptPattern.test(hash)) return null;
+  const cost = Number(bcryptPattern.exec(hash)?.[1]);
+  if (!(cost >= 4)) return `has no bcrypt or SHA-2 hash; ${advice}`;
+  return cost > bcryptCostMax ? `has a bcrypt cost above ${bcryptCostMax}; ${advice}` : null;
+}

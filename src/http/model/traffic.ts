@@ -1,0 +1,73 @@
+/** Counts of the responses that the proxies have sent. */
+
+/** The upper bounds of the latency buckets. One more bucket has the slower responses. */
+export const latencyBoundsMs: readonly number[] = [
+  5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000,
+];
+export const statusClasses: readonly string[] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
+
+export interface TrafficCounts {
+  /** The number of responses in each of `statusClasses`. */
+  readonly statuses: readonly number[];
+  /** The number of responses in each bucket, by the time until their headers were sent. */
+  readonly latencies: readonly number[];
+  /** The sum of those times. */
+  readonly totalMs: number;
+}
+
+export interface RouteTraffic {
+  /** The host name, followed by the path prefix. */
+  readonly route: string;
+  /** Empty for a redirect, and for Shoal's own routes. */
+  readonly serviceId: string;
+  readonly isCanary: boolean;
+  readonly counts: TrafficCounts;
+}
+
+export const noTraffic: TrafficCounts = {
+  statuses: statusClasses.map(() => 0),
+  latencies: [...latencyBoundsMs, 0].map(() => 0),
+  totalMs: 0,
+};
+
+export function trafficKey({ route, serviceId, isCanary }: Omit<RouteTraffic, "counts">): string {
+  return `${isCanary ? "c" : "s"}${serviceId}/${route}`;
+}
+
+export function addCounts(a: TrafficCounts, b: TrafficCounts): TrafficCounts {
+  return {
+    statuses: a.statuses.map((count, index) => count + (b.statuses[index] ?? 0)),
+    latencies: a.latencies.map((count, index) => count + (b.latencies[index] ?? 0)),
+    totalMs: a.totalMs + b.totalMs,
+  };
+}
+
+/** Adds `traffic` to the entry of its route in `totals`. */
+export function accumulate(totals: Map<string, RouteTraffic>, traffic: RouteTraffic): void {
+  const { route, serviceId, isCanary } = traffic;
+  const key = trafficKey(traffic);
+  const counts = addCounts(totals.get(key)?.counts ?? noTraffic, traffic.counts);
+  totals.set(key, { route, serviceId, isCanary, counts });
+}
+
+export function countResponses({ statuses }: TrafficCounts): number {
+  return statuses.reduce((sum, count) => sum + count, 0);
+}
+
+/** An error is a response with a 5xx status, from a task or from the proxy. */
+export function countErrors({ statuses }: TrafficCounts): number {
+  return statuses.at(-1) ?? 0;
+}
+
+/** Returns the bound below which this share of the responses lies. It is null without responses. */
+export function latencyQuantileMs({ latencies }: TrafficCounts, share: number): number | null {
+  const total = latencies.reduce((sum, count) => sum + count, 0);
+  let below = 0;
+  for (const [index, count] of latencies.entries()) {
+    below += count;
+    if (count > 0 && below >= share * total) {
+      return latencyBoundsMs[index] ?? Number.POSITIVE_INFINITY;
+    }
+  }
+  return null;
+}

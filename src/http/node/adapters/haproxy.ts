@@ -1,0 +1,288 @@
+/**
+ * Brings a running HAProxy to the state of a plan. It reads the state back from each process, so it
+ * can take over a proxy that an earlier daemon started.
+ */
+import { chmod, readFile, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { makeDirectories } from "../../../io/files/make-directories.ts";
+import { type Clock, monotonic, sleep } from "../../../lib/clock.ts";
+import { failure } from "../../../lib/errors.ts";
+import type { RouteTraffic } from "../../model/traffic.ts";
+import * as api from "../commands.ts";
+import { certificateList, configFile, defaultCertificateFile, renderBackends } from "../config.ts";
+import { type Counters, diffCounters, parseCounters } from "../counters.ts";
+import { disabledServersMax, startTimeoutMs } from "../limits.ts";
+import { mapNames, type ProxyPlan } from "../plan.ts";
+import { backendName } from "../slots.ts";
+import { createDefaultCertificate } from "./default-certificate.ts";
+import { masterSocketName, sendCommand } from "./master-socket.ts";
+
+/** A line of commands must fit into HAProxy's buffer. */
+const commandLineBytesMax = 8_192;
+const startPollMs = 20;
+/** A copy of the fixed part of the configuration that the current process has loaded. */
+const loadedFile = "loaded.cfg";
+
+export interface HaproxyOptions {
+  /** HAProxy's working directory, which it only reads. */
+  readonly directory: string;
+  /** The directory in which HAProxy creates its socket. */
+  readonly socketDirectory: string;
+  readonly clock: Clock;
+}
+
+/** Returns HAProxy's arguments. `socketDirectory` is the path that the process sees. */
+export function haproxyArguments(socketDirectory: string): readonly string[] {
+  return ["-W", "-db", "-S", `${socketDirectory}/${masterSocketName},mode,600`, "-f", configFile];
+}
+
+export class Haproxy {
+  readonly #options: HaproxyOptions;
+  readonly #states = new Map<number, api.ProcessState>();
+  /** The certificates of the current process. Null means that they must be read again. */
+  #certificates: { readonly pid: number; readonly files: Set<string> } | null = null;
+  /** The reasons why HAProxy refused certificates, by file. */
+  readonly #refusals = new Map<string, string>();
+  /** The last reading of each process. Null until the first, unless this object saw the start. */
+  #counters: Map<number, Counters> | null = null;
+  #loaded: string | null = null;
+  /** A configuration that could not be loaded is tried again only when it changes. */
+  #failedConfig: string | null = null;
+
+  constructor(options: HaproxyOptions) {
+    this.#options = options;
+  }
+
+  /** Writes the files for a new proxy. The certificates follow one by one, so that none can prevent the start. */
+  async prepareStart(fixedPart: string, plan: ProxyPlan): Promise<void> {
+    const { directory, clock } = this.#options;
+    this.#states.clear();
+    this.#certificates = null;
+    this.#counters = new Map();
+    this.#failedConfig = null;
+    await makeDirectories(directory, 0o755);
+    await this.#write(defaultCertificateFile, await createDefaultCertificate(clock.now()));
+    await this.#writeFiles(fixedPart, plan, new Set());
+    await this.#setLoaded(fixedPart);
+  }
+
+  /** Resolves when a worker answers. `isAlive` returns false if the master has exited. */
+  async waitUntilStarted(isAlive: () => Promise<boolean>): Promise<void> {
+    await this.#waitFor("start", async ({ current }) => current !== null, isAlive);
+  }
+
+  /** Applies the plan. Returns what could not be applied, while the rest is served. */
+  async apply(fixedPart: string, plan: ProxyPlan): Promise<string | null> {
+    let processes = await this.#listProcesses();
+    if (await this.#needsReload(processes.current, fixedPart, plan)) {
+      await this.#reload(processes, fixedPart, plan);
+      processes = await this.#listProcesses();
+    }
+    await this.#applyTo(processes.current, plan);
+    // An old process still serves its connections, and can exit at any moment.
+    for (const pid of processes.old) await this.#applyTo(pid, plan).catch(() => {});
+    const refusal = await this.#applyCertificates(processes.current, plan);
+    const hasFailed = this.#failedConfig === fixedPart + plan.slots.count;
+    return hasFailed ? "HAProxy refused its new configuration, and keeps the last one" : refusal;
+  }
+
+  /** Returns the responses since the last call. */
+  async readTraffic(): Promise<readonly RouteTraffic[]> {
+    const { current, old } = await this.#listProcesses();
+    const before = this.#counters;
+    const counters = new Map<number, Counters>();
+    for (const pid of [current, ...old]) {
+      const reading = this.#send(pid, "show table traffic");
+      const output = await (pid === current ? reading : reading.catch(() => ""));
+      const known = output.includes("# table") ? parseCounters(output) : before?.get(pid);
+      if (known !== undefined) counters.set(pid, known);
+    }
+    this.#counters = counters;
+    if (before === null) return [];
+    return [...counters].flatMap(([pid, now]) => diffCounters(before.get(pid) ?? new Map(), now));
+  }
+
+  async #listProcesses(): Promise<api.Processes & { readonly current: number }> {
+    const { current, ...rest } = api.parseProcesses(await this.#sendToMaster("show proc"));
+    if (current === null) throw failure("unavailable", "HAProxy has no worker process");
+    for (const pid of this.#states.keys()) {
+      if (pid !== current && !rest.old.includes(pid)) this.#states.delete(pid);
+    }
+    return { ...rest, current };
+  }
+
+  async #needsReload(pid: number, fixedPart: string, plan: ProxyPlan): Promise<boolean> {
+    if (this.#failedConfig === fixedPart + plan.slots.count) return false;
+    this.#loaded ??= await readFile(join(this.#options.directory, loadedFile), "utf8").catch(
+      () => "",
+    );
+    const { servers, backends } = await this.#getState(pid);
+    return (
+      this.#loaded !== fixedPart ||
+      !backends.has(backendName(plan.slots.count - 1)) ||
+      servers.size > plan.servers.size + disabledServersMax
+    );
+  }
+
+  /** If the new process cannot start, the master keeps the current one. */
+  async #reload(before: api.Processes & { current: number }, fixedPart: string, plan: ProxyPlan) {
+    await this.#applyCertificates(before.current, plan);
+    await this.#writeFiles(fixedPart, plan, await this.#getCertificates(before.current));
+    // The master closes the connection when it executes itself again.
+    await this.#sendToMaster("reload").catch(() => {});
+    const { current } = await this.#waitFor(
+      "reload",
+      async (now) => now.reloadCount > before.reloadCount,
+    );
+    if (current === before.current) this.#failedConfig = fixedPart + plan.slots.count;
+    else await this.#setLoaded(fixedPart);
+  }
+
+  async #waitFor(
+    action: string,
+    isDone: (processes: api.Processes) => Promise<boolean>,
+    isAlive: () => Promise<boolean> = async () => true,
+  ): Promise<api.Processes> {
+    const clock = monotonic(this.#options.clock);
+    const deadline = clock.now() + startTimeoutMs;
+    for (;;) {
+      const processes = api.parseProcesses(await this.#sendToMaster("show proc").catch(() => ""));
+      if (await isDone(processes)) return processes;
+      if (!(await isAlive())) throw failure("internal", "HAProxy exited");
+      if (clock.now() > deadline) {
+        throw failure("unavailable", `HAProxy did not ${action} within ${startTimeoutMs / 1000} s`);
+      }
+      await sleep(clock, startPollMs);
+    }
+  }
+
+  async #applyTo(pid: number, plan: ProxyPlan): Promise<void> {
+    const { commands, state } = api.diffProcess(await this.#getState(pid), plan);
+    this.#states.delete(pid);
+    for (const line of joinCommands(commands)) {
+      const error = api.findCommandError(await this.#send(pid, line));
+      if (error !== null) throw failure("internal", `HAProxy refused a change: ${error}`);
+    }
+    this.#states.set(pid, state);
+  }
+
+  async #getState(pid: number): Promise<api.ProcessState> {
+    const known = this.#states.get(pid);
+    if (known !== undefined) return known;
+    const maps: Partial<api.Maps> = {};
+    for (const name of mapNames)
+      maps[name] = api.parseMap(await this.#send(pid, `show map ${name}`));
+    const servers = api.parseServers(await this.#send(pid, "show servers state"));
+    const backends = new Set((await this.#send(pid, "show backend")).split("\n"));
+    if (!backends.has(backendName(0)))
+      throw failure("unavailable", "HAProxy's worker did not answer");
+    const state = { maps: maps as api.Maps, servers, backends };
+    this.#states.set(pid, state);
+    return state;
+  }
+
+  async #getCertificates(pid: number): Promise<Set<string>> {
+    if (this.#certificates?.pid !== pid) {
+      const output = await this.#send(pid, `show ssl crt-list ${certificateList}`);
+      this.#certificates = { pid, files: api.parseCertificateFiles(output) };
+    }
+    return this.#certificates.files;
+  }
+
+  /** Returns the reason why a certificate was refused, or null. */
+  async #applyCertificates(pid: number, { certificates }: ProxyPlan): Promise<string | null> {
+    const files = await this.#getCertificates(pid);
+    this.#certificates = null;
+    for (const file of this.#refusals.keys())
+      if (!certificates.has(file)) this.#refusals.delete(file);
+    for (const [file, { name, pem }] of certificates) {
+      if (files.has(file) || this.#refusals.has(file)) continue;
+      // An interrupted attempt leaves an empty certificate of this name.
+      const add = () => this.#addCertificate(pid, file, name, pem ?? "");
+      const refusal = (await add()) && (await add());
+      if (refusal === null) files.add(file);
+      else this.#refusals.set(file, `HAProxy refused the certificate of ${name}: ${refusal}`);
+    }
+    // The file of an earlier certificate does not tell its host, so all stay while one is refused.
+    for (const file of this.#refusals.size === 0 ? files : []) {
+      if (certificates.has(file)) continue;
+      await this.#send(pid, api.removeCertificateCommand(file));
+      files.delete(file);
+    }
+    this.#certificates = { pid, files };
+    return [...this.#refusals.values()][0] ?? null;
+  }
+
+  async #addCertificate(
+    pid: number,
+    file: string,
+    host: string,
+    pem: string,
+  ): Promise<string | null> {
+    for (const [command, confirmation] of api.addCertificateCommands(file, host, pem)) {
+      const output = await this.#send(pid, command);
+      if (output.includes(confirmation)) continue;
+      if (output.trim() === "") throw failure("unavailable", "HAProxy's worker did not answer");
+      await this.#send(pid, api.removeCertificateCommand(file));
+      return output.trim().replace(/\s+/g, " ").slice(0, 200);
+    }
+    return null;
+  }
+
+  /** Only the certificates in `accepted` are written, because HAProxy refuses all if one is invalid. */
+  async #writeFiles(
+    fixedPart: string,
+    plan: ProxyPlan,
+    accepted: ReadonlySet<string>,
+  ): Promise<void> {
+    const certificates = join(this.#options.directory, "certificates");
+    await rm(certificates, { recursive: true, force: true });
+    await makeDirectories(certificates, 0o755);
+    let list = `${defaultCertificateFile}\n`;
+    for (const [file, { name, pem }] of plan.certificates) {
+      if (!accepted.has(file)) continue;
+      await this.#write(file, pem ?? "");
+      list += api.renderCertificateEntry(file, name);
+    }
+    await this.#write(certificateList, list);
+    for (const name of mapNames) await this.#write(name, api.renderMap(plan.maps[name]));
+    await this.#write(configFile, fixedPart + renderBackends(plan.slots.count, plan.servers));
+  }
+
+  async #setLoaded(fixedPart: string): Promise<void> {
+    this.#loaded = fixedPart;
+    await this.#write(loadedFile, fixedPart);
+  }
+
+  /** The file is readable by all, because only root and the proxy can reach the directory. */
+  #write(name: string, text: string): Promise<void> {
+    return writeReadable(join(this.#options.directory, name), text);
+  }
+
+  #send(pid: number, command: string): Promise<string> {
+    return this.#sendToMaster(
+      command.includes("<<") ? `@!${pid} ${command}` : `@!${pid}; ${command}`,
+    );
+  }
+
+  #sendToMaster(command: string): Promise<string> {
+    return sendCommand(this.#options.socketDirectory, command);
+  }
+}
+
+async function writeReadable(path: string, text: string): Promise<void> {
+  await writeFile(path, text);
+  // The daemon's umask may be stricter.
+  await chmod(path, 0o644);
+}
+
+function joinCommands(commands: readonly string[]): readonly string[] {
+  const lines: string[] = [];
+  for (const command of commands) {
+    const last = lines.at(-1);
+    if (last === undefined || last.length + command.length > commandLineBytesMax)
+      lines.push(command);
+    else lines[lines.length - 1] = `${last}; ${command}`;
+  }
+  return lines;
+}

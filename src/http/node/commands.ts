@@ -1,0 +1,120 @@
+/** Compares what an HAProxy process has with the plan, and returns the commands of its runtime API. */
+import { certificateList, serverOptions } from "./config.ts";
+import { type MapName, mapNames, type ProxyPlan } from "./plan.ts";
+
+export interface ProcessState {
+  readonly maps: ProxyPlan["maps"];
+  /** Maps `BACKEND/SERVER` to true if the server is enabled. */
+  readonly servers: ReadonlyMap<string, boolean>;
+  readonly backends: ReadonlySet<string>;
+}
+
+/**
+ * Returns the commands in an order in which every route keeps a server, and the state after them.
+ * A server is disabled and never deleted, because HAProxy 2.6 can free one that a request still uses.
+ */
+export function diffProcess(
+  state: ProcessState,
+  plan: Pick<ProxyPlan, "maps" | "servers">,
+): { readonly commands: readonly string[]; readonly state: ProcessState } {
+  const commands: string[] = [];
+  const servers = new Map(state.servers);
+  for (const [key, address] of plan.servers) {
+    const isEnabled = servers.get(key);
+    if (isEnabled) continue;
+    const backend = key.slice(0, key.indexOf("/"));
+    // A process that a reload has replaced can have fewer slots.
+    if (!state.backends.has(backend)) continue;
+    if (isEnabled === undefined) {
+      commands.push(`add server ${key} ${address} ${serverOptions(backend)}`);
+    }
+    commands.push(`set server ${key} state ready`);
+    servers.set(key, true);
+  }
+  for (const name of mapNames) {
+    for (const [key, value] of plan.maps[name]) {
+      const before = state.maps[name].get(key);
+      if (before === value) continue;
+      commands.push(`${before === undefined ? "add" : "set"} map ${name} ${key} ${value}`);
+    }
+  }
+  for (const name of mapNames.toReversed()) {
+    for (const key of state.maps[name].keys()) {
+      if (!plan.maps[name].has(key)) commands.push(`del map ${name} ${key}`);
+    }
+  }
+  for (const [key, isEnabled] of state.servers) {
+    if (!isEnabled || plan.servers.has(key)) continue;
+    commands.push(`set server ${key} state maint`);
+    servers.set(key, false);
+  }
+  return { commands, state: { ...state, maps: plan.maps, servers } };
+}
+
+/** Returns the first line of the output that is not the confirmation of a command, or null. */
+export function findCommandError(output: string): string | null {
+  return output.split("\n").find((line) => !/^(New server registered\.)?\s*$/.test(line)) ?? null;
+}
+
+export function renderMap(entries: ReadonlyMap<string, string>): string {
+  return [...entries].map(([key, value]) => `${key} ${value}\n`).join("");
+}
+
+/** Each entry names its host, so that a certificate is never presented for its other names. */
+export function renderCertificateEntry(file: string, host: string): string {
+  return `${file} ${host}\n`;
+}
+
+/** Returns the commands that add a certificate, each with the text that its output has on success. */
+export function addCertificateCommands(file: string, host: string, pem: string) {
+  return [
+    [`new ssl cert ${file}`, "New empty certificate store"],
+    // An empty line ends the payload.
+    [`set ssl cert ${file} <<\n${pem.replace(/\n\s*\n/g, "\n")}`, "Transaction "],
+    [`commit ssl cert ${file}`, "Success!"],
+    [`add ssl crt-list ${certificateList} <<\n${renderCertificateEntry(file, host)}`, "Success!"],
+  ] as const;
+}
+
+export function removeCertificateCommand(file: string): string {
+  return `abort ssl cert ${file}; del ssl crt-list ${certificateList} ${file}; del ssl cert ${file}`;
+}
+
+/** Parses the output of `show map`. */
+export function parseMap(output: string): ReadonlyMap<string, string> {
+  const entries = [...output.matchAll(/^0x\S+ (\S+) (\S+)$/gm)];
+  return new Map(entries.map(([, key = "", value = ""]) => [key, value]));
+}
+
+/** Parses the output of `show servers state`. */
+export function parseServers(output: string): ProcessState["servers"] {
+  const rows = [...output.matchAll(/^\d+ (b\d+g?) \d+ (\S+) \S+ \d+ (\d+) /gm)];
+  return new Map(
+    rows.map(([, backend, name, adminState]) => [`${backend}/${name}`, adminState === "0"]),
+  );
+}
+
+/** Parses the output of `show ssl crt-list`. */
+export function parseCertificateFiles(output: string): Set<string> {
+  return new Set(output.match(/^certificates\/\w+\.pem/gm));
+}
+
+export interface Processes {
+  /** The process that accepts new connections. */
+  readonly current: number | null;
+  /** The processes that a reload has replaced, and that still have connections. */
+  readonly old: readonly number[];
+  /** Grows with each reload, whether or not it succeeds. */
+  readonly reloadCount: number;
+}
+
+/** Parses the output of `show proc`. */
+export function parseProcesses(output: string): Processes {
+  const [before = "", after = ""] = output.split("# old workers");
+  const listPids = (text: string) =>
+    [...text.matchAll(/^(\d+) +worker /gm)].map(([, pid]) => Number(pid));
+  const reloadCount = Number(/^\d+ +master +(\d+)/m.exec(output)?.[1] ?? 0);
+  return { current: listPids(before)[0] ?? null, old: listPids(after), reloadCount };
+}
+
+export type Maps = Record<MapName, ReadonlyMap<string, string>>;

@@ -1,0 +1,155 @@
+/** Writes HAProxy's configuration. It is valid for HAProxy 2.6 and later. */
+import { builtInTargets } from "../model/settings.ts";
+import { noTraffic } from "../model/traffic.ts";
+import * as limits from "./limits.ts";
+import type { RouteTable } from "./plan.ts";
+import { buildRules } from "./rules.ts";
+import { backendName, grpcSuffix } from "./slots.ts";
+
+/** All paths are relative to the proxy's working directory. */
+export const configFile = "haproxy.cfg";
+export const certificateList = "certificates.list";
+/** It is presented for a name that has no certificate. */
+export const defaultCertificateFile = "default.pem";
+
+export interface ProcessOptions {
+  readonly threads: number;
+  readonly connectionsMax: number;
+  /** The addresses to listen on, such as `0.0.0.0:80`. */
+  readonly httpAddresses: readonly string[];
+  readonly httpsAddresses: readonly string[];
+  /** Changes when HAProxy or a library is upgraded, so that a reload runs the new code. */
+  readonly programStamp: string;
+}
+
+/** Mozilla's intermediate ciphers for TLS 1.2. */
+const ciphers = ["AES128-GCM-SHA256", "AES256-GCM-SHA384", "CHACHA20-POLY1305"]
+  .flatMap((cipher) => [`ECDHE-ECDSA-${cipher}`, `ECDHE-RSA-${cipher}`])
+  .join(":");
+
+/** The fields are those of `AccessLogEntry`. */
+const logFormat = `{${[
+  ...[
+    ["service", "name"],
+    ["client", "client"],
+    ["host", "host"],
+    ["uri", "uri"],
+  ].map(([key, variable]) => `"${key}":"%[var(txn.${variable}),json(utf8s)]"`),
+  '"method":"%[capture.req.method,json(utf8s)]","protocol":"%HV"',
+  '"status":%ST,"bytes":%B,"ms":%Ta,"task":"%s","state":"%ts"',
+].join(",")}}`;
+
+/** Returns everything that only a reload can change, apart from the number of slots. */
+export function renderFixedPart(
+  { settings, services }: Pick<RouteTable, "settings" | "services">,
+  options: ProcessOptions,
+): string {
+  const withUsers = [...services.values()]
+    .filter(({ passwords }) => passwords !== null && passwords.length > 0)
+    .sort((a, b) => (a.id < b.id ? -1 : 1));
+  const bind = (address: string) => `bind ${address}${address.startsWith("[") ? " v6only" : ""}`;
+  const counterCount = noTraffic.statuses.length + noTraffic.latencies.length;
+  return [
+    `# Shoal writes this file for ${options.programStamp}.\n`,
+    section("global", [
+      `nbthread ${options.threads}`,
+      `maxconn ${options.connectionsMax}`,
+      `hard-stop-after ${limits.oldProcessMsMax}`,
+      "log stdout len 8192 format raw local0 info",
+      `tune.bufsize ${limits.headerBufferBytes}`,
+      "tune.maxrewrite 2048",
+      `tune.http.maxhdr ${limits.headersMax}`,
+      // The default of 64 KiB limits an upload to that much per round trip.
+      "tune.h2.initial-window-size 262144",
+      "ssl-default-bind-options ssl-min-ver TLSv1.2",
+      `ssl-default-bind-ciphers ${ciphers}`,
+    ]),
+    ...withUsers.map(({ id, passwords }) =>
+      section(
+        `userlist ${id}`,
+        (passwords ?? []).map(({ user, hash }) => `user ${user} password '${hash}'`),
+      ),
+    ),
+    section("defaults common", [
+      "mode http",
+      `timeout connect ${limits.connectTimeoutMs}`,
+      `timeout http-request ${limits.requestHeadersMs}`,
+      `timeout http-keep-alive ${limits.clientIdleMs}`,
+      `timeout client ${limits.clientIdleMs}`,
+      `timeout server ${limits.clientIdleMs}`,
+      `timeout tunnel ${limits.webSocketIdleMs}`,
+      ...errorPages,
+    ]),
+    section("frontend web from common", [
+      ...options.httpAddresses.map(bind),
+      ...options.httpsAddresses.map(
+        (address) => `${bind(address)} ssl crt-list ${certificateList} alpn h2,http/1.1`,
+      ),
+      "log global",
+      `log-format '${logFormat}'`,
+      "option dontlognull",
+      // After a reload, an idle connection serves one more request instead of being closed under it.
+      "option idle-close-on-response",
+      ...buildRules(
+        settings,
+        withUsers.map(({ id }) => id),
+      ),
+    ]),
+    table("traffic", `string len 416 size 20k expire 1m store gpc(${counterCount}),gpt(1)`),
+    table("turns", "string len 16 size 20k expire 1d store gpc0"),
+    table("passwords", `binary len 32 size 20k expire ${limits.passwordCacheMs} store gpt0`),
+    table("failures", "ipv6 size 100k expire 1m store gpc0,gpc0_rate(1m)"),
+    ...builtInTargets.map((name) =>
+      section(`backend ${name} from common`, [`server shoald unix@${name}.sock`]),
+    ),
+    section("defaults tasks from common", [
+      "balance roundrobin",
+      `retries ${limits.retriesMax}`,
+      "option redispatch 1",
+      "retry-on conn-failure empty-response",
+      // A task may have acted on a request whose response was lost.
+      "http-request disable-l7-retry unless { method GET HEAD OPTIONS }",
+      "http-request set-timeout server var(txn.timeout)",
+    ]),
+  ].join("");
+}
+
+/** `servers` maps `BACKEND/SERVER` to its address. */
+export function renderBackends(slotCount: number, servers: ReadonlyMap<string, string>): string {
+  const lines = new Map<string, string[]>();
+  for (let slot = 0; slot < slotCount; slot++) {
+    for (const isGrpc of [false, true]) {
+      const sticky = "use-server %[var(txn.task)] if { var(txn.task) -m found }";
+      lines.set(backendName(slot, isGrpc), [sticky]);
+    }
+  }
+  for (const [key, address] of servers) {
+    const [backend = "", name] = key.split("/");
+    lines.get(backend)?.push(`server ${name} ${address} ${serverOptions(backend)}`);
+  }
+  return [...lines].map(([name, body]) => section(`backend ${name} from tasks`, body)).join("");
+}
+
+/**
+ * Idle connections are closed soon. Otherwise they would keep a stopping task waiting, or the task
+ * would close one just as the proxy sends a request.
+ */
+export function serverOptions(backend: string): string {
+  return `pool-purge-delay 500ms${backend.endsWith(grpcSuffix) ? " proto h2" : ""}`;
+}
+
+const errorPages = [
+  [502, "The service sent no valid response."],
+  [503, "The service has no task that accepts requests."],
+  [504, "The service did not respond in time."],
+].map(
+  ([status, text]) => `http-error status ${status} content-type text/plain string "${text}\\n"`,
+);
+
+function section(title: string, lines: readonly string[]): string {
+  return `${title}\n${lines.map((line) => `  ${line}\n`).join("")}`;
+}
+
+function table(name: string, definition: string): string {
+  return section(`backend ${name} from common`, [`stick-table type ${definition}`]);
+}

@@ -1,0 +1,42 @@
+/** Limits and timeouts of the HTTP proxy. */
+
+/** The time in which a client must complete the TLS handshake, and then the headers of a request. */
+export const requestHeadersMs = 10_000;
+/** The buffer for the request line and all headers. 2 KiB of it are kept for the proxy's headers. */
+export const headerBufferBytes: number = 32 * 1024;
+export const headersMax = 200;
+/** How long a client may neither send nor accept data, also between requests. */
+export const clientIdleMs = 300_000;
+export const webSocketIdleMs = 3_600_000;
+export const connectTimeoutMs = 1_000;
+/** Further attempts to reach a task. With a single task, they are a second apart. */
+export const retriesMax = 7;
+/** For this long after a service has lost its last task, requests wait for the next one. */
+export const taskWaitMs = 15_000;
+/** A client with more wrong passwords in a minute gets the status 429. */
+export const wrongPasswordsMax = 20;
+/** How long a password that was correct is accepted without computing its hash again. */
+export const passwordCacheMs = 300_000;
+/** A process that a reload has replaced closes its remaining connections after this time. */
+export const oldProcessMsMax: number = 24 * 3_600_000;
+
+/** The proxy accepts one connection for each this many bytes of the node's memory. */
+export const bytesPerConnection: number = 128 * 1024;
+export const connectionsMax = 100_000;
+export const threadsMax = 8;
+
+/** The number of backend slots at the start. It doubles, by a reload, when 3/4 are in use. */
+export const slotsMin = 256;
+/** Disabled servers stay in the process, and a reload removes them when there are this many. */
+export const disabledServersMax = 2_000;
+
+/** How often the counters are read, and a failed step is tried again. */
+export const pollMs = 2_000;
+export const commandTimeoutMs = 5_000;
+export const startTimeoutMs = 30_000;
+/** A proxy that has answered no command for this long is replaced. */
+export const unresponsiveMsMax = 20_000;
+/** New tasks wait this long for the node's networks, which then know their addresses. */
+export const networksWaitMs = 500;
+/** When the host shuts down, the open requests get this long to finish. */
+export const stopTimeoutMs = 5_000;

@@ -1,0 +1,150 @@
+/** Sends the routes and certificates to the entry nodes. */
+import { isServingEntry } from "../../http/control/entry-nodes.ts";
+import { findHttpNetwork, findProxyTask, isProxyTask } from "../../http/control/lookup.ts";
+import { toProxyHost, toProxyService, toProxySettings } from "../../http/control/routes.ts";
+import { readRouting } from "../../model/http-routes.ts";
+import type { Change, View } from "../../store/types.ts";
+import type { ProxyHost, ProxyService } from "../../wire/http.ts";
+import { isDeepEqual } from "../common/dirty.ts";
+import type { Session } from "./session.ts";
+
+/** The items that all entry nodes have received, and those that may have changed since. */
+class SentItems<T> {
+  readonly items = new Map<string, T>();
+  readonly stale = new Set<string>();
+
+  refresh(build: (key: string) => T | null): { put: T[]; removed: string[] } {
+    const put: T[] = [];
+    const removed: string[] = [];
+    for (const key of this.stale) {
+      const item = build(key);
+      if (item === null) {
+        if (this.items.delete(key)) removed.push(key);
+      } else if (!isDeepEqual(item, this.items.get(key))) {
+        this.items.set(key, item);
+        put.push(item);
+      }
+    }
+    this.stale.clear();
+    return { put, removed };
+  }
+}
+
+export class HttpSessions {
+  readonly #sessions: ReadonlyMap<string, Session>;
+  readonly #hosts = new SentItems<ProxyHost>();
+  readonly #services = new SentItems<ProxyService>();
+  /** The settings that each session of an entry node has received, as JSON. */
+  readonly #sentSettings = new WeakMap<Session, string>();
+  #isStale = false;
+
+  constructor(sessions: ReadonlyMap<string, Session>) {
+    this.#sessions = sessions;
+  }
+
+  start(view: View): void {
+    for (const { id, spec } of view.table("services").by("routed", "yes")) {
+      this.#services.stale.add(id);
+      for (const host of readRouting(spec.labels).hosts) this.#hosts.stale.add(host);
+    }
+    for (const { name } of view.table("httpHosts").all()) this.#hosts.stale.add(name);
+  }
+
+  /** Returns true if `flush` must be called. */
+  observe(change: Change, view: View): boolean {
+    this.#isStale = this.#markStale(change, view) || this.#isStale;
+    return this.#isStale;
+  }
+
+  sessionOpened(session: Session, view: View): void {
+    if (findProxyTask(view, session.nodeId) !== undefined) {
+      this.#isStale = true;
+      this.flush(view);
+    } else if (findHttpNetwork(view) !== undefined) {
+      revoke(session, view);
+    }
+  }
+
+  flush(view: View): void {
+    if (!this.#isStale) return;
+    this.#isStale = false;
+    const hosts = this.#hosts.refresh((name) => toProxyHost(view, name));
+    const services = this.#services.refresh((id) => toProxyService(view, id));
+    const hasChanges = [hosts, services].some(
+      ({ put, removed }) => put.length + removed.length > 0,
+    );
+    const hasActiveEntry = [...view.table("nodes").all()].some(
+      (node) => node.spec.availability !== "drain" && isServingEntry(view, node),
+    );
+    for (const session of this.#sessions.values()) {
+      if (findProxyTask(view, session.nodeId) === undefined) {
+        if (this.#sentSettings.delete(session)) revoke(session, view);
+        continue;
+      }
+      const settings = toProxySettings(view, session.nodeId, hasActiveEntry);
+      const [before, text] = [this.#sentSettings.get(session), JSON.stringify(settings)];
+      if (before === text && !hasChanges) continue;
+      this.#sentSettings.set(session, text);
+      const isComplete = before === undefined;
+      session.channel.send({
+        kind: "http",
+        isComplete,
+        settings,
+        hosts: isComplete ? [...this.#hosts.items.values()] : hosts.put,
+        services: isComplete ? [...this.#services.items.values()] : services.put,
+        removedHosts: isComplete ? [] : hosts.removed,
+        removedServices: isComplete ? [] : services.removed,
+      });
+    }
+  }
+
+  #markStale({ table, before, after }: Change, view: View): boolean {
+    switch (table) {
+      case "services": {
+        const [was, is] = [before, after].map((row) => readRouting(row?.spec.labels ?? {}).hosts);
+        if (!was?.length && !is?.length) return false;
+        this.#services.stale.add((after ?? before)?.id ?? "");
+        if (isDeepEqual(before?.spec.labels, after?.spec.labels)) return true;
+        for (const host of [...(was ?? []), ...(is ?? [])]) this.#hosts.stale.add(host);
+        return true;
+      }
+      case "httpHosts": {
+        const name = (after ?? before)?.name ?? "";
+        this.#hosts.stale.add(name);
+        if (before?.source.kind === after?.source.kind) return true;
+        // The names that redirect here depend on whether this one uses HTTPS.
+        for (const { spec } of view.table("services").by("http-host", name)) {
+          for (const host of readRouting(spec.labels).redirects) this.#hosts.stale.add(host);
+        }
+        return true;
+      }
+      case "secrets":
+        for (const name of [before, after].flatMap((row) => row?.spec.name.toLowerCase() ?? [])) {
+          for (const { id } of view.table("services").by("http-secret", name)) {
+            this.#services.stale.add(id);
+          }
+        }
+        return this.#services.stale.size > 0;
+      case "http":
+        for (const row of [before, after]) {
+          for (const host of Object.values(row?.settings.builtInHosts ?? {})) {
+            if (host !== null) this.#hosts.stale.add(host);
+          }
+        }
+        return true;
+      case "tasks":
+        return isProxyTask(after ?? before ?? {});
+      case "nodes":
+        return after !== null && findProxyTask(view, after.id) !== undefined;
+      default:
+        return false;
+    }
+  }
+}
+
+/** Makes a node that is no entry node forget the keys that it may have. */
+function revoke({ channel, nodeId }: Session, view: View): void {
+  const settings = toProxySettings(view, nodeId, false);
+  const nothing = { hosts: [], services: [], removedHosts: [], removedServices: [] };
+  channel.send({ kind: "http", isComplete: true, settings, ...nothing });
+}

@@ -1,0 +1,63 @@
+/** What the leader and the HTTP proxy of an entry node tell each other. */
+import type { PasswordEntry } from "../http/model/passwords.ts";
+import type { BuiltInTarget, HttpSettings } from "../http/model/settings.ts";
+import type { RouteTraffic } from "../http/model/traffic.ts";
+
+export interface ProxySettings
+  extends Pick<HttpSettings, "httpPort" | "httpsPort" | "trustedProxies" | "usesProxyProtocol"> {
+  /** The thumbprint of the ACME account's key, or null without an account. */
+  readonly thumbprint: string | null;
+  /** If true, the health path fails, so that load balancers prefer other nodes. */
+  readonly isDraining: boolean;
+  /** The swarm's shared address, if this node is to hold it. */
+  readonly address: { readonly ip: string; readonly isTakeover: boolean } | null;
+}
+
+export type RouteTarget =
+  | { readonly kind: "service"; readonly serviceId: string; readonly port: number }
+  | { readonly kind: "redirect"; readonly host: string; readonly isHttps: boolean }
+  | { readonly kind: "built-in"; readonly name: BuiltInTarget };
+
+export interface ProxyHost {
+  readonly name: string;
+  /** If true, requests by plain HTTP are redirected. */
+  readonly isHttps: boolean;
+  /** If true, the proxy answers HTTP challenges instead of passing them on. */
+  readonly answersChallenges: boolean;
+  /** The key, followed by the chain. Null while the host has no certificate. */
+  readonly pem: string | null;
+  readonly routes: readonly { readonly path: string; readonly target: RouteTarget }[];
+}
+
+export interface ProxyService {
+  readonly id: string;
+  readonly name: string;
+  /** The ports of all its routes. */
+  readonly ports: readonly number[];
+  /** The canaries' percentage of the requests. If null, every task gets an equal share. */
+  readonly canaryShare: number | null;
+  /** The value of the header `X-Canary` that selects the canaries. */
+  readonly canaryHeader: string | null;
+  readonly isSticky: boolean;
+  readonly timeoutMs: number;
+  readonly allowedSubnets: readonly string[] | null;
+  /** Null if no password is required. An empty list admits nobody. */
+  readonly passwords: readonly PasswordEntry[] | null;
+}
+
+/** The node keeps all of this only in memory. */
+export interface HttpAssignment {
+  /** If true, the hosts and services that are not listed no longer exist. */
+  readonly isComplete: boolean;
+  readonly settings: ProxySettings;
+  readonly hosts: readonly ProxyHost[];
+  readonly services: readonly ProxyService[];
+  readonly removedHosts: readonly string[];
+  readonly removedServices: readonly string[];
+}
+
+/** The responses on one route since the node's last report. */
+export interface TrafficSample extends RouteTraffic {
+  /** The canaries that may have sent them. It is empty for the other tasks. */
+  readonly taskIds: readonly string[];
+}
