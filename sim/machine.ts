@@ -45,7 +45,7 @@ export interface MachineOptions {
 }
 
 /** The parts of a node that the agent acts through. */
-export type NodeParts = Pick<AgentOptions, "executor" | "networks" | "volumeHost">;
+export type NodeParts = Pick<AgentOptions, "executor" | "networks" | "volumeHost" | "httpProxy">;
 
 /** The swarm membership that the daemon persists across restarts. */
 interface SavedMembership {

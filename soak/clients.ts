@@ -1,9 +1,14 @@
 /** The clients that write rows and request pages while the operator works. */
 import type { StackBook } from "./book.ts";
+import { visit } from "./judges/entry-nodes.ts";
+import { type Address, addresses, describePage } from "./judges/routes.ts";
 import type { Operator } from "./operator.ts";
 
 const writeIntervalMs = 200;
 const requestIntervalMs = 100;
+const visitIntervalMs = 200;
+/** The additional pause after an answer that no task has sent. */
+const idleVisitMs = 800;
 
 /** Starts the clients, and returns the function that stops them. */
 export function startClients(operator: Operator): () => Promise<void> {
@@ -23,7 +28,7 @@ export function startClients(operator: Operator): () => Promise<void> {
     const answer = await site.request(node, team.basePort, `/add/${row}`).catch(() => null);
     if (answer === "added") ledger.acknowledge(row, site.now());
   };
-  const visit = async (turn: number) => {
+  const request = async (turn: number) => {
     const node = operator.nodes[turn % operator.nodes.length] ?? "";
     const visits = requests.ports().map((port) =>
       site.request(node, port, "/").then(
@@ -33,10 +38,23 @@ export function startClients(operator: Operator): () => Promise<void> {
     );
     await Promise.all(visits);
   };
+  // The clients also ask for the addresses without a route, so that a new route has requests at once.
+  const browse = async (address: Address, turn: number) => {
+    if (operator.books.some(({ team, file }) => team.stack === address.stack && file === null))
+      return;
+    const node = operator.healthyNodes[turn % operator.healthyNodes.length] ?? "";
+    const record = requests.routes.begin(address, node);
+    const page = await visit(operator, node, { ...address, keepsAlive: true });
+    record(describePage(page));
+    if (page.status !== 200) await site.sleep(idleVisitMs);
+  };
 
   const clients = [
     ...operator.books.map((book) => repeat(writeIntervalMs, (turn) => write(book, turn))),
-    repeat(requestIntervalMs, visit),
+    repeat(requestIntervalMs, request),
+    ...(operator.themes.has("routes") ? addresses : []).map((address) =>
+      repeat(visitIntervalMs, (turn) => browse(address, turn)),
+    ),
   ];
   return async () => {
     isStopped = true;

@@ -6,7 +6,7 @@ import { createRandom } from "../sim/random.ts";
 import type { CommandSpec, GroupSpec } from "../src/cli/command.ts";
 import { loadCommandTree } from "../src/cli/program.ts";
 import { allLabels, findLabel } from "../src/model/labels.ts";
-import { drawStackFile, editStackFile } from "./edits.ts";
+import { allThemes, drawStackFile, editStackFile } from "./edits.ts";
 import { renderStackFile, teams } from "./stack-file.ts";
 import { unusedCommands, unusedLabels } from "./unused.ts";
 import { verbs } from "./verbs/all.ts";
@@ -47,7 +47,7 @@ function findCommands(code: string, commands: readonly string[]): ReadonlySet<st
 /** Returns the labels of generated stack files, and those that verbs pass as `KEY=VALUE`. */
 function findLabels(): ReadonlySet<string> {
   const random = createRandom(1, "coverage");
-  const themes = new Set(["rollouts", "volumes", "backups", "teams", "chores"] as const);
+  const themes = new Set(allThemes);
   const files = teams.flatMap((team) =>
     Array.from({ length: 100 }, (_, release) => {
       const context = { random, team, themes, release };

@@ -10,7 +10,17 @@ import {
 } from "./stack-file.ts";
 
 type Labels = Readonly<Record<string, string>>;
-export type Theme = "rollouts" | "volumes" | "backups" | "nodes" | "teams" | "chores" | "faults";
+export const allThemes = [
+  "rollouts",
+  "volumes",
+  "backups",
+  "nodes",
+  "teams",
+  "chores",
+  "faults",
+  "routes",
+] as const;
+export type Theme = (typeof allThemes)[number];
 
 export interface EditContext {
   readonly random: SimRandom;
@@ -53,7 +63,28 @@ function drawServerLabels({ random, team }: EditContext): Labels {
   ]);
 }
 
-function drawServer(context: EditContext, port: number): Server {
+/** Draws a route, or none, that does not collide with that of the stack's other server. */
+function drawRoute(
+  { random, team: { domain }, themes }: EditContext,
+  other?: Server | null,
+): Labels {
+  if (!themes.has("routes") || random.chance(200)) return {};
+  const taken = other?.route ?? {};
+  const routes = [domain, domain, `${domain}/api`, `app.${domain}`].map((name) => `${name}:80`);
+  const hasRedirect = taken["shoal.http.redirect"] === undefined && random.chance(400);
+  return {
+    "shoal.http": random.pick(routes.filter((route) => route !== taken["shoal.http"])),
+    ...(hasRedirect && { "shoal.http.redirect": `www.${domain}` }),
+    ...drawSome(random, [
+      { "shoal.http.tls": "internal" },
+      { "shoal.http.sticky": "true" },
+      { "shoal.http.timeout": "30s" },
+      { "shoal.http.allow": "0.0.0.0/0" },
+    ]),
+  };
+}
+
+function drawServer(context: EditContext, port: number, other?: Server): Server {
   const { random, release } = context;
   return {
     release,
@@ -64,6 +95,7 @@ function drawServer(context: EditContext, port: number): Server {
     failureAction: random.pick(["pause", "rollback"] as const),
     canary: drawCanary(context),
     labels: drawServerLabels(context),
+    route: drawRoute(context, other),
   };
 }
 
@@ -118,7 +150,7 @@ export function drawStackFile(context: EditContext): StackFile {
   const secretVariable = drawSome(random, [{ "shoal.secret-env": "TOKEN=token" }]);
   return {
     web: { ...web, labels: { ...web.labels, ...secretVariable } },
-    api: random.chance(600) ? drawServer(context, 2) : null,
+    api: random.chance(600) ? drawServer(context, 2, web) : null,
     database: hasData ? drawDatabase(context) : null,
     job: random.chance(themes.has("chores") ? 800 : 200) ? drawJob(context) : null,
     banner: "welcome",
@@ -165,7 +197,7 @@ const edits: readonly (readonly [weight: number, Edit])[] = [
     1,
     (file, context) => {
       if (file.api !== null) return { ...file, api: null };
-      const api = drawServer(context, 3 - file.web.port);
+      const api = drawServer(context, 3 - file.web.port, file.web);
       return { ...file, api: { ...api, labels: { ...api.labels, "shoal.depends_on": "web" } } };
     },
   ],
@@ -187,10 +219,28 @@ const edits: readonly (readonly [weight: number, Edit])[] = [
 ];
 const weightedEdits = edits.flatMap(([weight, edit]) => Array<Edit>(weight).fill(edit));
 
-/** Makes one or two changes. */
+/** They add, change and remove a route, or move it to the other server. */
+const routeEdits: readonly Edit[] = [
+  (file, context) => ({ ...file, web: { ...file.web, route: drawRoute(context, file.api) } }),
+  (file, context) => ({
+    ...file,
+    api: file.api && { ...file.api, route: drawRoute(context, file.web) },
+  }),
+  ({ web, api, ...file }) => ({
+    ...file,
+    web: { ...web, route: api?.route ?? web.route },
+    api: api && { ...api, route: web.route },
+  }),
+];
+
+/** Makes one or two changes, and sometimes one to a route. */
 export function editStackFile(file: StackFile, context: EditContext): StackFile {
-  const edited = context.random.pick(weightedEdits)(file, context);
-  return context.random.chance(300) ? context.random.pick(weightedEdits)(edited, context) : edited;
+  const { random, themes } = context;
+  const once = random.pick(weightedEdits)(file, context);
+  const edited = random.chance(300) ? random.pick(weightedEdits)(once, context) : once;
+  return themes.has("routes") && random.chance(350)
+    ? random.pick(routeEdits)(edited, context)
+    : edited;
 }
 
 /** Gives a new release, without a flaw, to each server for which `needsRepair` is true. */

@@ -4,7 +4,7 @@
  */
 import { createRandom, type SimRandom } from "../sim/random.ts";
 import { startClients } from "./clients.ts";
-import type { Theme } from "./edits.ts";
+import { allThemes, type Theme } from "./edits.ts";
 import { setUp, tearDown } from "./household.ts";
 import { Operator, StepSkipped } from "./operator.ts";
 import { BrokenPromise, type PromiseName } from "./promises.ts";
@@ -24,6 +24,8 @@ export interface EpisodeOptions {
   readonly seed: number;
   /** The steps to replay, or the limits for drawing new ones. */
   readonly steps: readonly Step[] | { readonly countMax: number; readonly durationMs: number };
+  /** A theme that the episode uses whatever its seed is. */
+  readonly focus?: Theme | undefined;
   /** If set, it receives the broken promises after which the episode can continue. */
   readonly onBroken?: ((result: EpisodeResult) => void) | undefined;
   readonly onLine?: ((line: string) => void) | undefined;
@@ -37,15 +39,8 @@ export interface EpisodeResult {
   readonly counts: { readonly commands: number; readonly rows: number; readonly requests: number };
 }
 
-const allThemes: readonly Theme[] = [
-  "rollouts",
-  "volumes",
-  "backups",
-  "nodes",
-  "teams",
-  "chores",
-  "faults",
-];
+/** The verbs of the theme in focus are this many times as likely. */
+const focusFactor = 4;
 
 /** After one of these is broken, every later check would report it again. */
 const lastingPromises: readonly (PromiseName | null)[] = ["writes", "recovery"];
@@ -72,7 +67,12 @@ export class Episode {
     this.#options = options;
     this.#random = createRandom(options.seed, "episode");
     // Leaving themes out lets the others meet more often than they would among all verbs.
-    this.#operator = new Operator(site, new Set(allThemes.filter(() => this.#random.chance(600))));
+    const themes = new Set(
+      allThemes.filter((theme) => this.#random.chance(600) || theme === options.focus),
+    );
+    // An earlier build may accept the labels of routes without serving them.
+    if (site.isEarlierBuild && options.focus !== "routes") themes.delete("routes");
+    this.#operator = new Operator(site, themes);
     this.#operator.onLine = options.onLine ?? this.#operator.onLine;
   }
 
@@ -98,7 +98,7 @@ export class Episode {
     const counts = {
       commands: commandCount,
       rows: books.reduce((sum, { ledger }) => sum + ledger.acknowledgedCount, 0),
-      requests: requests.judgedCount,
+      requests: requests.judgedCount + requests.routes.judgedCount,
     };
     return {
       seed: this.#options.seed,
@@ -114,6 +114,7 @@ export class Episode {
     { countMax, durationMs }: { readonly countMax: number; readonly durationMs: number },
   ): Promise<void> {
     const operator = this.#operator;
+    const { focus } = this.#options;
     const end = operator.site.now() + durationMs;
     // Most steps concern one stack, so that they build on each other.
     const favorite = random.pick(operator.books);
@@ -121,7 +122,9 @@ export class Episode {
     for (let count = 0; count < countMax && operator.site.now() < end; count++) {
       const book = random.chance(isSpread ? 400 : 900) ? favorite : random.pick(operator.books);
       const situation = { operator, book, state: await operator.look() };
-      const weights = verbs.map((verb) => weigh(verb, situation));
+      const weights = verbs.map(
+        (verb) => weigh(verb, situation) * (focus && verb.theme === focus ? focusFactor : 1),
+      );
       let point =
         (random.below(1_000_000) / 1_000_000) * weights.reduce((sum, weight) => sum + weight);
       const verb = verbs.find((_, index) => {

@@ -17,9 +17,11 @@ export async function setUp(operator: Operator, random: SimRandom): Promise<void
   await operator.must("root", `shoal secret create ${backupSecret} -`, { input });
   const policy = random.chance(500) ? " --label shoal.policy=stack" : "";
   await operator.must("root", `shoal network create --driver overlay --label keep${policy} proxy`);
-  for (const { user, stack, basePort } of deployers) {
+  for (const { user, stack, basePort, domain } of deployers) {
     const rights = `--stack ${stack} --share network:proxy --ports ${basePort}-${basePort + 9}`;
     await operator.must("root", `shoal user create ${user} --role deployer ${rights}`);
+    if (operator.themes.has("routes"))
+      await operator.must("root", `shoal user update --domain-add ${domain} ${user}`);
     if (stack !== "shop")
       await operator.must("root", `shoal user update --grant-add managers ${user}`);
     operator.note(`# ${user} gets a certificate from "shoal user context".`);

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { runMain } from "../cluster-tests/lib/run-main.ts";
+import { allThemes } from "./edits.ts";
 import { type EpisodeOptions, type EpisodeResult, parseSteps, type Step } from "./episode.ts";
 import { NodeSoak } from "./nodes/soak.ts";
 import { describeFailure, Tally } from "./report.ts";
@@ -20,6 +21,7 @@ A generated operator works on a swarm under faults, and docs/concepts/guarantees
   --seeds N           The number of simulated episodes (default 100)
   --seed S            The seed of the first episode (default: random)
   --steps LIST        Replay these steps of the episode with that seed
+  --focus THEME       Use this theme in every episode, and its verbs more often
   --build COMMIT      Run the programs of an earlier commit on the nodes
   --keep-going        Continue after a broken promise
   --shrink-minutes N  The time for shortening each failure (default 10)
@@ -42,6 +44,7 @@ function readOptions() {
       steps: text,
       "shrink-minutes": text,
       build: text,
+      focus: text,
       simulator: flag,
       "keep-going": flag,
       verbose: flag,
@@ -60,8 +63,12 @@ function readOptions() {
     throw new Error(
       `--${misplaced} cannot be used ${values.simulator ? "with" : "without"} --simulator`,
     );
+  const focus = allThemes.find((theme) => theme === values.focus);
+  if (focus !== values.focus)
+    throw new Error(`--focus must be one of ${allThemes.join(", ")}, not "${values.focus}"`);
   return {
     ...values,
+    focus,
     durationMs: readNumber("minutes", 10) * 60_000,
     seeds: readNumber("seeds", 100),
     seed: readNumber("seed", Math.floor(Math.random() * 1e9)),
@@ -129,17 +136,18 @@ class Soak {
     const onBroken = this.#options["keep-going"]
       ? (result: EpisodeResult) => void failures.push(result)
       : undefined;
+    const { focus } = this.#options;
     const last = this.#options.simulator
-      ? await runSimulatedEpisode({ ...episode, onBroken })
+      ? await runSimulatedEpisode({ ...episode, focus, onBroken })
       : await this.#nodes.run(
-          { ...episode, onBroken },
+          { ...episode, focus, onBroken },
           join(this.#directory, `${episode.seed}-nodes.log`),
         );
     return { last, failures: last.broken === null ? failures : [...failures, last] };
   }
 
   async #report(failure: EpisodeResult): Promise<void> {
-    const { simulator, build, steps: listed, shrinkMs } = this.#options;
+    const { simulator, build, focus, steps: listed, shrinkMs } = this.#options;
     const { seed, broken } = failure;
     say(`seed ${seed}: BROKEN: ${broken?.summary}`);
     const end = Date.now() + shrinkMs;
@@ -151,6 +159,7 @@ class Soak {
     const flags = [
       simulator && "--simulator",
       build && `--build ${build}`,
+      focus && `--focus ${focus}`,
       this.#options["keep-going"] && "--keep-going",
     ];
     const report = describeFailure(shortest, ["script/soak", ...flags.filter(Boolean)].join(" "));

@@ -196,8 +196,8 @@ export class Operator {
 /** Returns true for a command that only shows something. */
 export function isReading(line: string): boolean {
   const verbs =
-    /^\S+ (\S+ )?(ls|ps|inspect|explain|logs|history|export|plan|snapshots|reach|doctor|df|info|whoami|version|events|audit|images|top|exec|simulate)( |$)/;
-  return verbs.test(line) || line.includes("--dry-run");
+    /^\S+ (\S+ )?(ls|ps|inspect|explain|logs|history|export|plan|snapshots|reach|doctor|df|info|whoami|version|events|audit|images|top|exec|simulate|nodes)( |$)/;
+  return verbs.test(line) || line.includes("--dry-run") || line.endsWith(" http ca");
 }
 
 function lastLine({ out, err }: Outcome): string {

@@ -10,6 +10,10 @@ export const promises = {
   "exit-code": "A command that exits with 0 has done what it said.",
   "valid-commands": "On a healthy swarm, a valid command succeeds.",
   requests: "Planned work fails no request.",
+  routes: "A route serves only its own service, and a host name only its own stack.",
+  "entry-nodes":
+    "Once the swarm has settled, every entry node serves every route, with the same valid certificate.",
+  canaries: "A canary gets its share of a route's requests, and is aborted if it fails them.",
   isolation: "A user sees and changes nothing of another stack.",
   quotas: "A user stays within the stack's quota.",
   leftovers:

@@ -25,6 +25,28 @@ export type Fault = string;
 /** The files that the application keeps in its volume. */
 export type DataFile = "rows" | "writers";
 
+/** A request to the HTTP proxy of a node. */
+export interface Visit {
+  readonly host: string;
+  readonly path: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  /** If true, the request uses HTTP instead of HTTPS. */
+  readonly isPlain?: boolean;
+  readonly port?: number;
+  /** If true, the request shares its connection with earlier and later ones. */
+  readonly keepsAlive?: boolean;
+  /** The certificate with which the site's certificate is verified. */
+  readonly authority?: string | null;
+}
+
+export interface Page {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string;
+  /** The serial number of the site's certificate, or null without TLS. */
+  readonly serial: string | null;
+}
+
 export interface Site {
   /** Simulated nodes have no containers, images or certificates. */
   readonly isSimulated: boolean;
@@ -48,6 +70,10 @@ export interface Site {
   provideFile(content: string): string;
   /** Sends an HTTP request to a published port. Rejects unless it succeeds. */
   request(node: string, port: number, path: string): Promise<string>;
+  /** Rejects if no response arrives. */
+  visit(node: string, visit: Visit): Promise<Page>;
+  /** Makes all later visits use new connections. */
+  forgetConnections(): void;
   /** Returns true if a task can connect to port 80 of another task. */
   connects(source: PlacedTask, target: PlacedTask): Promise<boolean>;
   /** Returns the names of a node's volumes. */
@@ -57,6 +83,7 @@ export interface Site {
   /** Deletes a volume's directory behind the daemon's back. */
   destroyVolume(node: string, volume: string): Promise<void>;
   killTask(task: PlacedTask): Promise<void>;
+  killProxy(node: string): Promise<void>;
   restartDaemon(node: string): Promise<void>;
   inject(node: string, fault: Fault): Promise<void>;
   heal(node: string, fault: Fault): Promise<void>;

@@ -7,13 +7,15 @@ export interface Team {
   readonly user: string;
   /** The first of the stack's ten ports. Its database has this one. */
   readonly basePort: number;
+  /** The stack's routes use this name and the names below it. */
+  readonly domain: string;
 }
 
 /** The name of the admins' stack begins with that of a deployer's, as names do in practice. */
 export const teams: readonly Team[] = [
-  { stack: "shop", user: "ana", basePort: 8000 },
-  { stack: "blog", user: "ben", basePort: 8010 },
-  { stack: "shop_ops", user: "root", basePort: 8020 },
+  { stack: "shop", user: "ana", basePort: 8000, domain: "shop.test" },
+  { stack: "blog", user: "ben", basePort: 8010, domain: "blog.test" },
+  { stack: "shop_ops", user: "root", basePort: 8020, domain: "ops.test" },
 ];
 
 /** The registry is the node's own loopback address, so that no pull leaves the node. */
@@ -37,6 +39,8 @@ export interface Server {
   readonly order: "start-first" | "stop-first";
   readonly failureAction: "pause" | "rollback";
   readonly canary: Labels;
+  /** The label `shoal.http` and its options. It is empty for a server without a route. */
+  readonly route: Labels;
   readonly labels: Labels;
 }
 export interface Database {
@@ -62,6 +66,17 @@ export interface StackFile {
 
 export const volumeOf = (stack: string): string => `${stack}_data`;
 
+/** Returns the names of the file's servers, each with the labels of its route. */
+export function listRouteLabels(
+  { stack }: Team,
+  { web, api }: StackFile,
+): readonly { Name: string; Labels: Labels }[] {
+  return [
+    { Name: `${stack}_web`, Labels: web.route },
+    { Name: `${stack}_api`, Labels: api?.route ?? {} },
+  ];
+}
+
 export function renderStackFile(
   team: Team,
   file: StackFile,
@@ -71,12 +86,12 @@ export function renderStackFile(
   const hasCheck = [web, api].some((server) => server?.canary["shoal.canary.check"] !== undefined);
   const services = {
     web: {
-      ...renderServer(team, web),
+      ...renderServer(team, "web", web),
       networks: isShared ? ["default", "proxy"] : ["default"],
       configs: ["banner"],
       secrets: ["token"],
     },
-    ...(api && { api: renderServer(team, api) }),
+    ...(api && { api: renderServer(team, "api", api) }),
     ...(database && { [database.name]: renderDatabase(team, database) }),
     ...(job && { nightly: renderJob(team, job) }),
     ...(hasCheck && { smoke: renderJob(team, { release: 0, labels: {} }) }),
@@ -112,12 +127,13 @@ function renderCommon({ stack }: Team, release: number, flaw: Flaw | null) {
   };
 }
 
-function renderServer(team: Team, server: Server): object {
+function renderServer(team: Team, name: string, server: Server): object {
   const { container, deploy } = renderCommon(team, server.release, server.flaw);
-  const { replicas, order, failureAction, canary, labels } = server;
+  const { replicas, order, failureAction, canary, route, labels } = server;
   const readiness = { "shoal.ready": "http://:80/", "shoal.ready.interval": "300ms" };
   return {
     ...container,
+    environment: { ...container.environment, NAME: `${team.stack}_${name}` },
     command: ["/server", "web"],
     ports: [`${team.basePort + server.port}:80`],
     deploy: {
@@ -125,7 +141,7 @@ function renderServer(team: Team, server: Server): object {
       replicas,
       update_config: { order, failure_action: failureAction, monitor: "1s" },
       rollback_config: { order, monitor: "1s" },
-      labels: { ...readiness, ...canary, ...labels },
+      labels: { ...readiness, ...canary, ...route, ...labels },
     },
   };
 }

@@ -145,7 +145,7 @@ describe("plans", () => {
 });
 
 describe("teams", () => {
-  const team = { stack: "shop", user: "ana", basePort: 8000 };
+  const team = { stack: "shop", user: "ana", basePort: 8000, domain: "shop.test" };
 
   test("output names an object of another stack only if the user typed it", () => {
     const outcome = { code: 1, out: "", err: "no such volume: blog_data" };

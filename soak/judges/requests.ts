@@ -1,6 +1,7 @@
 /** Decides which failed requests break the promise that planned work fails none. */
 import { BrokenPromise } from "../promises.ts";
 import { findFlaw, portOf, replicasOf, type Service, type SwarmState } from "../state.ts";
+import { RouteJudge } from "./routes.ts";
 
 /** A service is covered if it starts a new task before it stops an old one. */
 function isCovered(service: Service): boolean {
@@ -9,6 +10,8 @@ function isCovered(service: Service): boolean {
 }
 
 export class RequestJudge {
+  /** Judges the requests that go through the HTTP proxies. */
+  readonly routes: RouteJudge = new RouteJudge();
   /** The ID of the service that must answer on each port. */
   readonly #covered = new Map<number, string>();
   #failures: { readonly port: number; readonly text: string }[] = [];
@@ -27,6 +30,7 @@ export class RequestJudge {
 
   /** Covers the services of a swarm that is healthy and as specified. */
   cover(state: SwarmState): void {
+    this.routes.cover(state, state.services.filter(isCovered));
     for (const service of state.services.filter(isCovered)) {
       const port = portOf(service);
       if (port !== undefined) this.#covered.set(port, service.ID);
@@ -36,6 +40,7 @@ export class RequestJudge {
   /** Ends the promise until the next `cover`, because what follows is not planned work. */
   suspend(): void {
     this.#covered.clear();
+    this.routes.suspend();
   }
 
   /** Ends the promise for a port that its service is asked to give up, even if that is undone later. */
@@ -45,6 +50,7 @@ export class RequestJudge {
 
   /** Judges the failures since the last call. It excuses a service that was asked to stop answering. */
   check(state: SwarmState): void {
+    this.routes.check(state, state.services.filter(isCovered));
     for (const [port, id] of this.#covered) {
       const service = state.services.find(({ ID }) => ID === id);
       if (service !== undefined && isCovered(service) && portOf(service) === port) continue;

@@ -6,7 +6,7 @@ import type { StackBook } from "../book.ts";
 import { repairStackFile } from "../edits.ts";
 import { commandName, generalize, isReading, type Operator } from "../operator.ts";
 import { BrokenPromise, recoveryMs } from "../promises.ts";
-import { renderStackFile } from "../stack-file.ts";
+import { listRouteLabels, renderStackFile } from "../stack-file.ts";
 import {
   findFlaw,
   hasEnded,
@@ -18,6 +18,7 @@ import {
   type SwarmState,
   stackOf,
 } from "../state.ts";
+import { checkEntryNodes } from "./entry-nodes.ts";
 import { checkWriters } from "./rows.ts";
 
 /** An automatic rebalance pauses between two rounds of moves, and the API does not show that. */
@@ -62,6 +63,7 @@ export async function settle(operator: Operator): Promise<SwarmState> {
   await new Recovery(operator).run();
   const state = await awaitRest(operator);
   await checkServing(operator, state.services);
+  await checkEntryNodes(operator);
   for (const book of operator.books) await checkData(operator, book, state);
   operator.requests.check(state);
   operator.requests.cover(state);
@@ -337,6 +339,7 @@ async function correct(
     return flaw !== null || (current !== undefined && findFlaw(current) !== null);
   });
   book.rejected.clear();
+  operator.requests.routes.announce(team.stack, listRouteLabels(team, book.file));
   const input = renderStackFile(team, book.file, operator.site.provideFile);
   const flags = `--detach --prune --resolve-image never --message 'release ${release}'`;
   await operator.run("root", `shoal stack deploy ${flags} -c - ${team.stack}`, { input });

@@ -8,8 +8,11 @@ import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { checkout, must, programs, run, until } from "../../cluster-tests/lib/command.ts";
 import { busyboxTar, Swarm } from "../../cluster-tests/lib/swarm.ts";
-import type { Call, DataFile, Fault, Outcome, PlacedTask, Site } from "../site.ts";
+import { getProxyContainerId } from "../../src/daemon/open-http-proxy.ts";
+import { present } from "../../src/lib/assert.ts";
+import type { Call, DataFile, Fault, Outcome, Page, PlacedTask, Site, Visit } from "../site.ts";
 import { images } from "../stack-file.ts";
+import { Browser } from "./browser.ts";
 import { listHoldings } from "./holdings.ts";
 
 const requestMsMax = 5_000;
@@ -44,6 +47,7 @@ export class NodeSite implements Site {
   readonly faults: readonly Fault[];
   readonly swarm: Swarm = new Swarm("soak", 3, 2);
   readonly #shoal: string;
+  readonly #browser = new Browser();
   #addresses: ReadonlyMap<string, string> = new Map();
   readonly #dataRoots = new Map<string, string>();
   #baseline: ReadonlySet<string> = new Set();
@@ -84,6 +88,7 @@ export class NodeSite implements Site {
   }
 
   close(): Promise<void> {
+    this.forgetConnections();
     return this.swarm.destroy();
   }
 
@@ -195,6 +200,14 @@ export class NodeSite implements Site {
     });
   }
 
+  visit(node: string, visit: Visit): Promise<Page> {
+    return this.#browser.visit(present(this.#addresses.get(node), `the address of ${node}`), visit);
+  }
+
+  forgetConnections(): void {
+    this.#browser.forgetConnections();
+  }
+
   async connects({ node, containerId }: PlacedTask, { address }: PlacedTask): Promise<boolean> {
     const wget = ["timeout", "5", "wget", "-qO-", `http://${address}/`];
     return (await this.#runAsRoot(node, "docker", "exec", containerId, ...wget)).code === 0;
@@ -230,6 +243,13 @@ export class NodeSite implements Site {
 
   async killTask({ node, containerId }: PlacedTask): Promise<void> {
     await this.#runAsRoot(node, "docker", "kill", containerId);
+  }
+
+  /** Kills the processes in the cgroup of the proxy's container, if the proxy has started. */
+  async killProxy(node: string): Promise<void> {
+    const id = getProxyContainerId((await this.get<{ ID: string }>(node, "/info")).ID);
+    const pids = `grep -ls '/${id}$' /proc/[0-9]*/cgroup | cut -d/ -f3`;
+    await this.swarm.machine("ssh", node, `for pid in $(${pids}); do kill -9 $pid || true; done`);
   }
 
   async restartDaemon(node: string): Promise<void> {

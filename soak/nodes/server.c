@@ -6,6 +6,9 @@
  *   server job       exits with 0
  *   server idle      only waits
  *
+ * A path that ends with /name gets the variables NAME and RELEASE, with the status in STATUS, and
+ * /task gets the container's host name.
+ *
  * With FLAW=crash it exits with 1 before it listens.
  */
 #define _GNU_SOURCE
@@ -74,6 +77,12 @@ static void send_file(int client, const char *path) {
   if (file >= 0) close(file);
 }
 
+static void send_name(int client) {
+  char text[128];
+  snprintf(text, sizeof text, "%s %s", getenv("NAME") ?: "", getenv("RELEASE") ?: "");
+  send_text(client, atoi(getenv("STATUS") ?: "200"), text);
+}
+
 static void answer(int client, int is_database) {
   char request[1024] = "", path[128] = "";
   if (read(client, request, sizeof request - 1) <= 0 || sscanf(request, "GET %120s", path) != 1) return;
@@ -82,6 +91,8 @@ static void answer(int client, int is_database) {
     send_text(client, is_added ? 200 : 500, is_added ? "added" : "the write failed");
   } else if (is_database && strcmp(path, "/rows") == 0) send_file(client, "/data/rows");
   else if (is_database && strcmp(path, "/writers") == 0) send_file(client, "/data/writers");
+  else if (strcmp(strrchr(path, '/') ?: "", "/name") == 0) send_name(client);
+  else if (strcmp(path, "/task") == 0) send_text(client, 200, writer);
   else send_text(client, 200, getenv("RELEASE") ? getenv("RELEASE") : "");
 }
 

@@ -2,12 +2,14 @@
 import type { Cluster } from "../../sim/cluster.ts";
 import type { Machine, NodeParts } from "../../sim/machine.ts";
 import type { Process } from "../../sim/world.ts";
+import { present } from "../../src/lib/assert.ts";
 import { failure } from "../../src/lib/errors.ts";
 import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
 import { findOwnerConflict } from "../../src/volumes/model/volume-owner.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
 import type { Executor } from "../../src/worker/executor.ts";
 import { images } from "../stack-file.ts";
+import { SimProxy } from "./proxy.ts";
 import type { Files, SimRepository } from "./repository.ts";
 import { openVolumeHost } from "./volume-host.ts";
 import { SimVolumes } from "./volumes.ts";
@@ -30,6 +32,7 @@ export class SimNode {
   readonly volumes: SimVolumes;
   /** The routes and policies in the kernel, which outlast the daemon. */
   routes: NetworkAssignment | null = null;
+  readonly proxy: SimProxy = new SimProxy();
   readonly #cluster: Cluster;
   readonly #apps = new Map<string, App>();
 
@@ -49,6 +52,7 @@ export class SimNode {
     const random = cluster.random.fork(`volumes of ${machine.host}`);
     machine.adaptParts = ({ executor, networks }, process): NodeParts => ({
       executor: this.#wrapExecutor(executor, process),
+      httpProxy: this.proxy,
       networks: {
         ...networks,
         assign: (assignment) => {
@@ -112,6 +116,16 @@ export class SimNode {
       return app.files[path === "/rows" ? "rows" : "writers"].join("\n");
     app.files.rows.push(path.slice("/add/".length));
     return "added";
+  }
+
+  /** Returns the status and the body of a task's response to a path that ends with `/name`. */
+  serveName(taskId: string): readonly [number, string] {
+    const release = this.serve(taskId, "/");
+    const { task } = present(this.#apps.get(taskId), `the application of task ${taskId}`);
+    return [
+      Number(readVariable(task, "STATUS") ?? 200),
+      `${readVariable(task, "NAME")} ${release}`,
+    ];
   }
 
   #wrapExecutor(executor: Executor, process: Process): Executor {

@@ -21,7 +21,7 @@ import {
 } from "../../src/policy/model/network-policy.ts";
 import { tableNames } from "../../src/store/definitions.ts";
 import type { View } from "../../src/store/types.ts";
-import type { Call, DataFile, Fault, Outcome, PlacedTask, Site } from "../site.ts";
+import type { Call, DataFile, Fault, Outcome, Page, PlacedTask, Site, Visit } from "../site.ts";
 import { CommandRunner, createClient } from "./commands.ts";
 import { createSimSwarmNode, DaemonApi } from "./daemon-api.ts";
 import { simulatedFaults } from "./faults.ts";
@@ -31,7 +31,7 @@ import { SimRepository } from "./repository.ts";
 const readMsMax = 10_000;
 const certificateMs = 12 * 3_600_000;
 /** The tables that have rows in an empty swarm. */
-const lastingTables = ["clusters", "nodes", "networks"];
+const lastingTables = ["clusters", "nodes", "networks", "http"];
 /** The lists that depend on the store alone. */
 const storedLists = ["/services", "/tasks"];
 
@@ -199,6 +199,22 @@ export class SimulatedSite implements Site {
     return target.serve(peer.taskId, path);
   }
 
+  async visit(name: string, visit: Visit): Promise<Page> {
+    const entry = this.#node(name);
+    return entry.proxy.answer(visit, entry.routes ?? {}, ({ nodeId, taskId }) => {
+      const target = this.#findById(nodeId);
+      if (target === undefined || !entry.reaches(target)) throw new Error("no task responds");
+      return target.serveName(taskId);
+    });
+  }
+
+  /** A simulated request has no connection. */
+  forgetConnections(): void {}
+
+  killProxy(): Promise<void> {
+    return Promise.reject(new Error("a simulated node has no proxy process"));
+  }
+
   /** Applies the policy that the target's node has been given. */
   async connects(source: PlacedTask, target: PlacedTask): Promise<boolean> {
     const { peers = [], networks = [], tasks = [] } = this.#node(target.node).routes ?? {};
@@ -258,7 +274,8 @@ export class SimulatedSite implements Site {
           (row) => `${table}: ${JSON.stringify(row).slice(0, 200)}`,
         ),
       );
-    const held = this.#nodes.flatMap(({ name, machine, volumes, routes }) => [
+    const held = this.#nodes.flatMap(({ name, machine, volumes, routes, proxy }) => [
+      ...proxy.hostNames.map((host) => `${name}: the route ${host}`),
       ...(machine.executor.size > 0 ? [`${name}: ${machine.executor.size} containers`] : []),
       ...[...volumes.volumes.keys()].map((volume) => `${name}: volume ${volume}`),
       ...(routes?.endpoints ?? []).map(

@@ -5,7 +5,9 @@ import { deploymentVerbs } from "./deployments.ts";
 import { faultVerbs } from "./faults.ts";
 import { imageVerbs } from "./images.ts";
 import { nodeVerbs } from "./nodes.ts";
+import { proxyVerbs } from "./proxies.ts";
 import { rolloutVerbs } from "./rollouts.ts";
+import { routeVerbs } from "./routes.ts";
 import { scratchVolumeVerbs } from "./scratch-volumes.ts";
 import { serviceVerbs } from "./services.ts";
 import { swarmVerbs } from "./swarm.ts";
@@ -29,5 +31,7 @@ export const verbs: readonly Verb[] = [
   ...userVerbs,
   ...imageVerbs,
   ...swarmVerbs,
+  ...routeVerbs,
+  ...proxyVerbs,
   ...faultVerbs,
 ];

@@ -4,7 +4,7 @@ import { drawStackFile, editStackFile, repairStackFile } from "../edits.ts";
 import { comparePlan } from "../judges/plans.ts";
 import { findWrongAnswer, settle } from "../judges/settle.ts";
 import { BrokenPromise } from "../promises.ts";
-import { renderStackFile, type StackFile } from "../stack-file.ts";
+import { listRouteLabels, renderStackFile, type StackFile } from "../stack-file.ts";
 import { findFlaw, isHeld, isJob, portOf, releaseOf, type SwarmState } from "../state.ts";
 import { atRest, findDatabase, isDeployed, settled, type Turn, type Verb, when } from "./verb.ts";
 
@@ -31,6 +31,7 @@ function writeDraft(turn: Turn): Draft {
     if (port !== undefined && wanted !== undefined && port !== book.team.basePort + wanted)
       operator.requests.uncover(port);
   }
+  operator.requests.routes.announce(stack, listRouteLabels(book.team, file));
   // Only an admin can add the labels for backups.
   const addsBackup =
     file.database?.volumeLabels["shoal.backup"] !== undefined &&
@@ -98,7 +99,7 @@ const deploy: Verb = {
       // A wait can fail for what earlier steps did, and the swarm's recovery judges that.
       "did not converge|stack \\S+ failed",
       // The Docker CLI writes one service after another, as it does with dockerd.
-      ...(tool === "docker" ? ["already in use"] : []),
+      ...(tool === "docker" ? ["already in use|already has the route"] : []),
       ...(book.wasRemoved ? ["network|secret|config"] : []),
     ];
     const previous = book.file;

@@ -22,7 +22,7 @@ const hasCanaries = (service: Service) =>
   service.UpdateStatus?.State === "updating" && /canar/.test(service.UpdateStatus.Message);
 /** What a rollback may refuse: there is nothing to go back to, or an admin's rights are needed. */
 const rollbackExcuses =
-  /no (earlier|previous)|revision|previous spec|did not converge|stack \S+ failed|already in use|admin/;
+  /no (earlier|previous)|revision|previous spec|did not converge|stack \S+ failed|already in use|already has the route|admin/;
 
 /** Gives the canaries a few seconds to start. */
 async function awaitHold(turn: Turn): Promise<Turn> {
