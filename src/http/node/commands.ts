@@ -66,14 +66,14 @@ export function renderCertificateEntry(file: string, host: string): string {
 }
 
 /** Returns the commands that add a certificate, each with the text that its output has on success. */
-export function addCertificateCommands(file: string, host: string, pem: string) {
+export function addCertificateCommands(file: string, host: string, pem: string): readonly (readonly [command: string, confirmation: string])[] {
   return [
     [`new ssl cert ${file}`, "New empty certificate store"],
     // An empty line ends the payload.
     [`set ssl cert ${file} <<\n${pem.replace(/\n\s*\n/g, "\n")}`, "Transaction "],
     [`commit ssl cert ${file}`, "Success!"],
     [`add ssl crt-list ${certificateList} <<\n${renderCertificateEntry(file, host)}`, "Success!"],
-  ] as const;
+  ];
 }
 
 export function removeCertificateCommand(file: string): string {
