@@ -23,7 +23,7 @@ export function diffProcess(
     const isEnabled = servers.get(key);
     if (isEnabled) continue;
     const backend = key.slice(0, key.indexOf("/"));
-    // A process that a reload has replaced can have fewer slots.
+    // The slot is missing if a reload has failed.
     if (!state.backends.has(backend)) continue;
     if (isEnabled === undefined) {
       commands.push(`add server ${key} ${address} ${serverOptions(backend)}`);
@@ -66,7 +66,11 @@ export function renderCertificateEntry(file: string, host: string): string {
 }
 
 /** Returns the commands that add a certificate, each with the text that its output has on success. */
-export function addCertificateCommands(file: string, host: string, pem: string): readonly (readonly [command: string, confirmation: string])[] {
+export function addCertificateCommands(
+  file: string,
+  host: string,
+  pem: string,
+): readonly (readonly [command: string, confirmation: string])[] {
   return [
     [`new ssl cert ${file}`, "New empty certificate store"],
     // An empty line ends the payload.
@@ -102,19 +106,15 @@ export function parseCertificateFiles(output: string): Set<string> {
 export interface Processes {
   /** The process that accepts new connections. */
   readonly current: number | null;
-  /** The processes that a reload has replaced, and that still have connections. */
-  readonly old: readonly number[];
   /** Grows with each reload, whether or not it succeeds. */
   readonly reloadCount: number;
 }
 
 /** Parses the output of `show proc`. */
 export function parseProcesses(output: string): Processes {
-  const [before = "", after = ""] = output.split("# old workers");
-  const listPids = (text: string) =>
-    [...text.matchAll(/^(\d+) +worker /gm)].map(([, pid]) => Number(pid));
+  const [, pid] = /^(\d+) +worker /m.exec(output.split("# old workers")[0] ?? "") ?? [];
   const reloadCount = Number(/^\d+ +master +(\d+)/m.exec(output)?.[1] ?? 0);
-  return { current: listPids(before)[0] ?? null, old: listPids(after), reloadCount };
+  return { current: pid === undefined ? null : Number(pid), reloadCount };
 }
 
 export type Maps = Record<MapName, ReadonlyMap<string, string>>;

@@ -18,10 +18,13 @@ export interface ProcessOptions {
   /** The addresses to listen on, such as `0.0.0.0:80`. */
   readonly httpAddresses: readonly string[];
   readonly httpsAddresses: readonly string[];
+  /** Distinguishes the abstract sockets of proxies that share a network namespace. */
+  readonly relayName: string;
   /** Changes when HAProxy or a library is upgraded, so that a reload runs the new code. */
   readonly programStamp: string;
 }
 
+const schemes = ["http", "https"];
 /** Mozilla's intermediate ciphers for TLS 1.2. */
 const ciphers = ["AES128-GCM-SHA256", "AES256-GCM-SHA384", "CHACHA20-POLY1305"]
   .flatMap((cipher) => [`ECDHE-ECDSA-${cipher}`, `ECDHE-RSA-${cipher}`])
@@ -47,7 +50,9 @@ export function renderFixedPart(
   const withUsers = [...services.values()]
     .filter(({ passwords }) => passwords !== null && passwords.length > 0)
     .sort((a, b) => (a.id < b.id ? -1 : 1));
-  const bind = (address: string) => `bind ${address}${address.startsWith("[") ? " v6only" : ""}`;
+  const bind = (address: string, scheme: string) =>
+    `bind ${address} name ${scheme}${address.startsWith("[") ? " v6only" : ""}`;
+  const relaySocket = (scheme: string) => `abns@shoal-${scheme}-${options.relayName}`;
   const counterCount = noTraffic.statuses.length + noTraffic.latencies.length;
   return [
     `# Shoal writes this file for ${options.programStamp}.\n`,
@@ -81,9 +86,10 @@ export function renderFixedPart(
       ...errorPages,
     ]),
     section("frontend web from common", [
-      ...options.httpAddresses.map(bind),
+      ...schemes.map((scheme) => `${bind(relaySocket(scheme), scheme)} accept-proxy proto h2`),
+      ...options.httpAddresses.map((address) => bind(address, "http")),
       ...options.httpsAddresses.map(
-        (address) => `${bind(address)} ssl crt-list ${certificateList} alpn h2,http/1.1`,
+        (address) => `${bind(address, "https")} ssl crt-list ${certificateList} alpn h2,http/1.1`,
       ),
       "log global",
       `log-format '${logFormat}'`,
@@ -99,6 +105,14 @@ export function renderFixedPart(
     table("turns", "string len 16 size 20k expire 1d store gpc0"),
     table("passwords", `binary len 32 size 20k expire ${limits.passwordCacheMs} store gpt0`),
     table("failures", "ipv6 size 100k expire 1m store gpc0,gpc0_rate(1m)"),
+    ...schemes.map((scheme) =>
+      section(`backend ${scheme}-successor from common`, [
+        // The successor applies the route's timeout.
+        `timeout server ${limits.oldProcessMsMax}`,
+        "http-reuse never",
+        `server next ${relaySocket(scheme)} send-proxy-v2 proto h2`,
+      ]),
+    ),
     ...builtInTargets.map((name) =>
       section(`backend ${name} from common`, [`server shoald unix@${name}.sock`]),
     ),

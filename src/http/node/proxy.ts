@@ -241,6 +241,7 @@ export class HttpProxy {
       ...capacity,
       httpAddresses: listen(80),
       httpsAddresses: listen(443),
+      relayName: "relay",
       programStamp: program.stamp,
     });
     await this.#save();

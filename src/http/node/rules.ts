@@ -16,6 +16,7 @@ const clientHeaders = ["Forwarded", "X-Real-IP", "Proxy"];
 /** `protectedIds` are the services that have a list of users. */
 export function buildRules(settings: ProxySettings, protectedIds: readonly string[]): string[] {
   return [
+    ...relayToSuccessor(),
     ...identifyClient(settings),
     ...findRoute(),
     ...admitClient(protectedIds),
@@ -42,14 +43,22 @@ function reply(status: number, text: string, ...conditions: string[]): string {
 const has = (name: string) => `{ var(txn.${name}) -m found }`;
 const is = (name: string, value: string) => `{ var(txn.${name}) -m str ${value} }`;
 const field = (name: RouteField) => `var(txn.route),field(${routeFields.indexOf(name) + 1},|)`;
-const routeHas = (name: RouteField) => `!{ ${field(name)} -m str - }`;
+const routeHas = (name: RouteField) => `!{ ${field(name)} -m str -- - }`;
+
+/**
+ * A process that a reload has replaced cannot learn of new tasks, so it passes the last request of
+ * each connection on to its successor. Each listener is named after its scheme.
+ */
+function relayToSuccessor(): string[] {
+  return [
+    set("backend", "so_name,concat(-successor)", "{ stopping }"),
+    when("http-request set-log-level silent", has("backend")),
+    when("http-request allow", has("backend")),
+  ];
+}
 
 function identifyClient({ trustedProxies, usesProxyProtocol }: ProxySettings): string[] {
-  const direct = [
-    set("start", "date(0,ms)"),
-    set("client", "src"),
-    set("scheme", "ssl_fc,iif(https,http)"),
-  ];
+  const direct = [set("start", "date(0,ms)"), set("client", "src"), set("scheme", "so_name")];
   if (trustedProxies.length === 0) return direct;
   const acl = trustedProxies.map((subnet) => `acl trusted src ${subnet}`);
   if (usesProxyProtocol) {

@@ -1,5 +1,5 @@
 /**
- * Brings a running HAProxy to the state of a plan. It reads the state back from each process, so it
+ * Brings a running HAProxy to the state of a plan. It reads the state back from the process, so it
  * can take over a proxy that an earlier daemon started.
  */
 import { chmod, readFile, rm, writeFile } from "node:fs/promises";
@@ -38,13 +38,16 @@ export function haproxyArguments(socketDirectory: string): readonly string[] {
 
 export class Haproxy {
   readonly #options: HaproxyOptions;
-  readonly #states = new Map<number, api.ProcessState>();
+  /** Null means that the state must be read again. */
+  #state: (api.ProcessState & { readonly pid: number }) | null = null;
   /** The certificates of the current process. Null means that they must be read again. */
   #certificates: { readonly pid: number; readonly files: Set<string> } | null = null;
   /** The reasons why HAProxy refused certificates, by file. */
   readonly #refusals = new Map<string, string>();
-  /** The last reading of each process. Null until the first, unless this object saw the start. */
-  #counters: Map<number, Counters> | null = null;
+  /** The last reading. It is null if an earlier daemon has reported the counts so far. */
+  #counters: Counters | null = null;
+  /** The responses that were counted just before a reload. */
+  #unreported: readonly RouteTraffic[] = [];
   #loaded: string | null = null;
   /** A configuration that could not be loaded is tried again only when it changes. */
   #failedConfig: string | null = null;
@@ -56,7 +59,7 @@ export class Haproxy {
   /** Writes the files for a new proxy. The certificates follow one by one, so that none can prevent the start. */
   async prepareStart(fixedPart: string, plan: ProxyPlan): Promise<void> {
     const { directory, clock } = this.#options;
-    this.#states.clear();
+    this.#state = null;
     this.#certificates = null;
     this.#counters = new Map();
     this.#failedConfig = null;
@@ -79,8 +82,6 @@ export class Haproxy {
       processes = await this.#listProcesses();
     }
     await this.#applyTo(processes.current, plan);
-    // An old process still serves its connections, and can exit at any moment.
-    for (const pid of processes.old) await this.#applyTo(pid, plan).catch(() => {});
     const refusal = await this.#applyCertificates(processes.current, plan);
     const hasFailed = this.#failedConfig === fixedPart + plan.slots.count;
     return hasFailed ? "HAProxy refused its new configuration, and keeps the last one" : refusal;
@@ -88,27 +89,19 @@ export class Haproxy {
 
   /** Returns the responses since the last call. */
   async readTraffic(): Promise<readonly RouteTraffic[]> {
-    const { current, old } = await this.#listProcesses();
-    const before = this.#counters;
-    const counters = new Map<number, Counters>();
-    for (const pid of [current, ...old]) {
-      const reading = this.#send(pid, "show table traffic");
-      const output = await (pid === current ? reading : reading.catch(() => ""));
-      const known = output.includes("# table") ? parseCounters(output) : before?.get(pid);
-      if (known !== undefined) counters.set(pid, known);
-    }
-    this.#counters = counters;
-    if (before === null) return [];
-    return [...counters].flatMap(([pid, now]) => diffCounters(before.get(pid) ?? new Map(), now));
+    const { current } = await this.#listProcesses();
+    const output = await this.#send(current, "show table traffic");
+    if (!output.includes("# table")) throw noAnswer();
+    const [before, unreported] = [this.#counters, this.#unreported];
+    this.#counters = parseCounters(output);
+    this.#unreported = [];
+    return [...unreported, ...(before === null ? [] : diffCounters(before, this.#counters))];
   }
 
   async #listProcesses(): Promise<api.Processes & { readonly current: number }> {
-    const { current, ...rest } = api.parseProcesses(await this.#sendToMaster("show proc"));
-    if (current === null) throw failure("unavailable", "HAProxy has no worker process");
-    for (const pid of this.#states.keys()) {
-      if (pid !== current && !rest.old.includes(pid)) this.#states.delete(pid);
-    }
-    return { ...rest, current };
+    const { current, reloadCount } = api.parseProcesses(await this.#sendToMaster("show proc"));
+    if (current === null) throw noAnswer();
+    return { current, reloadCount };
   }
 
   async #needsReload(pid: number, fixedPart: string, plan: ProxyPlan): Promise<boolean> {
@@ -128,14 +121,19 @@ export class Haproxy {
   async #reload(before: api.Processes & { current: number }, fixedPart: string, plan: ProxyPlan) {
     await this.#applyCertificates(before.current, plan);
     await this.#writeFiles(fixedPart, plan, await this.#getCertificates(before.current));
+    this.#unreported = await this.readTraffic();
     // The master closes the connection when it executes itself again.
     await this.#sendToMaster("reload").catch(() => {});
     const { current } = await this.#waitFor(
       "reload",
       async (now) => now.reloadCount > before.reloadCount,
     );
-    if (current === before.current) this.#failedConfig = fixedPart + plan.slots.count;
-    else await this.#setLoaded(fixedPart);
+    if (current === before.current) {
+      this.#failedConfig = fixedPart + plan.slots.count;
+      return;
+    }
+    this.#counters = new Map();
+    await this.#setLoaded(fixedPart);
   }
 
   async #waitFor(
@@ -158,27 +156,24 @@ export class Haproxy {
 
   async #applyTo(pid: number, plan: ProxyPlan): Promise<void> {
     const { commands, state } = api.diffProcess(await this.#getState(pid), plan);
-    this.#states.delete(pid);
+    this.#state = null;
     for (const line of joinCommands(commands)) {
       const error = api.findCommandError(await this.#send(pid, line));
       if (error !== null) throw failure("internal", `HAProxy refused a change: ${error}`);
     }
-    this.#states.set(pid, state);
+    this.#state = { ...state, pid };
   }
 
   async #getState(pid: number): Promise<api.ProcessState> {
-    const known = this.#states.get(pid);
-    if (known !== undefined) return known;
+    if (this.#state?.pid === pid) return this.#state;
     const maps: Partial<api.Maps> = {};
     for (const name of mapNames)
       maps[name] = api.parseMap(await this.#send(pid, `show map ${name}`));
     const servers = api.parseServers(await this.#send(pid, "show servers state"));
     const backends = new Set((await this.#send(pid, "show backend")).split("\n"));
-    if (!backends.has(backendName(0)))
-      throw failure("unavailable", "HAProxy's worker did not answer");
-    const state = { maps: maps as api.Maps, servers, backends };
-    this.#states.set(pid, state);
-    return state;
+    if (!backends.has(backendName(0))) throw noAnswer();
+    this.#state = { pid, maps: maps as api.Maps, servers, backends };
+    return this.#state;
   }
 
   async #getCertificates(pid: number): Promise<Set<string>> {
@@ -222,7 +217,7 @@ export class Haproxy {
     for (const [command, confirmation] of api.addCertificateCommands(file, host, pem)) {
       const output = await this.#send(pid, command);
       if (output.includes(confirmation)) continue;
-      if (output.trim() === "") throw failure("unavailable", "HAProxy's worker did not answer");
+      if (output.trim() === "") throw noAnswer();
       await this.#send(pid, api.removeCertificateCommand(file));
       return output.trim().replace(/\s+/g, " ").slice(0, 200);
     }
@@ -268,6 +263,10 @@ export class Haproxy {
   #sendToMaster(command: string): Promise<string> {
     return sendCommand(this.#options.socketDirectory, command);
   }
+}
+
+function noAnswer(): Error {
+  return failure("unavailable", "HAProxy's worker process does not answer");
 }
 
 async function writeReadable(path: string, text: string): Promise<void> {
