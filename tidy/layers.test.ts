@@ -11,6 +11,7 @@ const features = ["volumes", "access", "stacks", "policy", "http"];
  */
 const pure = [
   ..."lib model raft store scheduler doctor specs */model */control stacks/files".split(" "),
+  "http/issuer/decisions",
   "image/dockerfile",
   "manager/allocator",
   "manager/common",
@@ -26,7 +27,7 @@ const pure = [
 const impure = ["stacks/files/deploy/deployment.ts"];
 /** The only directories that may import each package. */
 const packageOwners: Readonly<Record<string, string>> = {
-  "@peculiar/x509": "io access/node/adapters http/node/adapters",
+  "@peculiar/x509": "io access/node/adapters http/node/adapters http/issuer/adapters",
   "@xterm/addon-fit": "dashboard",
   "@xterm/xterm": "dashboard",
   bcryptjs: "image",
@@ -38,7 +39,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   pino: "io",
   preact: "dashboard",
   re2js: "patterns",
-  "reflect-metadata": "io access/node/adapters http/node/adapters",
+  "reflect-metadata": "io access/node/adapters http/node/adapters http/issuer/adapters",
   undici: "image",
   ws: "io",
   yaml: "engine/adapters stacks/files/adapters",

@@ -61,6 +61,7 @@ import { withNames } from "./named-log.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
+import { followWithIssuer } from "./open-issuer.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
 import { serveUsedImages } from "./retained-images.ts";
@@ -244,6 +245,7 @@ async function openNode(
   swarm.onManager(createVolumeEvents(engine.events, log).follow);
   swarm.onManager((manager) => housekeeping.follow(manager));
   swarm.onManager((manager) => metrics?.follow(manager));
+  swarm.onManager(followWithIssuer({ clock, log }));
   const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
   const shutdown = new NodeShutdown({ engine, swarm, proxy: nodeEngine.http.proxy, clock, log });
