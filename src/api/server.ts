@@ -10,6 +10,7 @@ import { type FastifyInstance, fastify } from "fastify";
 import { auditRoutes, quotaRoutes, userAuthorityRoutes, userRoutes } from "../access/api/users.ts";
 import type { ServerBackend } from "../backend/backend.ts";
 import type { Caller } from "../backend/requests.ts";
+import { httpRoutes } from "../http/api/http.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -79,6 +80,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   rolloutRoutes,
   managedVolumeRoutes,
   volumeBackupRoutes,
+  httpRoutes,
   taskRoutes,
   networkRoutes,
   imageRoutes,

@@ -12,6 +12,7 @@ import type {
 } from "./access.ts";
 import type { BuildBackend } from "./builds.ts";
 import type { ContainerBackend } from "./containers.ts";
+import type { HttpBackend } from "./http.ts";
 import type { ImageBackend } from "./images.ts";
 import type { ManagedVolumeBackend } from "./managed-volumes.ts";
 import type { NetworkBackend } from "./networks.ts";
@@ -54,6 +55,7 @@ export interface Backend {
   readonly volumes: VolumeBackend;
   readonly managedVolumes: ManagedVolumeBackend;
   readonly volumeBackups: VolumeBackupBackend;
+  readonly http: HttpBackend;
   readonly plugins: PluginBackend;
   readonly dashboard: DashboardBackend;
   readonly users: UserBackend;

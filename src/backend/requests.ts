@@ -80,6 +80,8 @@ export type Resource =
   | "config"
   | "network"
   | "volume"
+  /** HTTP routes, their certificates and the settings of the proxy. */
+  | "http"
   | "container"
   | "exec"
   | "image"

@@ -93,6 +93,11 @@ const volumeGroup: LazyGroup = {
   summary: "Manage the volumes that follow their tasks or are pinned to a node",
   load: async () => (await import("../volumes/cli/volume.ts")).volumeCommands,
 };
+const httpGroup: LazyGroup = {
+  name: "http",
+  summary: "Manage HTTP routes and their certificates",
+  load: async () => (await import("../http/cli/http.ts")).httpCommands,
+};
 /** `shoal import docker` shares its first word with the command that imports an image. */
 const importGroup: LazyGroup = {
   name: "import",
@@ -101,6 +106,7 @@ const importGroup: LazyGroup = {
 };
 const groups: readonly (GroupSpec | LazyGroup)[] = [
   contextGroup,
+  httpGroup,
   imageGroup,
   machineGroup,
   networkGroup,

@@ -19,6 +19,7 @@ const objects: Readonly<Record<Resource, string>> = {
   config: "configs",
   network: "networks",
   volume: "volumes",
+  http: "the HTTP proxy",
   container: "containers",
   exec: "containers",
   image: "images",
@@ -67,6 +68,9 @@ const phrases: Partial<Record<`${Action} ${Resource}`, string>> = {
   "list audit": "read the audit log",
   "stats system": "read the disk usage",
   "delete dashboard": "sign everyone out of the dashboard",
+  "update http": "change the HTTP settings",
+  "inspect http": "read the HTTP settings",
+  "administer http": "renew certificates",
   "update quota": "set quotas",
   "update stack": "deploy stacks or control their updates",
 };

@@ -85,6 +85,8 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
     ]),
     dashboard: reserveForAdmins(user, "the dashboard", backend.dashboard, ["createSignInLink"]),
     quotas: reserveForAdmins(user, "quotas", backend.quotas, ["list"]),
+    // These methods apply the user's rights themselves.
+    http: reserveForAdmins(user, "the HTTP proxy", backend.http, ["authority", "routes", "renew"]),
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),

@@ -11,6 +11,7 @@ import { fakeAccessControl } from "./fake-access.ts";
 import { fakeBuilds } from "./fake-builds.ts";
 import { fakeCluster } from "./fake-cluster.ts";
 import { fakeControl, fakeExecs, fakeFiles } from "./fake-containers.ts";
+import { fakeHttp } from "./fake-http.ts";
 import { fakeImages } from "./fake-images.ts";
 import { fakeManagedVolumes, fakeVolumeBackups } from "./fake-managed-volumes.ts";
 import { fakePlugins } from "./fake-plugins.ts";
@@ -42,6 +43,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
     managedVolumes: fakeManagedVolumes,
     volumeBackups: fakeVolumeBackups,
     stacks: fakeStacks,
+    http: fakeHttp,
     nodeDisks: { measure: async () => [], prune: async () => [] },
     listRetainedImages: async () => new Set(),
     dashboard: {

@@ -1,4 +1,10 @@
 /** The `shoal swarm` commands: init, join, join-token, leave, update, ca, unlock-key and unlock. */
+import {
+  checkHttpSettings,
+  httpSettingFlags,
+  readHttpSettingFlags,
+  updateHttpSettings,
+} from "../../http/cli/settings-flags.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
@@ -242,44 +248,59 @@ const leave: CommandSpec = {
   },
 };
 
+const updateFlags: readonly FlagSpec[] = [
+  { name: "autolock", kind: "bool", help: "Change manager autolocking setting (true|false)" },
+  ...specFlags,
+  {
+    name: "data-wait",
+    kind: "long-duration",
+    help: "How long a task waits for an unresponsive node that holds its volumes",
+    default: "5m0s",
+  },
+  {
+    name: "node-grace",
+    kind: "long-duration",
+    help: "Grace period in which an unresponsive node can return and keep its containers",
+    default: "1m0s",
+  },
+];
+
 const update: CommandSpec = {
   name: "update",
   usage: "[OPTIONS]",
   summary: "Update the swarm",
   arguments: [0, 0],
-  flags: [
-    { name: "autolock", kind: "bool", help: "Change manager autolocking setting (true|false)" },
-    ...specFlags,
-    {
-      name: "data-wait",
-      kind: "long-duration",
-      help: "How long a task waits for an unresponsive node that holds its volumes",
-      default: "5m0s",
-    },
-    {
-      name: "node-grace",
-      kind: "long-duration",
-      help: "Grace period in which an unresponsive node can return and keep its containers",
-      default: "1m0s",
-    },
-  ],
+  flags: [...updateFlags, ...httpSettingFlags],
   run: async ({ cli, flags }) => {
-    const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
-    const wasLocked = swarm.Spec.EncryptionConfig.AutoLockManagers;
-    const spec = structuredClone(swarm.Spec);
-    await applySpecFlags(spec, flags, swarm.TLSInfo?.TrustRoot);
-    for (const name of ["data-wait", "node-grace"]) {
-      const ns = flags.durationNs(name);
-      if (ns !== null) spec.Labels = { ...spec.Labels, [`shoal.${name}`]: formatGoDuration(ns) };
+    const http = readHttpSettingFlags(flags);
+    const hasSpecChange = http === null || updateFlags.some(({ name }) => flags.has(name));
+    // The HTTP settings are a second request, and a mistake in them must not leave half a change.
+    if (http !== null && hasSpecChange) await checkHttpSettings(cli, http);
+    const isNewlyLocked = hasSpecChange && (await updateSpec(cli, flags));
+    try {
+      if (http !== null) await updateHttpSettings(cli, http);
+      printLine(cli, "Swarm updated.");
+    } finally {
+      if (isNewlyLocked) await printUnlockKey(cli);
     }
-    if (flags.has("autolock"))
-      spec.EncryptionConfig = { AutoLockManagers: flags.isEnabled("autolock") };
-    await postSpec(cli, swarm, spec, { worker: false, manager: false });
-    printLine(cli, "Swarm updated.");
-    if (flags.isEnabled("autolock") && !wasLocked) await printUnlockKey(cli);
     return 0;
   },
 };
+
+/** Returns true if the update has turned autolock on. */
+async function updateSpec(cli: Cli, flags: Flags): Promise<boolean> {
+  const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
+  const spec = structuredClone(swarm.Spec);
+  await applySpecFlags(spec, flags, swarm.TLSInfo?.TrustRoot);
+  for (const name of ["data-wait", "node-grace"]) {
+    const ns = flags.durationNs(name);
+    if (ns !== null) spec.Labels = { ...spec.Labels, [`shoal.${name}`]: formatGoDuration(ns) };
+  }
+  if (flags.has("autolock"))
+    spec.EncryptionConfig = { AutoLockManagers: flags.isEnabled("autolock") };
+  await postSpec(cli, swarm, spec, { worker: false, manager: false });
+  return flags.isEnabled("autolock") && !swarm.Spec.EncryptionConfig.AutoLockManagers;
+}
 
 const unlockKey: CommandSpec = {
   name: "unlock-key",

@@ -6,6 +6,7 @@ import type { Backend } from "../../backend/backend.ts";
 import type { ManagerStatus, NodeBackend } from "../../backend/nodes.ts";
 import type { TaskBackend } from "../../backend/services.ts";
 import type { SwarmBackend } from "../../backend/swarm.ts";
+import { createHttpBackend } from "../../http/backend/http.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps } from "../../lib/steps.ts";
@@ -73,6 +74,7 @@ export function createClusterBackend(
   | "stacks"
   | "managedVolumes"
   | "volumeBackups"
+  | "http"
   | "tasks"
   | "networks"
   | "secrets"
@@ -200,6 +202,7 @@ export function createClusterBackend(
       ...createVolumeDataBackend({ swarm, store, random, askNode: options.askNode }),
     },
     volumeBackups: createVolumeBackupBackend({ ...options, ...store }),
+    http: createHttpBackend({ swarm, store, clock }),
     tasks,
     networks,
     ...secretAndConfigBackends,

@@ -24,6 +24,12 @@ export interface RouteTraffic {
   readonly counts: TrafficCounts;
 }
 
+export interface RecentTraffic {
+  /** The time that the counts cover. It is about a minute, and less after an election. */
+  readonly windowMs: number;
+  readonly routes: readonly RouteTraffic[];
+}
+
 export const noTraffic: TrafficCounts = {
   statuses: statusClasses.map(() => 0),
   latencies: [...latencyBoundsMs, 0].map(() => 0),

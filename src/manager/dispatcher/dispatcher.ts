@@ -3,6 +3,7 @@
  * assignments and stores status reports.
  */
 
+import type { RecentTraffic } from "../../http/model/traffic.ts";
 import { assert } from "../../lib/assert.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import type { Log } from "../../lib/log.ts";
@@ -29,7 +30,7 @@ import { touchedBy } from "./assignments-touched.ts";
 import { ClockOffsets } from "./clock-offsets.ts";
 import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { HttpSessions } from "./http-sessions.ts";
-import { HttpTraffic, type RecentTraffic } from "./http-traffic.ts";
+import { HttpTraffic } from "./http-traffic.ts";
 import { Leases } from "./leases.ts";
 import {
   isArriving,

@@ -11,6 +11,7 @@ import {
   countErrors,
   countResponses,
   noTraffic,
+  type RecentTraffic,
   type RouteTraffic,
 } from "../../http/model/traffic.ts";
 import type { Clock, InstantMs } from "../../lib/clock.ts";
@@ -26,12 +27,6 @@ import type { RowWriter } from "./row-writer.ts";
 const periodMs = 10_000;
 const periodsKept = 6;
 const samplesPerReportMax = 10_000;
-
-export interface RecentTraffic {
-  /** The time that the counts cover. It is about a minute, and less after an election. */
-  readonly windowMs: number;
-  readonly routes: readonly RouteTraffic[];
-}
 
 export interface HttpTrafficOptions {
   readonly store: Store;

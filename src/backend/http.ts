@@ -1,0 +1,24 @@
+/** The backend for HTTP routes, their certificates and the entry nodes. */
+import type {
+  EntryNodeStatus,
+  HttpSettingsChange,
+  HttpSettingsJson,
+  RenewalRequest,
+  RouteList,
+} from "../http/model/status.ts";
+import type { RecentTraffic } from "../http/model/traffic.ts";
+
+export interface HttpBackend {
+  settings(): Promise<HttpSettingsJson>;
+  /** Returns warnings. A dry run only validates the change. */
+  updateSettings(change: HttpSettingsChange, isDryRun: boolean): Promise<readonly string[]>;
+  /** Returns the certificate of the swarm's authority for sites. */
+  authority(): Promise<string>;
+  /** Lists the routes that the caller may see. It also answers while the swarm has no leader. */
+  routes(): Promise<RouteList>;
+  nodes(): Promise<readonly EntryNodeStatus[]>;
+  /** Returns what the proxies have reported. Only the leader has it. */
+  traffic(): Promise<RecentTraffic>;
+  /** Requests new certificates. Null means all names of the caller that can be renewed. */
+  renew(hosts: readonly string[] | null): Promise<readonly RenewalRequest[]>;
+}

@@ -1,0 +1,45 @@
+/** Requests data that only the leader has in memory, such as what the nodes report to it. */
+import { request } from "node:http";
+import type { Duplex } from "node:stream";
+import { text } from "node:stream/consumers";
+import { openEngineConnection } from "../../io/cluster/client.ts";
+import { failure } from "../../lib/errors.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
+
+const requestTimeoutMs = 5_000;
+
+/** Returns null if the leader rejects the request, as one that runs an earlier release does. */
+export async function getFromLeader<T>(
+  swarm: Pick<SwarmNode, "manager" | "identity">,
+  path: string,
+): Promise<T | null> {
+  const manager = swarm.manager();
+  const { leader } = manager.raft.status();
+  const nodes = [...manager.store.view().table("nodes").all()];
+  const node = nodes.find((candidate) => leader != null && candidate.manager?.raftId === leader);
+  if (node === undefined) throw failure("unavailable", "the swarm currently has no leader");
+  const connection = await openEngineConnection(node.clusterAddress, swarm.identity(), node.id);
+  try {
+    const body = await getText(connection, path);
+    return body === null ? null : (JSON.parse(body) as T);
+  } finally {
+    connection.destroy();
+  }
+}
+
+function getText(connection: Duplex, path: string): Promise<string | null> {
+  return new Promise((resolve, reject) => {
+    const outgoing = request({
+      path,
+      createConnection: () => connection,
+      timeout: requestTimeoutMs,
+      headers: { connection: "close" },
+    });
+    outgoing.once("timeout", () => outgoing.destroy(new Error("the request timed out")));
+    outgoing.once("error", reject);
+    outgoing.once("response", (response) => {
+      text(response).then((body) => resolve(response.statusCode === 200 ? body : null), reject);
+    });
+    outgoing.end();
+  });
+}

@@ -1,0 +1,132 @@
+/** The backend operations for HTTP routes. They apply the rights of the store's user themselves. */
+import { X509Certificate } from "node:crypto";
+import { redactText } from "../../access/control/redact.ts";
+import type { UserSpec } from "../../access/model/user.ts";
+import type { HttpBackend } from "../../backend/http.ts";
+import { getFromLeader } from "../../daemon/common/leader-request.ts";
+import type { StoreAccess } from "../../daemon/common/store-access.ts";
+import { after, type Clock } from "../../lib/clock.ts";
+import { failure } from "../../lib/errors.ts";
+import { mapInSteps } from "../../lib/steps.ts";
+import { runInSlices } from "../../lib/time-slices.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
+import type { View } from "../../store/types.ts";
+import { getHttpSettings, getHttpState } from "../control/lookup.ts";
+import { renewalsPerChangeMax, requestRenewals, selectRenewals } from "../control/renewal.ts";
+import { describeSettings, splitCertificates, updateHttpSettings } from "../control/settings.ts";
+import { describeEntryNodes, describeRoutes } from "../control/status.ts";
+import {
+  httpApiPath,
+  type RenewalRequest,
+  type RouteList,
+  type RouteStatus,
+} from "../model/status.ts";
+import type { RecentTraffic } from "../model/traffic.ts";
+
+/** The lists wait this long for the leader, because they are needed most during an outage. */
+const leaderWaitMs = 2_000;
+
+export interface HttpBackendOptions {
+  readonly swarm: Pick<SwarmNode, "manager" | "identity">;
+  readonly store: StoreAccess;
+  readonly clock: Clock;
+}
+
+export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
+  const { swarm, store, clock } = options;
+  const readAll = async () => (await store.linearizedState()).view;
+  const readLatest = async () => {
+    await waitBriefly(clock, store.linearizedState());
+    return swarm.manager().store.view();
+  };
+  return {
+    settings: async () => describeSettings(getHttpSettings(await readLatest())),
+    async updateSettings(change, isDryRun) {
+      if (change.ACMECACert) checkCertificates(change.ACMECACert);
+      const decide = (view: View) => updateHttpSettings(view, change);
+      return (isDryRun ? decide(await readAll()) : await store.change("default", decide)).warnings;
+    },
+    async authority() {
+      const { authority } = getHttpState(await readLatest());
+      if (authority !== null) return authority.certificatePem;
+      throw failure(
+        "not-found",
+        "the swarm has no certificate authority for sites yet; it is created with the first name that needs it, such as app.localhost or one with shoal.http.tls=internal",
+      );
+    },
+    routes: () => listRoutes(options),
+    nodes: async () => describeEntryNodes(await readLatest()),
+    async traffic() {
+      const traffic = swarm.manager().dispatcher()?.httpTraffic();
+      if (traffic !== undefined) return traffic;
+      throw failure("unavailable", "only the leader has the traffic of the HTTP routes");
+    },
+    async renew(hosts) {
+      const names = selectRenewals(await readAll(), hosts, store.restrictedUser);
+      const requests: RenewalRequest[] = [];
+      for (let start = 0; start < names.length; start += renewalsPerChangeMax) {
+        const batch = names.slice(start, start + renewalsPerChangeMax);
+        const decide = (view: View) => requestRenewals(view, batch, clock.now());
+        requests.push(...(await store.change(batch[0] ?? "", decide)).requests);
+      }
+      return requests;
+    },
+  };
+}
+
+async function listRoutes({ swarm, store, clock }: HttpBackendOptions): Promise<RouteList> {
+  const manager = swarm.manager();
+  const [state, traffic] = await Promise.all([
+    waitBriefly(clock, store.linearizedState()),
+    manager.dispatcher()?.httpTraffic() ??
+      waitBriefly(clock, getFromLeader<RecentTraffic>(swarm, `${httpApiPath}/traffic`)),
+  ]);
+  const user = store.restrictedUser;
+  const { view, release } = manager.store.pin();
+  try {
+    const routes = await runInSlices(describeRoutes(view, { now: clock.now(), traffic, user }));
+    const warning =
+      state === null
+        ? "This manager cannot reach a leader, so the list may be outdated."
+        : "The leader did not report the traffic.";
+    return {
+      Routes:
+        user === null
+          ? routes
+          : await runInSlices(mapInSteps(routes, (route) => redactRoute(route, user, view))),
+      Warnings: state === null || (traffic === null && routes.length > 0) ? [warning] : [],
+    };
+  } finally {
+    release();
+  }
+}
+
+/** The reason why a certificate is missing can name the swarm's DNS job. */
+function redactRoute(route: RouteStatus, user: UserSpec, view: View): RouteStatus {
+  if (route.Issuance === null) return route;
+  const redact = (text: string) => redactText(text, user, view);
+  return {
+    ...route,
+    Issuance: { ...route.Issuance, Reason: redact(route.Issuance.Reason) },
+    Problems: route.Problems.map((problem) => ({ ...problem, Message: redact(problem.Message) })),
+  };
+}
+
+/** Returns null if the operation fails or takes too long. The caller reports what is missing. */
+function waitBriefly<T>(clock: Clock, operation: Promise<T>): Promise<T | null> {
+  return new Promise((resolve) => {
+    const cancel = clock.wakeAt(after(clock.now(), leaderWaitMs), () => resolve(null));
+    void operation.then(resolve, () => resolve(null)).finally(cancel);
+  });
+}
+
+function checkCertificates(text: string): void {
+  for (const [index, pem] of splitCertificates(text).entries()) {
+    try {
+      new X509Certificate(pem);
+    } catch (error) {
+      const reason = `certificate ${index + 1} of the ACME server's CA file is damaged`;
+      throw failure("invalid", `updating the HTTP settings: ${reason}`, error);
+    }
+  }
+}

@@ -1,0 +1,113 @@
+/** The state of routes and entry nodes, as the API returns it. Times are in RFC 3339 format. */
+
+export const httpApiPath = "/shoal/v1/http";
+
+export interface RouteStatus {
+  /** The host name, followed by the path prefix. */
+  readonly Route: string;
+  readonly Host: string;
+  readonly URL: string;
+  /** These three are empty for Shoal's own routes. */
+  readonly ServiceID: string;
+  readonly Service: string;
+  readonly Stack: string;
+  /** The port of the tasks. Null unless the route leads to a service. */
+  readonly Port: number | null;
+  /** The host name that the route redirects to, or empty. */
+  readonly Redirect: string;
+  /** `dashboard`, `registry` or empty. */
+  readonly BuiltIn: string;
+  /** Null unless the route leads to a service. */
+  readonly Tasks: { readonly Ready: number; readonly Desired: number } | null;
+  /** Where the certificate comes from. It is empty if another stack has the name. */
+  readonly TLS: "" | "off" | "internal" | "acme-http" | "acme-dns" | "secret";
+  readonly Certificate: CertificateStatus | null;
+  /** Null unless a certificate is due. */
+  readonly Issuance: IssuanceStatus | null;
+  /** Null if the leader did not answer. */
+  readonly Traffic: TrafficStatus | null;
+  /** A `waiting` route serves no request. A `degraded` one serves them, but has a problem. */
+  readonly State: "serving" | "degraded" | "waiting";
+  readonly Problems: readonly RouteProblem[];
+}
+
+export interface RouteProblem {
+  /** A few words for a table, such as `no ready task`. */
+  readonly Summary: string;
+  readonly Message: string;
+}
+
+export interface CertificateStatus {
+  readonly Issuer: string;
+  readonly Serial: string;
+  readonly NotBefore: string;
+  readonly NotAfter: string;
+}
+
+export interface IssuanceStatus {
+  /** True while a user's request for a new certificate is unanswered. */
+  readonly Requested: boolean;
+  readonly Reason: string;
+  readonly Failures: number;
+  readonly NextAttempt: string | null;
+}
+
+/** The responses of about the last minute, on all entry nodes. */
+export interface TrafficStatus {
+  readonly Requests: number;
+  readonly RequestsPerSecond: number;
+  /** The share of responses with a 5xx status, between 0 and 1. */
+  readonly ErrorRate: number;
+  /** 95% of the responses were at most this slow. Null without responses, and -1 beyond the last bucket. */
+  readonly P95Ms: number | null;
+}
+
+export interface RouteList {
+  readonly Routes: readonly RouteStatus[];
+  /** Why the list may be outdated or incomplete. */
+  readonly Warnings: readonly string[];
+}
+
+export interface EntryNodeStatus {
+  readonly ID: string;
+  readonly Hostname: string;
+  readonly Addr: string;
+  /** `idle` means that the swarm needs no proxy. */
+  readonly State: "serving" | "starting" | "failed" | "down" | "unsupported" | "idle";
+  /** What is wrong, or empty. A node that is serving can have a problem too. */
+  readonly Problem: string;
+  readonly HoldsAddress: boolean;
+}
+
+/** An empty text means that the setting has no value. */
+export interface HttpSettingsJson {
+  readonly Mode: string;
+  readonly Constraints: readonly string[];
+  readonly HTTPPort: number;
+  readonly HTTPSPort: number;
+  readonly TrustedProxies: readonly string[];
+  readonly ProxyProtocol: boolean;
+  readonly Address: string;
+  readonly DashboardHost: string;
+  readonly RegistryHost: string;
+  readonly ACMEDirectory: string;
+  readonly ACMEEmail: string;
+  readonly ACMECACert: string;
+  readonly ACMEDNSJob: string;
+}
+
+/** An absent field keeps its setting. An empty text and the port 0 restore the default. */
+export interface HttpSettingsChange
+  extends Partial<Omit<HttpSettingsJson, "Constraints" | "TrustedProxies">> {
+  readonly AddConstraints?: readonly string[];
+  readonly RemoveConstraints?: readonly string[];
+  readonly AddTrustedProxies?: readonly string[];
+  readonly RemoveTrustedProxies?: readonly string[];
+}
+
+export interface RenewalRequest {
+  readonly Host: string;
+  /** The serial number and the failed attempts at the time of the request. */
+  readonly Serial: string;
+  readonly Failures: number;
+}
