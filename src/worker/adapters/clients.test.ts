@@ -19,3 +19,15 @@ test("counts the IPv4 clients of a dual-stack IPv6 server", () => {
   const four = [head, row("0200000A:0050", "0900000A:9C40", "01")].join("\n");
   expect(countClients([four, six])).toBe(1);
 });
+test("with an address, counts only its clients, also those of a dual-stack server", () => {
+  const four = [
+    head,
+    server,
+    ...["0200000A", "0201000A"].map((own) => row(`${own}:0050`, "0900000A:9C40", "01")),
+  ];
+  const six = [head, row(`${"0".repeat(16)}FFFF00000200000A:0050`, `${"0".repeat(32)}:9C40`, "01")];
+  const tables = [four.join("\n"), six.join("\n")];
+  expect(
+    ["10.0.0.2", "10.0.1.2", "10.0.2.2"].map((address) => countClients(tables, address)),
+  ).toEqual([2, 1, 0]);
+});

@@ -1,0 +1,96 @@
+import { expect, test } from "vitest";
+import { removeFile } from "../../manager/control/secrets.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import { removeRow } from "../../store/actions.ts";
+import { findSecret } from "./lookup.ts";
+import { toProxyHost, toProxyService } from "./routes.ts";
+import { passwordLine, RouteFixture, routedSpec } from "./testing/route-fixture.ts";
+
+const publishing = (
+  spec: ServiceSpec,
+  published: number,
+  mode: "ingress" | "host" = "ingress",
+) => ({
+  ...spec,
+  ports: [{ name: "", protocol: "tcp", mode, published, target: 80 } as const],
+});
+const withOption = (key: string, value: string, routes = "b.test:80") =>
+  routedSpec("shop_api", routes, { [`shoal.http.${key}`]: value });
+
+test.each([
+  ["a.test belongs to another stack", routedSpec("blog_web", "A.test./blog:80")],
+  ["a.test belongs to another stack", routedSpec("solo", "a.test/solo:80")],
+  ["www.a.test belongs to another stack", routedSpec("blog_web", "www.a.test:80")],
+  [
+    "a.test belongs to another stack",
+    routedSpec("solo", "b.test:80", { "shoal.http.redirect": "a.test" }),
+  ],
+  ["shop_web already has the route a.test;", routedSpec("shop_api", "a.test/:81")],
+  ["shop_web already has the route www.a.test;", withOption("redirect", "www.a.test")],
+  ["another value of shoal.http.tls", withOption("tls", "off", "a.test/api:80")],
+  ["the name of the swarm's dashboard", routedSpec("solo", "board.test:80")],
+  ["secret missing does not exist", withOption("auth", "missing")],
+  ["secret missing does not exist", withOption("tls", "missing")],
+  ["text is not a valid password file: line 1", withOption("auth", "text")],
+  ["must contain both a certificate and its private key", withOption("tls", "text")],
+  ["cannot publish port 443", publishing(routedSpec("solo", null), 443)],
+  ["cannot publish port 80", publishing(routedSpec("solo", null), 80, "host")],
+])("a service is refused with the words %j", async (words, spec) => {
+  const swarm = new RouteFixture();
+  await swarm.configure({ builtInHosts: { dashboard: "board.test", registry: null } });
+  const labels = { "shoal.http.redirect": "www.a.test", "shoal.http.tls": "internal" };
+  await swarm.put(routedSpec("shop_web", "a.test:80", labels));
+  swarm.addSecret("text", "text");
+  expect(() => swarm.decide(spec)).toThrow(words);
+  if (words.includes("another stack")) expect(() => swarm.decide(spec)).not.toThrow("shop");
+});
+
+test("the services of a stack share a name, and one of them chooses its certificate", async () => {
+  const swarm = new RouteFixture();
+  await swarm.put(routedSpec("shop_web", "a.test:80", { "shoal.http.redirect": "www.a.test" }));
+  await swarm.put(withOption("tls", "off", "a.test/api:81"));
+  expect(swarm.listServed("a.test")).toEqual(["/ shop_web", "/api shop_api"]);
+  expect(toProxyHost(swarm.view, "a.test")?.isHttps).toBe(false);
+  expect(toProxyHost(swarm.view, "www.a.test")).toMatchObject({
+    isHttps: true,
+    routes: [{ target: { kind: "redirect", host: "a.test", isHttps: false } }],
+  });
+});
+
+test("a service cannot leave its stack with a name that the stack still uses", async () => {
+  const swarm = new RouteFixture();
+  await swarm.put(routedSpec("shop_web", "a.test:80"));
+  await swarm.put(routedSpec("shop_api", "a.test/api:80"));
+  const moved = routedSpec("shop_api", "a.test/api:80", { "com.docker.stack.namespace": "blog" });
+  expect(() => swarm.decide(moved)).toThrow("another stack");
+  await swarm.remove("shop_web");
+  await swarm.put(moved);
+  expect(swarm.listServed("a.test")).toEqual(["/api shop_api"]);
+});
+
+test("a service can replace its port 80 by a route, and can be scaled while the proxy is off", async () => {
+  const swarm = new RouteFixture();
+  await swarm.put(publishing(routedSpec("web", null), 80));
+  expect(() => swarm.decide(routedSpec("api", "b.test:80"))).toThrow("service web publishes it");
+  const spec = routedSpec("web", "a.test:80");
+  await swarm.put(spec);
+  await swarm.configure({ mode: "off" });
+  await swarm.put({ ...spec, mode: { kind: "replicated", replicas: 2 } });
+  expect(swarm.cluster.running(swarm.service("web").id)).toHaveLength(2);
+});
+
+test("a route uses the passwords of its stack, and admits nobody once they are gone", async () => {
+  const swarm = new RouteFixture();
+  swarm.addSecret("users", passwordLine.replace("ana", "other"));
+  swarm.addSecret("shop_users", passwordLine);
+  await swarm.put(withOption("auth", "users"));
+  const listUsers = () =>
+    toProxyService(swarm.view, swarm.service("shop_api").id)?.passwords?.map(({ user }) => user);
+  expect(listUsers()).toEqual(["ana"]);
+  expect(() => removeFile(swarm.view, "secrets", "shop_users")).toThrow("shop_api");
+  swarm.commit(removeFile(swarm.view, "secrets", "users").group);
+  // The removal can have been decided before the service got its label.
+  const secret = findSecret(swarm.view, ["shop_users"]);
+  swarm.commit(secret === undefined ? [] : [removeRow("secrets", secret)]);
+  expect(listUsers()).toEqual([]);
+});
