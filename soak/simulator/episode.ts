@@ -6,12 +6,34 @@ import { Violation } from "../../sim/world.ts";
 import { Episode, type EpisodeOptions, type EpisodeResult } from "../episode.ts";
 import { generalize } from "../operator.ts";
 import { BrokenPromise } from "../promises.ts";
+import type { Site } from "../site.ts";
 import { SimulatedSite } from "./simulated-site.ts";
 
 export const simulatedSteps = { countMax: 30, durationMs: 600_000 } as const;
 
 export async function runSimulatedEpisode(options: EpisodeOptions): Promise<EpisodeResult> {
-  const random = createRandom(options.seed, "soak");
+  const started: Episode[] = [];
+  const work = (site: Site) => {
+    const episode = new Episode(site, options);
+    started.push(episode);
+    return episode.run();
+  };
+  try {
+    return await runOnSimulatedSite(options.seed, work, options.onLine);
+  } catch (error) {
+    const [episode] = started;
+    if (!(error instanceof Violation) || episode === undefined) throw error;
+    return episode.conclude(new BrokenPromise(null, generalize(error.message), error.message));
+  }
+}
+
+/** Runs `work` on a new swarm, and advances the simulated time until it ends. */
+export async function runOnSimulatedSite<T>(
+  seed: number,
+  work: (site: Site) => Promise<T>,
+  onLine?: (line: string) => void,
+): Promise<T> {
+  const random = createRandom(seed, "soak");
   const mix = {
     ...generateMix(random.fork("mix")),
     managers: 3,
@@ -22,12 +44,11 @@ export async function runSimulatedEpisode(options: EpisodeOptions): Promise<Epis
     snapshots: { interval: 100, keep: 50 },
   };
   const cluster = new Cluster(random.fork("cluster"), mix);
-  if (options.onLine !== undefined) {
+  if (onLine !== undefined) {
     cluster.world.trace = (atMs, label) =>
-      label.startsWith("index") && options.onLine?.(`#   ${atMs} ms, ${label}`);
+      label.startsWith("index") && onLine(`#   ${atMs} ms, ${label}`);
   }
   const site = new SimulatedSite(cluster);
-  const episode = new Episode(site, options);
   const onUncaught = (error: unknown) =>
     cluster.world.fail(`uncaught exception: ${error instanceof Error ? error.stack : error}`);
   process.on("uncaughtException", onUncaught).on("unhandledRejection", onUncaught);
@@ -36,16 +57,13 @@ export async function runSimulatedEpisode(options: EpisodeOptions): Promise<Epis
     let isOver = false;
     const result = site
       .sleep(0)
-      .then(() => episode.run())
+      .then(() => work(site))
       .finally(() => {
         isOver = true;
       });
     result.catch(() => {});
     while (!isOver) await cluster.advance(1_000);
     return await result;
-  } catch (error) {
-    if (!(error instanceof Violation)) throw error;
-    return episode.conclude(new BrokenPromise(null, generalize(error.message), error.message));
   } finally {
     process.off("uncaughtException", onUncaught).off("unhandledRejection", onUncaught);
     await site.close();

@@ -69,7 +69,7 @@ test("names and paths are accepted up to their limits", () => {
 });
 
 test("a long run of spaces is refused in linear time", () => {
-  expect(httpRoutes.parse(`${" ".repeat(60_000)}a b`)).toBeUndefined();
+  expect(httpRoutes.parse(`${" ".repeat(400_000)}a b`)).toBeUndefined();
 });
 
 test.each([

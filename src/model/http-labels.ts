@@ -67,7 +67,7 @@ function listOf<T>(
 }
 
 function trimSpaces(text: string): string {
-  return /^ *([^ ]*) *$/.exec(text)?.[1] ?? text;
+  return /^ *([^ ]+) *$/.exec(text)?.[1] ?? text;
 }
 
 /** Parses `HOST/PATH:PORT`, or `HOST:PORT/PATH` as in a URL. */

@@ -1,16 +1,19 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { failure } from "../lib/errors.ts";
 import { silentLog } from "../lib/log.ts";
 import { Semaphore } from "../lib/semaphore.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { type TaskState, taskStates } from "../model/task-state.ts";
 import { aStatus } from "../model/testing/rows.ts";
+import type { Executor } from "./executor.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import { TaskRunner } from "./task-runner.ts";
 import { FakeClock, settle } from "./testing/fake-clock.ts";
 import { anAssignedTask, anExit, FakeExecutor, FakeNetworks } from "./testing/fakes.ts";
 
-function createFixture(options: { turns?: number; executor?: FakeExecutor } = {}) {
+function createFixture(
+  options: { turns?: number; executor?: FakeExecutor; isMoving?: boolean } = {},
+) {
   const clock = new FakeClock();
   const executor = options.executor ?? new FakeExecutor();
   const networks = new FakeNetworks();
@@ -25,7 +28,7 @@ function createFixture(options: { turns?: number; executor?: FakeExecutor } = {}
         clock,
         log: silentLog,
         semaphore,
-        volumes: { checkTask: async () => {}, isMoving: () => false },
+        volumes: { checkTask: async () => {}, isMoving: () => options.isMoving ?? false },
         leases: { acquire: async () => async () => {} },
         resolveContent: (task) => ({ task, files: () => [] }),
         report: (_taskId, next) => reports.push(next),
@@ -66,6 +69,25 @@ describe("nextStep", () => {
 });
 
 describe("task runner", () => {
+  test.each([
+    ["waits for the proxies' requests", { "shoal.http": "a.test:80" }, false, "10.0.2.5"],
+    ["does not wait for them without a route", {}, false, undefined],
+    ["does not wait for them while a volume moves", { "shoal.http": "a.test:80" }, true, undefined],
+  ])("a stop %s", async (_, serviceLabels, isMoving, routedAddress) => {
+    const { clock, executor, runner } = createFixture({ isMoving });
+    const shutdown = vi.spyOn(executor as Executor, "shutdown");
+    const attachments = ["10.0.1.5", "10.0.2.5"].map((address) => ({
+      networkId: address,
+      address,
+      prefixLength: 24,
+      mac: "",
+      aliases: [],
+    }));
+    runner(anAssignedTask("t1", { serviceLabels, attachments, desired: "shutdown" }));
+    await clock.advance(0);
+    expect(shutdown.mock.calls.map(([, , , address]) => address)).toEqual([routedAddress]);
+  });
+
   test("starts a task, and reports it as complete when it exits", async () => {
     const { clock, executor, networks, reports, runner, states } = createFixture();
     runner();

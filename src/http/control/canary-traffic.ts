@@ -21,21 +21,27 @@ const recentRequestsMax = 1_000;
 /** Canaries fail only with this many errors, and an error rate that is higher by this much. */
 export const canaryErrorsMin = 5;
 export const errorRateMargin = 0.01;
-/** The rates are compared after every report, so a difference must be far beyond chance. */
-const standardErrorsMin = 4;
+/**
+ * The bound for the statistic of a G-test, which equal rates exceed in about 1 of 250,000
+ * comparisons. It is this high because the rates are compared after every report.
+ */
+const evidenceMin = 20;
 
 export function addResponses(tally: CanaryTally, isCanary: boolean, added: Tally): CanaryTally {
-  const add = ({ requests, errors }: Tally, weight: number): Tally => ({
-    requests: requests * weight + added.requests,
-    errors: errors * weight + added.errors,
+  const add = ({ requests, errors }: Tally): Tally => ({
+    requests: requests + added.requests,
+    errors: errors + added.errors,
   });
-  const weigh = ({ requests }: Tally, max: number) => (requests > max ? max / requests : 1);
-  if (!isCanary) {
-    // Both tallies cover about the same time, down to a share of 5%.
-    return { ...tally, stable: add(tally.stable, weigh(tally.stable, 20 * recentRequestsMax)) };
-  }
-  const canary = add(tally.canary, weigh(tally.canary, recentRequestsMax));
-  return { ...tally, served: tally.served + added.requests, canary };
+  if (!isCanary) return { ...tally, stable: add(tally.stable) };
+  // Both tallies lose the same weight. They then cover the same time, so that an outage of a
+  // database raises both rates equally.
+  const weight = Math.min(1, recentRequestsMax / tally.canary.requests);
+  const scale = ({ requests, errors }: Tally) => ({
+    requests: requests * weight,
+    errors: errors * weight,
+  });
+  const served = tally.served + added.requests;
+  return { served, canary: add(scale(tally.canary)), stable: scale(tally.stable) };
 }
 
 export function judgeCanaries({
@@ -46,10 +52,12 @@ export function judgeCanaries({
   const [canaryRate, stableRate] = [errorRate(canary), errorRate(stable)];
   const difference = canaryRate - stableRate;
   if (difference <= errorRateMargin) return { served, verdict: "good", comparison: "" };
-  const pooled = (canary.errors + stable.errors) / (canary.requests + stable.requests);
-  const variance = pooled * (1 - pooled) * (1 / canary.requests + 1 / stable.requests);
-  const isBeyondChance =
-    stable.requests === 0 || difference >= standardErrorsMin * Math.sqrt(variance);
+  const both = {
+    requests: canary.requests + stable.requests,
+    errors: canary.errors + stable.errors,
+  };
+  const evidence = 2 * (logLikelihood(canary) + logLikelihood(stable) - logLikelihood(both));
+  const isBeyondChance = stable.requests === 0 || evidence >= evidenceMin;
   const others =
     stable.requests === 0
       ? "the other tasks got none"
@@ -59,6 +67,12 @@ export function judgeCanaries({
     verdict: canary.errors >= canaryErrorsMin && isBeyondChance ? "bad" : "doubtful",
     comparison: `the canaries answered ${formatRate(canaryRate)} of ${Math.round(canary.requests)} requests with a 5xx status, and ${others}`,
   };
+}
+
+/** Returns the logarithm of the probability of these responses at their own error rate. */
+function logLikelihood({ requests, errors }: Tally): number {
+  const term = (count: number) => (count > 0 ? count * Math.log(count / requests) : 0);
+  return term(errors) + term(requests - errors);
 }
 
 function errorRate({ requests, errors }: Tally): number {

@@ -16,6 +16,7 @@ import { chooseSource, getOwner, listClaimants } from "./hosts.ts";
 import {
   decodeSecret,
   findBuiltInTarget,
+  findHost,
   findHttpNetwork,
   findPasswords,
   findSecret,
@@ -109,7 +110,7 @@ function checkHosts(view: View, spec: ServiceSpec, current: Service | null): voi
     const claimants = listClaimants(view, host);
     if (claimants.length === 0) addedCount++;
     const others = claimants.filter(({ id }) => id !== current?.id);
-    const isOwner = current !== null && claimants.includes(current) && ownsHost(view, spec, host);
+    const isOwner = findHost(view, host)?.stack === getOwner({ spec });
     for (const other of others) {
       if (getOwner(other) === getOwner({ spec })) checkNeighbor(spec, own, host, other, settings);
       else if (!isOwner) {
@@ -125,11 +126,6 @@ function checkHosts(view: View, spec: ServiceSpec, current: Service | null): voi
   const used = [...view.table("httpHosts").all()].filter(({ stack }) => stack !== null);
   if (used.length + addedCount <= hostsMax) return;
   throw refuse(spec, `a swarm can route at most ${hostsMax} host names; use a wildcard instead`);
-}
-
-function ownsHost(view: View, spec: ServiceSpec, host: string): boolean {
-  const [row] = view.table("httpHosts").by("name", host);
-  return row?.stack === getOwner({ spec });
 }
 
 /** Checks a service against another one of its stack that has the same host name. */
@@ -204,9 +200,13 @@ export function checkHttpNetwork(view: View, spec: NetworkSpec): void {
 
 export function checkNetworkRemoval(view: View, network: Network): void {
   if (!isHttpNetwork(network) || !(hasRoutedServices(view) || isProxyNeeded(view))) return;
+  const advice =
+    getHttpSettings(view).mode === "on" && !hasRoutedServices(view)
+      ? "run `shoal swarm update --http auto` first"
+      : "`shoal http ls` lists its routes";
   throw failure(
     "failed-precondition",
-    `network ${network.spec.name} is in use by the HTTP proxy; \`shoal http ls\` lists its routes`,
+    `network ${network.spec.name} is in use by the HTTP proxy; ${advice}`,
   );
 }
 

@@ -50,7 +50,11 @@ export const httpHostController: Controller = {
       return write(insertRow("httpHosts", { id: random.id(), name, ...claim, ...empty }));
     }
     if (row.stack === claim.stack && isDeepEqual(row.source, claim.source)) return noChange;
-    return write(updateRow("httpHosts", row, claim));
+    // A certificate from a secret belongs to the stack that provided it.
+    const isForeign = row.stack !== claim.stack && row.certificate?.origin.kind === "secret";
+    return write(
+      updateRow("httpHosts", row, { ...claim, ...(isForeign && { certificate: null }) }),
+    );
   },
 };
 

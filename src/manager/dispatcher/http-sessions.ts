@@ -60,7 +60,7 @@ export class HttpSessions {
     if (findProxyTask(view, session.nodeId) !== undefined) {
       this.#isStale = true;
       this.flush(view);
-    } else if (findHttpNetwork(view) !== undefined) {
+    } else if (findHttpNetwork(view) !== undefined || view.table("http").size > 0) {
       revoke(session, view);
     }
   }

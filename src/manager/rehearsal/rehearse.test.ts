@@ -138,3 +138,33 @@ test("a plan warns of the moves that a new rebalance label causes in other servi
   const withoutLabel = file("").replace("0, labels: [shoal.rebalance=auto]", "0");
   expect((await swarm.plan(withoutLabel)).Warnings).toEqual([]);
 });
+
+test.each(["shoal.canary.promote=1s", "shoal.canary.promote=1s, shoal.canary.requests=1000"])(
+  "the canaries of a route with %s get the requests that they need",
+  async (labels) => {
+    const swarm = new StackFixture();
+    const deploy = `replicas: 2, labels: ["shoal.http=a.test:80", shoal.canary=1, ${labels}]`;
+    expect(actions(await swarm.plan(web("a", deploy)))).toEqual(["create", "create"]);
+    await swarm.deploy(web("a", deploy));
+    const plan = await swarm.plan(web("b", deploy));
+    expect([plan.Fits, actions(plan), warnings(plan)]).toEqual([
+      true,
+      ["replace", "replace"],
+      [expect.stringContaining("canary tasks first")],
+    ]);
+  },
+);
+
+test("two services swap their routes in one deployment, which replaces no task", async () => {
+  const swarm = new StackFixture();
+  const file = (first: string, second: string) => `services:
+    web: {image: a, deploy: {labels: ["shoal.http=${first}:80"]}}
+    api: {image: a, deploy: {labels: ["shoal.http=${second}:80"]}}`;
+  await swarm.deploy(file("a.test", "b.test"));
+  const tasks = swarm.liveTasks().map(({ id }) => id);
+  expect(actions(await swarm.plan(file("b.test", "a.test")))).toEqual([]);
+  await swarm.deploy(file("b.test", "a.test"));
+  expect(swarm.service("st_web").spec.labels["shoal.http"]).toBe("b.test:80");
+  expect(swarm.liveTasks().map(({ id }) => id)).toEqual(tasks);
+  await expect(swarm.plan(file("a.test", "a.test"))).rejects.toThrow("already has the route");
+});

@@ -5,7 +5,7 @@ import { planNetworks } from "../../overlay-net/plan/plan.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
 import { planPolicy } from "./policy.ts";
 
-const own = aNetwork("own");
+const own = aNetwork("own", { vni: 4097, subnet: "10.0.0.0/24" });
 const plain = aNetwork("http");
 const http = { ...plain, spec: { ...plain.spec, labels: { "shoal.policy": "http" } } };
 

@@ -10,6 +10,7 @@ import {
   createClusterBackend,
 } from "../../../daemon/backend/cluster.ts";
 import { allocatorController } from "../../../manager/allocator/allocator.ts";
+import { httpProxyController } from "../../../manager/allocator/http-proxies.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { orchestratorControllers } from "../../../manager/orchestrator/controllers.ts";
 import { placementController } from "../../../manager/placement/placement.ts";
@@ -63,7 +64,7 @@ export class StackFixture {
   readonly #options: ClusterBackendOptions;
 
   constructor(seed = 1) {
-    const controllers = [...orchestratorControllers, allocatorController];
+    const controllers = [...orchestratorControllers, httpProxyController, allocatorController];
     const cluster = createClusterFixture(controllers, seed, 5, [placementController]);
     const { store, proposer, clock } = cluster;
     for (const id of ["n1", "n2", "n3"]) {
