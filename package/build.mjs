@@ -26,6 +26,16 @@ const addonFolders = {
   },
 };
 
+/** The issuer sends the requests of acme-client itself, so that axios is left out. Its copy of the X.509 library is the daemon's. */
+const acmeRequestLayer = {
+  name: "acme-request-layer",
+  transform: {
+    filter: { id: /node_modules\/acme-client\/src\// },
+    handler: (code) => code.replace("require('./axios')", "null").replace("require('@peculiar/x509')", "require('./x509.cjs')"),
+  },
+  resolveId: { filter: { id: /^\.\/x509\.cjs$/ }, handler: (id) => ({ id, external: true }) },
+};
+
 /** Packages that the daemon needs only when it pulls an image, makes a certificate or looks for GPUs: files of their own. */
 const seldom = { undici: "undici.cjs", "@peculiar/x509": "x509.cjs", yaml: "yaml.cjs" };
 /** Packages that Fastify requires for tests and for schemas of routes, which there are none of: left out. */
@@ -54,7 +64,7 @@ function inAscii(code) {
  */
 async function bundle(input, file, { external = [], modules = () => false } = {}) {
   const build = await rolldown({
-     cwd: root, input, external, platform: "node", plugins: [addonFolders],
+     cwd: root, input, external, platform: "node", plugins: [addonFolders, acmeRequestLayer],
     // Else V8 compiles every package at the start, whether it is used or not.
     optimization: { pifeForModuleWrappers: false },
   });

@@ -30,6 +30,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   "@peculiar/x509": "io access/node/adapters http/node/adapters http/issuer/adapters",
   "@xterm/addon-fit": "dashboard",
   "@xterm/xterm": "dashboard",
+  "acme-client": "http/issuer/adapters",
   bcryptjs: "image",
   commander: "cli",
   fastify: "api */api",

@@ -245,7 +245,7 @@ async function openNode(
   swarm.onManager(createVolumeEvents(engine.events, log).follow);
   swarm.onManager((manager) => housekeeping.follow(manager));
   swarm.onManager((manager) => metrics?.follow(manager));
-  swarm.onManager(followWithIssuer({ clock, log }));
+  swarm.onManager(followWithIssuer({ proxies: config.proxies, clock, log }));
   const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
   const shutdown = new NodeShutdown({ engine, swarm, proxy: nodeEngine.http.proxy, clock, log });

@@ -1,9 +1,12 @@
 /** Runs the certificate issuer while this node is the leader. It is loaded with the first route. */
+import { Transport } from "../image/registry-client/http/transport.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Manager } from "../manager/manager.ts";
+import type { Proxies } from "../model/proxies.ts";
 
 export interface IssuerEnvironment {
+  readonly proxies: Proxies;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -23,8 +26,17 @@ function runWhileLeader({ store, raft }: Manager, environment: IssuerEnvironment
   let running: { readonly term: number; readonly abort: AbortController } | null = null;
   const start = async (term: number, signal: AbortSignal) => {
     const { startIssuer } = await import("../http/issuer/issuer.ts");
+    const { proxies, clock, log } = environment;
     startIssuer({
-      ...environment,
+      openTransport: () =>
+        new Transport({
+          ...process.env,
+          HTTP_PROXY: proxies.httpProxy,
+          HTTPS_PROXY: proxies.httpsProxy,
+          NO_PROXY: proxies.noProxy,
+        }),
+      clock,
+      log,
       store,
       signal,
       proposer: { propose: (groups) => raft.propose(groups, term) },

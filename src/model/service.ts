@@ -138,6 +138,8 @@ export interface JobStatus {
   readonly scheduledAt?: InstantMs;
   /** The time at which the current run was ended because it exceeded `shoal.timeout`. */
   readonly timedOutAt?: InstantMs;
+  /** Environment variables, as `NAME=value`, that only the tasks of one run get. */
+  readonly variables?: { readonly iteration: number; readonly env: readonly string[] };
 }
 
 /** Returns whether the service is a job, whose tasks run to completion. */

@@ -16,3 +16,46 @@ export const localWorkMax = 128;
 export const groupsPerEntryMax = 32;
 /** The wait after a write has failed. */
 export const writeRetryMs = 1_000;
+
+/** The number of orders with HTTP challenges that are under way. Each DNS job serves one more. */
+export const ordersMax = 8;
+/** The number of checks of names and requests for renewal information that are under way. */
+export const inquiriesMax = 4;
+export const requestMs = 30_000;
+export const responseBytesMax = 1_000_000;
+export const nonceRetriesMax = 20;
+/** For this long after a certificate authority has failed, other hosts do not ask it. */
+export const outagePauseMs = 2_000;
+/** How long one attempt waits for a validation, and for the certificate. */
+export const orderStepMs: number = 2 * minuteMs;
+export const pollMsMin = 200;
+export const pollMsMax = 5_000;
+/** The extent of the search for an order whose URL was not stored. */
+export const orderPagesMax = 100;
+export const ordersSearchedMax = 200;
+/** How long a run of a DNS job may take, and how long the issuer waits for another run to end. */
+export const jobRunMs: number = 10 * minuteMs;
+
+/** Let's Encrypt refuses a name after five failed validations in an hour. */
+export const failedValidationsPerHourMax = 4;
+/** The first delay, the factor for each further failure, and the longest delay. */
+export interface Backoff {
+  readonly firstMs: number;
+  readonly factor: number;
+  readonly longestMs: number;
+}
+export const validationBackoff: Backoff = { firstMs: minuteMs, factor: 4, longestMs: 12 * hourMs };
+export const refusalBackoff: Backoff = { firstMs: minuteMs, factor: 2, longestMs: 6 * hourMs };
+export const outageBackoff: Backoff = { firstMs: 5_000, factor: 2, longestMs: 15 * minuteMs };
+export const retryAfterMsMax: number = 7 * dayMs;
+
+/** How often a certificate authority is asked for renewal information, unless it says otherwise. */
+export const renewalInfoMs: number = 6 * hourMs;
+/** The deadline of a DNS query, and of a request for a test token. */
+export const probeMs = 2_000;
+/** How long an attempt waits until the proxies answer a test token. */
+export const proxiesWaitMs = 5_000;
+export const probedAddressesMax = 16;
+/** How often a name is checked after its first failed validations, and after later ones. */
+export const earlyRecheckMs = 10_000;
+export const lateRecheckMs: number = minuteMs;

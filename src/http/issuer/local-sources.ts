@@ -2,31 +2,15 @@
 import { CoalescedJob } from "../../lib/coalesced-job.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { nextTurn } from "../../lib/time-slices.ts";
-import { isDeepEqual } from "../../manager/common/dirty.ts";
 import type { Secret } from "../../model/secret.ts";
 import { updateRow } from "../../store/actions.ts";
 import { decodeSecret, findSecret, getHttpState, writeHttpState } from "../control/lookup.ts";
 import type { HttpHost } from "../model/host.ts";
 import { readBundle } from "./adapters/certificate-bundle.ts";
 import { createAuthority, signSite } from "./adapters/site-authority.ts";
-import type { IssuerContext, Lane, Plan } from "./context.ts";
-import { getSigningTime, type HostChanges } from "./decisions/renewal.ts";
+import { type IssuerContext, localLane, type Plan, planChanges } from "./context.ts";
+import { getSigningTime } from "./decisions/renewal.ts";
 import { judgeSecret, type SecretContent } from "./decisions/secret.ts";
-import { localWorkMax } from "./limits.ts";
-
-const lane: Lane = { name: "local", size: localWorkMax };
-
-/** Plans a write, or waits if the row has these values already. */
-export function planChanges(
-  context: IssuerContext,
-  host: HttpHost,
-  changes: HostChanges,
-  wait: Plan = { until: null },
-): Plan {
-  const fields = Object.keys(changes) as (keyof HostChanges)[];
-  if (fields.every((field) => isDeepEqual(host[field], changes[field]))) return wait;
-  return { lane, rank: 0, run: () => context.write([updateRow("httpHosts", host, changes)]) };
-}
 
 export class LocalSources {
   readonly #context: IssuerContext;
@@ -43,7 +27,11 @@ export class LocalSources {
     const now = this.#context.clock.now();
     const until = getSigningTime(host, now);
     if (until > now) return planChanges(this.#context, host, { issuance: null }, { until });
-    return { lane, rank: host.certificate === null ? 0 : 1, run: () => this.#sign(host) };
+    return {
+      lane: localLane,
+      rank: host.certificate === null ? 0 : 1,
+      run: () => this.#sign(host),
+    };
   }
 
   planSecret(host: HttpHost, names: readonly string[]): Plan {

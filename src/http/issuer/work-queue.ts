@@ -55,8 +55,8 @@ export class WorkQueue {
     this.#changed.delete(id);
     if (this.#running.has(id)) return;
     const plan = this.#plan(id);
-    this.#timers.set(id, "until" in plan ? plan.until : null);
-    const place = "until" in plan ? undefined : this.#getPlace(plan);
+    this.#timers.set(id, plan.until ?? null);
+    const place = "run" in plan ? this.#getPlace(plan) : undefined;
     if (place !== this.#places.get(id)) this.#leavePlace(id);
     if (place !== undefined) this.#places.set(id, place.add(id));
   }
@@ -80,7 +80,7 @@ export class WorkQueue {
       if (id === undefined || lane.running >= lane.size) continue;
       this.#leavePlace(id);
       const plan = this.#plan(id);
-      if ("until" in plan || plan.lane.name !== name) this.#changed.add(id);
+      if (!("run" in plan) || plan.lane.name !== name) this.#changed.add(id);
       else void this.#run(id, lane, plan);
       return true;
     }

@@ -12,6 +12,18 @@ export type CertificateSource =
   | { readonly kind: "acme-dns"; readonly names: readonly string[] }
   | { readonly kind: "secret"; readonly names: readonly string[] };
 
+export type ChallengeType = "http-01" | "dns-01";
+
+export interface AcmeOrigin {
+  readonly kind: "acme";
+  readonly directory: string;
+  readonly challenge?: ChallengeType;
+  /** When the certificate was stored, by the leader's clock. */
+  readonly obtainedAt?: InstantMs;
+  /** A time in the renewal window that the certificate authority suggests (ARI, RFC 9773). */
+  readonly renewAt?: InstantMs;
+}
+
 export interface Certificate {
   /** The certificate, followed by its intermediates. */
   readonly chainPem: string;
@@ -24,7 +36,7 @@ export interface Certificate {
   readonly notAfter: InstantMs;
   readonly origin:
     | { readonly kind: "internal" }
-    | { readonly kind: "acme"; readonly directory: string }
+    | AcmeOrigin
     | { readonly kind: "secret"; readonly secretId: string };
 }
 
@@ -35,6 +47,50 @@ export interface Issuance {
   /** The number of attempts that have failed since the last certificate. */
   readonly failureCount: number;
   readonly nextAttemptAt: InstantMs | null;
+  /** It contains a private key, so the API must not show it. */
+  readonly order?: AcmeOrder | undefined;
+  readonly record?: DnsRecord | undefined;
+  readonly failure?: AcmeFailure | undefined;
+  readonly limits?: AcmeLimits | undefined;
+}
+
+/** An order that is under way. It is stored before the certificate authority is asked for it. */
+export interface AcmeOrder {
+  readonly directory: string;
+  readonly challenge: ChallengeType;
+  readonly accountUrl: string;
+  /** The key of the new certificate. */
+  readonly keyPem: string;
+  /** While it is null, the order may or may not exist. */
+  readonly url: string | null;
+}
+
+/** A TXT record that a user's job has been told to create, and has not removed yet. */
+export interface DnsRecord {
+  readonly jobId: string;
+  readonly value: string;
+  readonly phase: "present" | "visible" | "cleanup";
+  /** The job's run that performs the phase. */
+  readonly iteration: number;
+}
+
+/** The last attempt, which has failed. */
+export interface AcmeFailure {
+  readonly at: InstantMs;
+  readonly message: string;
+  readonly retryAt: InstantMs;
+  /** A checksum of the settings and the user's request. If they change, the wait ends. */
+  readonly inputs: number;
+  /** What the leader's own check of the name has found after a failed validation. */
+  readonly checkProblem: string | null;
+}
+
+/** What delays the next attempt at one certificate authority, even if a user asks for it. */
+export interface AcmeLimits {
+  readonly directory: string;
+  readonly failedValidations: readonly InstantMs[];
+  /** The time in the last `Retry-After` header. */
+  readonly blockedUntil: InstantMs | null;
 }
 
 export interface HttpHost extends Stored {

@@ -78,7 +78,7 @@ export function createTask(
     serviceLabels: service.spec.labels,
     slot,
     nodeId,
-    spec: service.spec.task,
+    spec: withRunVariables(service),
     specVersion: service.specVersion,
     ...(service.job === undefined ? {} : { jobIteration: service.job.iteration }),
     desired,
@@ -130,4 +130,12 @@ export function setDesiredState(
     appliedAt: now,
   };
   return updateRow("tasks", task, { ...changed, status });
+}
+
+function withRunVariables({ spec: { task }, job }: Service): Task["spec"] {
+  if (job?.variables === undefined || job.variables.iteration !== job.iteration) return task;
+  const added = job.variables.env;
+  const names = new Set(added.map((entry) => entry.split("=")[0]));
+  const kept = task.container.env.filter((entry) => !names.has(entry.split("=")[0]));
+  return { ...task, container: { ...task.container, env: [...kept, ...added] } };
 }
