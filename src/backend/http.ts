@@ -1,4 +1,5 @@
 /** The backend for HTTP routes, their certificates and the entry nodes. */
+import type { AccessLogQuery, AccessLogRecord } from "../http/model/access-log.ts";
 import type {
   EntryNodeStatus,
   HttpSettingsChange,
@@ -19,6 +20,12 @@ export interface HttpBackend {
   nodes(): Promise<readonly EntryNodeStatus[]>;
   /** Returns what the proxies have reported. Only the leader has it. */
   traffic(): Promise<RecentTraffic>;
+  /** Resolves once the request is accepted. Without a service, it reads all that the caller may see. */
+  logs(
+    service: string | null,
+    query: AccessLogQuery,
+    signal: AbortSignal,
+  ): Promise<AsyncIterable<AccessLogRecord>>;
   /** Requests new certificates. Null means all names of the caller that can be renewed. */
   renew(hosts: readonly string[] | null): Promise<readonly RenewalRequest[]>;
 }

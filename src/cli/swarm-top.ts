@@ -3,6 +3,7 @@
  * snapshot otherwise.
  */
 
+import { httpApiPath, type RouteList } from "../http/model/status.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { NodeJson, ServiceHealthJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
 import { type Cli, printLines } from "./cli.ts";
@@ -79,7 +80,7 @@ export async function showSwarm(cli: Cli): Promise<number> {
 async function fetchState(cli: Cli): Promise<SwarmState> {
   const engine = cli.engine();
   const filters = JSON.stringify({ "desired-state": { running: true, ready: true } });
-  const [nodes, services, tasks, loads, verdicts] = await Promise.all([
+  const [nodes, services, tasks, loads, verdicts, routeList] = await Promise.all([
     engine.json<readonly NodeJson[]>("GET", "/nodes"),
     engine.json<readonly ServiceJson[]>("GET", "/services", { query: { status: "true" } }),
     engine.json<readonly TaskJson[]>("GET", "/tasks", { query: { filters } }),
@@ -91,9 +92,10 @@ async function fetchState(cli: Cli): Promise<SwarmState> {
         "/shoal/v1/services/health",
       )
       .catch(() => []),
+    engine.unversionedJson<RouteList>("GET", `${httpApiPath}/routes`).catch(() => null),
   ]);
   const health = new Map(verdicts.map((verdict) => [verdict.ID, verdict]));
-  return { nodes, services, tasks, loads, health };
+  return { nodes, services, tasks, loads, health, routes: routeList?.Routes ?? [] };
 }
 
 /**

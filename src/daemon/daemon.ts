@@ -13,6 +13,9 @@ import { TaskSockets } from "../access/node/task-sockets.ts";
 import { UserListener } from "../access/node/user-listener.ts";
 import { type ApiServer, createApiServer } from "../api/server.ts";
 import type { Backend, ServerBackend } from "../backend/backend.ts";
+import { accessLogSource } from "../http/model/access-log.ts";
+import { accessLogPath } from "../http/model/proxy.ts";
+import { serveAccessLog } from "../http/node/adapters/access-log.ts";
 import { openBuilder } from "../image/builder/builder.ts";
 import { normalizePlatform } from "../image/format/platform.ts";
 import { RegistryClient } from "../image/registry-client/client.ts";
@@ -180,7 +183,8 @@ async function openNode(
   });
   const { native, images, engine, networks } = nodeEngine;
   const registries = createRegistryClient(config, () => openedSwarm, log);
-  const metrics = await createMetrics({ config, engine, clock, log, swarm: () => swarm });
+  const { proxy } = nodeEngine.http;
+  const metrics = await createMetrics({ config, engine, proxy, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
   const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
   const housekeeping = new Housekeeping({
@@ -222,7 +226,10 @@ async function openNode(
       reservedMemoryBytes: host.memoryBytes - conditions.containerMemoryBytes,
     }),
     openAgent: (options) => worker.openAgent(sources.withImageLookup(options)),
-    taskLogs: (query, signal) => taskLogLines(engine, query, signal),
+    taskLogs: (query, signal) =>
+      query.get("source") === accessLogSource
+        ? serveAccessLog(join(dataRoot, accessLogPath), query, signal)
+        : taskLogLines(engine, query, signal),
     blobs: (...request) => sources.blobs.handleRequest(...request),
     findImage: sources.findImage,
     engine: (connection, { nodeId }) => serveApi(connection, { kind: "manager", nodeId }),

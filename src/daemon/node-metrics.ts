@@ -16,6 +16,7 @@ import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { containerFamilies, type MeasuredContainer } from "../metrics/containers.ts";
 import { engineFamilies } from "../metrics/engine.ts";
+import { type ProxyMetrics, proxyFamilies } from "../metrics/http.ts";
 import {
   beginOperation,
   type ContainerAction,
@@ -37,6 +38,7 @@ const engineActions = { create: "create", start: "start", remove: "delete" } as 
 export interface NodeMetricsOptions {
   readonly config: Pick<Config, "dataRoot" | "cgroupParent" | "metrics">;
   readonly engine: Engine;
+  readonly proxy: ProxyMetrics;
   readonly swarm: () => SwarmNode;
   readonly clock: Clock;
   readonly log: Log;
@@ -185,6 +187,7 @@ export class NodeMetrics {
       ),
       ...containerFamilies(measured, load, config.cgroupParent),
       ...membershipFamilies(state?.nodeId ?? "", state?.clusterId ?? "", manager !== null),
+      ...(await runInSlices(proxyFamilies(this.#options.proxy))),
       ...managerMetrics,
     ]);
   }

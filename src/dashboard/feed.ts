@@ -16,6 +16,7 @@ import {
   type OverviewMaps,
   OverviewWriter,
   overviewText,
+  writeRoutes,
 } from "./overview.ts";
 import type { Outage, Overview, OverviewChange } from "./page/overview.ts";
 
@@ -53,6 +54,7 @@ export class Feed {
   #lastReadAt = 0;
   #isPolling = false;
   #loads: ReadonlyMap<string, NodeLoad> = new Map();
+  #routes: OverviewMaps["routes"] = new Map();
   #loadsReadAt = 0;
   #cancelPoll: () => void = () => {};
 
@@ -129,7 +131,7 @@ export class Feed {
     for (const viewer of this.#viewers) viewer(message);
   }
 
-  /** Refreshes node load in the background, so that a slow leader does not delay the overview. */
+  /** Refreshes node load and routes in the background, so that a slow leader does not delay the overview. */
   #refreshLoads(): void {
     const now = this.#clock.now();
     if (Math.abs(now - this.#loadsReadAt) < loadPollIntervalMs) return;
@@ -142,6 +144,17 @@ export class Feed {
         this.#loads = new Map();
       },
     );
+    this.#backend.http
+      .routes()
+      .then(({ Routes }) => runInSlices(writeRoutes(Routes, now)))
+      .then(
+        (routes) => {
+          this.#routes = routes;
+        },
+        () => {
+          this.#routes = new Map();
+        },
+      );
   }
 
   async #readRows() {
@@ -168,6 +181,7 @@ export class Feed {
       health: await services.health(null),
       tasks: taskRows,
       loads: this.#loads,
+      routes: this.#routes,
       networks: networkRows,
       secrets: secretRows,
       configs: configRows,

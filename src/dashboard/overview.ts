@@ -5,8 +5,19 @@
 
 import type { ManagedVolumeView } from "../backend/managed-volumes.ts";
 import type { ManagerStatus } from "../backend/nodes.ts";
+import {
+  formatCertificate,
+  formatErrorRate,
+  formatLatency,
+  formatRate,
+  formatReason,
+  formatTarget,
+  formatTasks,
+} from "../http/model/format.ts";
+import type { RouteStatus } from "../http/model/status.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import { describedLevel } from "../model/feature-level.ts";
+import { isWildcard } from "../model/http-labels.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
@@ -25,6 +36,7 @@ import {
   type NodeRow,
   type Overview,
   overviewKinds,
+  type RouteRow,
   type ServiceRow,
   type TaskRow,
   type VolumeRow,
@@ -41,6 +53,7 @@ export interface ClusterRows {
   readonly secrets: readonly Secret[];
   readonly configs: readonly Secret[];
   readonly volumes: readonly ManagedVolumeView[];
+  readonly routes: OverviewMaps["routes"];
 }
 
 /** The server's representation of an overview, with one map per kind, keyed by ID. */
@@ -76,6 +89,7 @@ export class OverviewWriter {
       secrets: yield* this.#rowsById(rows.secrets, fileRow),
       configs: yield* this.#rowsById(rows.configs, fileRow),
       volumes: byId(yield* mapInSteps(rows.volumes, volumeRow)),
+      routes: rows.routes,
     };
   }
 
@@ -259,6 +273,31 @@ function volumeRow({ volume, state, notice, services }: ManagedVolumeView): Volu
     sizeBytes: volume.sizeBytes,
     services,
     lastBackupAt: volume.backup?.last?.snapshot.time ?? null,
+  };
+}
+
+export function* writeRoutes(
+  routes: readonly RouteStatus[],
+  nowMs: number,
+): Steps<OverviewMaps["routes"]> {
+  return byId(yield* mapInSteps(routes, (route) => routeRow(route, nowMs)));
+}
+
+function routeRow(route: RouteStatus, nowMs: number): RouteRow {
+  return {
+    id: `${route.ServiceID}/${route.Route}`,
+    name: route.Route,
+    url: isWildcard(route.Host) ? null : route.URL,
+    serviceId: route.ServiceID,
+    stack: route.Stack,
+    target: formatTarget(route),
+    state: route.State,
+    reason: formatReason(route),
+    tasks: formatTasks(route),
+    certificate: formatCertificate(route, nowMs),
+    rate: formatRate(route.Traffic),
+    errorRate: formatErrorRate(route.Traffic),
+    latency: formatLatency(route.Traffic),
   };
 }
 

@@ -5,6 +5,7 @@
 
 import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
 import type { LocalSwarm } from "../backend/system.ts";
+import { listHttpWarnings } from "../http/control/warnings.ts";
 import { rootDigest } from "../io/cluster/certificates.ts";
 import { type FindImage, ImageNameServer } from "../io/cluster/image-names.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
@@ -374,6 +375,7 @@ class DefaultSwarmNode implements SwarmNode {
           ...swarmLabelWarnings(view),
           ...encryptionWarnings(view),
           ...mtuWarnings(view),
+          ...listHttpWarnings(view, clock.now()),
           ...(cluster ? raftTickWarnings(cluster.spec) : []),
         ];
       },

@@ -14,6 +14,7 @@ import { taskStates } from "../model/task-state.ts";
 import type { RaftStatus } from "../raft/types.ts";
 import type { Change, TableName, View } from "../store/types.ts";
 import { backupFamilies } from "./backups.ts";
+import { certificateFamilies } from "./http.ts";
 import { type Family, family, gauge, histograms, writeLabels } from "./text.ts";
 import { volumeFamilies } from "./volumes.ts";
 
@@ -84,6 +85,7 @@ export function* managerFamilies(
     yield* networkFamily(view),
     ...backupFamilies(view, metrics.now),
     ...volumeFamilies(view, metrics.now),
+    ...(yield* certificateFamilies(view)),
     histograms(
       "swarm_dispatcher_scheduling_delay_seconds",
       "Time from a task's creation until it is running.",

@@ -55,7 +55,9 @@ export function gauge(name: string, help: string, value: number): Family {
 export function histograms(
   name: string,
   help: string,
-  byLabels: Iterable<readonly [labels: string, histogram: Histogram]>,
+  byLabels: Iterable<
+    readonly [labels: string, histogram: Pick<Histogram, "bounds" | "counts" | "sum">]
+  >,
 ): Family {
   const samples = [...byLabels].flatMap(([labels, { bounds, counts, sum }]): Sample[] => {
     let total = 0;

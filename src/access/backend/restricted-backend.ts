@@ -5,6 +5,7 @@
  */
 
 import type { Backend } from "../../backend/backend.ts";
+import type { HttpBackend } from "../../backend/http.ts";
 import type { ManagedVolumeBackend, ManagedVolumeView } from "../../backend/managed-volumes.ts";
 import type { NetworkBackend } from "../../backend/networks.ts";
 import type { SecretBackend } from "../../backend/secrets.ts";
@@ -85,8 +86,7 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
     ]),
     dashboard: reserveForAdmins(user, "the dashboard", backend.dashboard, ["createSignInLink"]),
     quotas: reserveForAdmins(user, "quotas", backend.quotas, ["list"]),
-    // These methods apply the user's rights themselves.
-    http: reserveForAdmins(user, "the HTTP proxy", backend.http, ["authority", "routes", "renew"]),
+    http: restrictHttp(backend.http, scope),
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),
@@ -198,6 +198,14 @@ function restrictServiceRevisions(stacks: StackBackend, scope: Scope): StackBack
     rollBackService: async (reference, revision) =>
       stacks.rollBackService(findId(reference), revision),
   };
+}
+
+/** The HTTP backend applies the user's rights itself. This adds the audited error for a hidden service. */
+function restrictHttp(http: HttpBackend, scope: Scope): HttpBackend {
+  const logs: HttpBackend["logs"] = async (reference, ...rest) =>
+    http.logs(reference === null ? null : findVisible(scope, "services", reference).id, ...rest);
+  const allowed = ["authority", "logs", "renew", "routes"] as const;
+  return reserveForAdmins(scope.user, "the HTTP proxy", { ...http, logs }, allowed);
 }
 
 function restrictTasks(tasks: TaskBackend, scope: Scope): TaskBackend {

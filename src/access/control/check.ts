@@ -29,6 +29,7 @@ import {
   stackLabel,
   type UserSpec,
 } from "../model/user.ts";
+import { checkRenewalAction, omitRouting, qualifyHttpNames } from "./http-rules.ts";
 import { qualifyCheckJob } from "./label-rules.ts";
 import {
   checkPlacement,
@@ -77,6 +78,7 @@ function checkAction(
   writtenFileIds: ReadonlySet<string>,
 ): void {
   if (action.kind === "check" || checkBackupAction(user, view, action)) return;
+  if (checkRenewalAction(user, view, action)) return;
   if (action.table === "registryLogins") {
     const login = action.kind === "put" ? action.row : view.table("registryLogins").get(action.id);
     if (login !== undefined)
@@ -239,9 +241,9 @@ export function checkTaskAccess(user: UserSpec, view: View, task: Task): void {
   const name = task.serviceName;
   requireRole(user, "deployer", `access the containers of ${name}`);
   const context = { user, view, name, stack: getStack(getTaskLabels(view, task)) ?? "" };
-  // Ports and aliases give a process no access to the node or to another stack's data.
+  // Ports, routes and aliases give a process no access to the node or to another stack's data.
   const networks = task.spec.networks.map((attachment) => ({ ...attachment, aliases: [] }));
-  const spec = { labels: task.serviceLabels, task: { ...task.spec, networks } };
+  const spec = { labels: omitRouting(task.serviceLabels), task: { ...task.spec, networks } };
   checkFields<typeof spec>(serviceRules, spec, context);
   checkTaskNode(task.nodeId, context);
 }
@@ -270,7 +272,8 @@ export function prepareServiceSpec(
   const isUnchanged = before !== null && isOperationalChange(before.spec, spec);
   if (isUnchanged || !hasRole(user, "deployer")) return spec;
   const restricted = { ...container, mounts: restrictMounts(container.mounts, context) };
-  const labels = qualifyCheckJob(spec.labels, before?.spec.labels ?? {}, context);
+  const stored = before?.spec.labels ?? {};
+  const labels = qualifyHttpNames(qualifyCheckJob(spec.labels, stored, context), stored, context);
   return withWorkerConstraint(
     { ...spec, labels, task: { ...spec.task, container: restricted } },
     user,

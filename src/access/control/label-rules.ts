@@ -7,6 +7,7 @@ import { nvidiaRuntime } from "../../model/runtimes.ts";
 import { isJob } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import { deny, formatStacks, getStack, ownsStack, stackLabel } from "../model/user.ts";
+import { checkPasswordSecret, checkRedirects, checkRoutes, checkTlsChoice } from "./http-rules.ts";
 import { type Rule, type RuleContext, requireAdmin, requireGrant } from "./rule.ts";
 import { ownsLabels } from "./visibility.ts";
 
@@ -41,13 +42,13 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   exclusive: "free",
   // Probes connect only to the task's own loopback interface.
   health: "free",
-  http: "admin",
+  http: checkRoutes,
   httpAllow: "free",
-  httpAuth: "admin",
-  httpRedirect: "admin",
+  httpAuth: checkPasswordSecret,
+  httpRedirect: checkRedirects,
   httpSticky: "free",
   httpTimeout: "free",
-  httpTls: "admin",
+  httpTls: checkTlsChoice,
   nodeGrace: "free",
   placement: "free",
   policy: (text, context) => {

@@ -46,9 +46,11 @@ export function requireAdmin({ user, name }: RuleContext, attempt: string): neve
 
 export function requireGrant({ user, name }: RuleContext, grant: Grant, attempt: string): void {
   if (user.grants.includes(grant)) return;
+  // A shell would expand the wildcard of a domain.
+  const argument = grant.includes("*") ? `'${grant}'` : grant;
   throw deny(
     user,
     `grant ${grant.split(":")[0]}`,
-    `${attempt} in ${name}: this requires the grant ${grant}, which an admin can add with \`shoal user update ${user.name} --grant-add ${grant}\``,
+    `${attempt} in ${name}: this requires the grant ${grant}, which an admin can add with \`shoal user update ${user.name} --grant-add ${argument}\``,
   );
 }

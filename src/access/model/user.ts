@@ -2,6 +2,7 @@
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, ShoalError } from "../../lib/errors.ts";
 import type { AuthorityKeys, UserAuthority } from "../../model/cluster.ts";
+import { parseHostName } from "../../model/http-labels.ts";
 import type { Labels, Stored } from "../../model/stored.ts";
 
 /** The roles in ascending order. Each role includes the rights of the roles before it. */
@@ -26,7 +27,11 @@ export const simpleGrants = [
   "volume-options",
 ] as const;
 /** A right that lets a deployer's services reach the node or affect other stacks. */
-export type Grant = (typeof simpleGrants)[number] | `bind:${string}` | `capability:${string}`;
+export type Grant =
+  | (typeof simpleGrants)[number]
+  | `bind:${string}`
+  | `capability:${string}`
+  | `domain:${string}`;
 
 export interface PortRange {
   readonly from: number;
@@ -215,7 +220,8 @@ export function validateUserSpec({ name, role, stacks, shares, ports, grants }: 
   for (const grant of grants) {
     if (simpleGrants.some((known) => known === grant)) continue;
     if (/^(bind:\/[^\0{]{0,1024}|capability:[a-zA-Z_]{1,32})$/.test(grant)) continue;
-    const expected = `bind:PATH, capability:NAME, ${simpleGrants.join(", ")}`;
+    if (grant.startsWith("domain:") && parseHostName(grant.slice(7)) !== undefined) continue;
+    const expected = `bind:PATH, capability:NAME, domain:NAME, domain:*.NAME, ${simpleGrants.join(", ")}`;
     throw invalid("grant", grant, `expected one of ${expected}`);
   }
 }

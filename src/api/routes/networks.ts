@@ -8,6 +8,7 @@ import { type ErrorCode, failure, ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parsePolicyPort } from "../../model/allow-from.ts";
 import type { Container } from "../../model/container.ts";
+import { isHttpNetwork, isRouted } from "../../model/http-routes.ts";
 import type { Network } from "../../model/network.ts";
 import type { ApiContext } from "../context.ts";
 import { readEndpoint } from "../convert/endpoints.ts";
@@ -385,8 +386,11 @@ async function networksInUse(backend: Backend): Promise<ReadonlySet<string>> {
   );
   if (gateway !== undefined && backend.system.swarm().nodeId) usedNetworkIds.add(gateway.id);
   if (!backend.system.swarm().controlAvailable) return usedNetworkIds;
+  // The proxies and the tasks with a route join this network without naming it.
+  const httpNetwork = (await backend.networks.list()).find(isHttpNetwork);
   for (const service of await backend.services.list()) {
     for (const network of service.spec.task.networks) usedNetworkIds.add(network.target);
+    if (httpNetwork && isRouted(service.spec.labels)) usedNetworkIds.add(httpNetwork.id);
   }
   return usedNetworkIds;
 }

@@ -11,5 +11,6 @@ export const fakeHttp: HttpBackend = {
   routes: async () => ({ Routes: [], Warnings: [] }),
   nodes: async () => [],
   traffic: async () => ({ windowMs: 0, routes: [] }),
+  logs: unavailable,
   renew: async () => [],
 };

@@ -1,4 +1,12 @@
 /** Renders the `shoal top` screen: nodes sorted by load, services, and pending or recent tasks. */
+import {
+  formatErrorRate,
+  formatLatency,
+  formatRate,
+  formatState,
+  formatValidity,
+} from "../../http/model/format.ts";
+import type { RouteStatus } from "../../http/model/status.ts";
 import type {
   NodeJson,
   ServiceHealthJson,
@@ -17,6 +25,7 @@ export interface SwarmState {
   readonly loads: Readonly<Record<string, { readonly CPU: number; readonly Memory: number }>>;
   /** The verdicts by service ID. Earlier releases and dockerd have none. */
   readonly health?: ReadonlyMap<string, ServiceHealthJson>;
+  readonly routes?: readonly RouteStatus[];
 }
 /** The terminal size. Null means unlimited. */
 export interface Screen {
@@ -27,6 +36,8 @@ export interface Screen {
 const barCells = 10;
 /** The number of rows reserved for headings and blank lines. */
 const reservedRows = 10;
+/** The heading, the blank line and the count of omitted rows of the table of routes. */
+const routeTableRows = 3;
 const secondMs = 1000;
 /** The column metrics that `renderTable` uses. */
 const columnWidthMin = 10;
@@ -52,14 +63,18 @@ export function renderSwarmTop(state: SwarmState, screen: Screen, nowMs: number)
   const statusLine = `${ready} of ${nodes.length} nodes ready, ${running} of ${wanted} tasks running, ${
     leader === undefined ? "no leader" : `leader ${nodeName(leader)}`
   }`;
-  const sections = [nodeRows(state), serviceRows(state), taskRows(state, nowMs)];
+  const routes = routeRows(state, nowMs);
+  const sections = [nodeRows(state), serviceRows(state), routes, taskRows(state, nowMs)];
   const heights = allocateRows(
     sections.map((rows) => rows.length),
-    screen.rows === null ? null : screen.rows - reservedRows,
+    screen.rows === null
+      ? null
+      : screen.rows - reservedRows - (routes.length > 0 ? routeTableRows : 0),
   );
   const titles = [
     ["NODE", "STATE", "ROLE", "TASKS", "CPU", "MEMORY"],
     ["SERVICE", "TASKS", "IMAGE", "STATE"],
+    ["ROUTE", "REQ/S", "5XX", "P95", "CERT", "STATE"],
     ["NEWEST TASKS", "NODE", "STATE", "FOR", "NOTE"],
   ];
   const tables = sections.flatMap((rows, index) => {
@@ -153,6 +168,22 @@ function serviceRows({ services, health }: SwarmState): readonly (readonly strin
         naturalOrder(a.cells[0] ?? "", b.cells[0] ?? ""),
     )
     .map(({ cells }) => cells);
+}
+
+/** Returns the route rows. Routes with a problem come first, followed by the busiest. */
+function routeRows({ routes = [] }: SwarmState, nowMs: number): readonly (readonly string[])[] {
+  const isServing = ({ State }: RouteStatus) => Number(State === "serving");
+  const requests = ({ Traffic }: RouteStatus) => Traffic?.Requests ?? 0;
+  return routes
+    .toSorted((a, b) => isServing(a) - isServing(b) || requests(b) - requests(a))
+    .map((route) => [
+      route.Route,
+      formatRate(route.Traffic),
+      formatErrorRate(route.Traffic),
+      formatLatency(route.Traffic),
+      formatValidity(route, nowMs),
+      formatState(route),
+    ]);
 }
 
 /** Leaves out the task count, which has its own column. */

@@ -6,6 +6,7 @@ import type { Backend } from "../../backend/backend.ts";
 import type { ManagerStatus, NodeBackend } from "../../backend/nodes.ts";
 import type { TaskBackend } from "../../backend/services.ts";
 import type { SwarmBackend } from "../../backend/swarm.ts";
+import type { NodeLogReader } from "../../http/backend/access-logs.ts";
 import { createHttpBackend } from "../../http/backend/http.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -58,6 +59,7 @@ export interface ClusterBackendOptions {
   readonly userListener: Pick<UserListener, "requireAddress">;
   readonly listSnapshots?: SnapshotLister;
   readonly askNode?: VolumeRequester;
+  readonly readAccessLog?: NodeLogReader;
   /** Set for the backend of a single request. */
   readonly hooks?: RequestHooks;
 }
@@ -202,7 +204,7 @@ export function createClusterBackend(
       ...createVolumeDataBackend({ swarm, store, random, askNode: options.askNode }),
     },
     volumeBackups: createVolumeBackupBackend({ ...options, ...store }),
-    http: createHttpBackend({ swarm, store, clock }),
+    http: createHttpBackend({ ...options, store }),
     tasks,
     networks,
     ...secretAndConfigBackends,

@@ -13,6 +13,7 @@ import { attentionPanel, formatTaskCount, healthBadge } from "./health.ts";
 import { hasRole } from "./identity.ts";
 import { conditionsPanel } from "./node-conditions.ts";
 import type { LoadRow, NodeRow, Overview, TaskRow } from "./overview.ts";
+import { routesPanel } from "./routes-view.ts";
 import { TaskGrid } from "./squares.ts";
 import { type ClusterState, unassignedKey } from "./state.ts";
 
@@ -42,6 +43,7 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
     return h("div", { class: "cluster" }, [
       conditionsPanel(Object.values(overview.nodes)),
       attentionPanel(overview),
+      routesPanel(overview),
       h("ul", { class: "legend", key: "legend", "aria-label": "Services" }, legend(overview)),
       Object.keys(services).length === 0 &&
         h("p", { class: "empty", key: "empty" }, [

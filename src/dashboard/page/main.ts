@@ -22,6 +22,7 @@ const tabs = [
   ["#/", "Cluster"],
   ["#/stacks", "Stacks"],
   ["#/services", "Services"],
+  ["#/routes", "Routes"],
   ["#/nodes", "Nodes"],
   ["#/networks", "Networks"],
   ["#/storage", "Storage"],

@@ -111,6 +111,24 @@ export interface VolumeRow {
   readonly services: readonly string[];
   readonly lastBackupAt: number | null;
 }
+/** An HTTP route. Its numbers are formatted as in `shoal http ls`. */
+export interface RouteRow {
+  readonly id: string;
+  readonly name: string;
+  /** Null for a wildcard, which a browser cannot open. */
+  readonly url: string | null;
+  /** Empty for Shoal's own routes. */
+  readonly serviceId: string;
+  readonly stack: string;
+  readonly target: string;
+  readonly state: "serving" | "degraded" | "waiting";
+  readonly reason: string;
+  readonly tasks: string;
+  readonly certificate: string;
+  readonly rate: string;
+  readonly errorRate: string;
+  readonly latency: string;
+}
 export type Rows<Row> = Readonly<Record<string, Row>>;
 /** The rows of each kind, keyed by ID. */
 export interface Overview {
@@ -123,6 +141,7 @@ export interface Overview {
   readonly secrets: Rows<FileRow>;
   readonly configs: Rows<FileRow>;
   readonly volumes: Rows<VolumeRow>;
+  readonly routes: Rows<RouteRow>;
 }
 /** The rows that were added or changed. Null marks a removed row. */
 export type OverviewChange = {
@@ -138,6 +157,7 @@ export const overviewKinds: readonly (keyof Overview)[] = [
   "secrets",
   "configs",
   "volumes",
+  "routes",
 ];
 
 /**

@@ -8,6 +8,7 @@ import { networksView, nodesView, servicesView } from "./lists.ts";
 import { NewService } from "./new-service.ts";
 import { NodeView } from "./node-view.ts";
 import type { Overview } from "./overview.ts";
+import { routesView } from "./routes-view.ts";
 import { ServiceView } from "./service-view.ts";
 import { StackForm } from "./stack-form.ts";
 import { StackView, stacksView } from "./stack-view.ts";
@@ -52,6 +53,7 @@ export function route(
   }
   if (view === "stacks") return { title: "Stacks", content: stacksView(overview) };
   if (view === "services") return { title: "Services", content: servicesView(overview) };
+  if (view === "routes") return { title: "Routes", content: routesView(overview) };
   if (view === "nodes") return { title: "Nodes", content: nodesView(cluster, overview) };
   if (view === "networks") return { title: "Networks", content: networksView(overview) };
   if (view === "storage") return { title: "Storage", content: storageView(cluster, overview) };

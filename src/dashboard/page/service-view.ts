@@ -8,6 +8,7 @@ import { hasRole } from "./identity.ts";
 import { portLinks } from "./lists.ts";
 import { loader } from "./loader.ts";
 import { LogView } from "./log-view.ts";
+import { serviceRoutes } from "./routes-view.ts";
 import { rolloutControls, serviceControls } from "./service-controls.ts";
 import type { ServicePageProps } from "./service-page.ts";
 import { settingsSection } from "./service-settings.ts";
@@ -31,6 +32,7 @@ export function ServiceView(props: ServicePageProps): ComponentChild {
     ]),
     verdictPanel(overview.health[service.id]),
     rolloutControls(props),
+    section === "" && serviceRoutes(overview, service.id),
     sectionTabs(`#/services/${service.id}`, labels, section),
     isOperator && section === "" && serviceControls(props),
     renderSection(props),

@@ -1,19 +1,24 @@
 /** Routes for the HTTP proxy and its certificates. These are Shoal extensions to the Docker API. */
 import type { FastifyRequest } from "fastify";
+import type { ApiContext } from "../../api/context.ts";
 import { GoJsonReader } from "../../api/convert/go-json-reader.ts";
+import { parseTimestamp } from "../../api/convert/time.ts";
 import { sendJsonList } from "../../api/json-list.ts";
-import { sendJson } from "../../api/reply.ts";
-import { getQuery, readJson } from "../../api/request.ts";
+import { readServiceTail } from "../../api/logs.ts";
+import { clientSignal, type OpenStream, openStream, sendJson } from "../../api/reply.ts";
+import { getQuery, type Query, readJson } from "../../api/request.ts";
 import { getBackend, getScope } from "../../api/request-scope.ts";
 import type { RouteTable } from "../../api/route-table.ts";
+import { WriteBatch } from "../../api/write-batch.ts";
 import { failure } from "../../lib/errors.ts";
+import { type AccessLogQuery, tailLinesMax } from "../model/access-log.ts";
 import { hostsMax } from "../model/host.ts";
 import { type HttpSettingsChange, httpApiPath } from "../model/status.ts";
 
 const resource = "http";
 const getHttp = (request: FastifyRequest) => getBackend(request).http;
 
-export function httpRoutes(routes: RouteTable): void {
+export function httpRoutes(routes: RouteTable, { closing }: ApiContext): void {
   const inspect = { action: "inspect", resource, role: "admin" } as const;
   routes.get(`${httpApiPath}/settings`, inspect, async (request, reply) =>
     sendJson(reply, await getHttp(request).settings()),
@@ -57,6 +62,17 @@ export function httpRoutes(routes: RouteTable): void {
       return sendJsonList(reply, Routes, (route) => route, [start, "]}"]);
     },
   );
+  routes.get(
+    `${httpApiPath}/logs`,
+    { action: "logs", resource, role: "operator" },
+    async (request, reply) => {
+      const query = getQuery(request);
+      const signal = clientSignal(request, reply, closing);
+      const service = query.get("service") || null;
+      const records = await getHttp(request).logs(service, readLogQuery(query), signal);
+      await writeRecords(openStream(reply, "application/x-ndjson", signal), records);
+    },
+  );
   routes.post(
     `${httpApiPath}/renew`,
     { action: "administer", resource, role: "operator" },
@@ -69,6 +85,28 @@ export function httpRoutes(routes: RouteTable): void {
       return sendJson(reply, await getHttp(request).renew(isAll ? null : hosts));
     },
   );
+}
+
+function readLogQuery(query: Query): AccessLogQuery {
+  const tail = readServiceTail(query.get("tail"));
+  if (tail > tailLinesMax) {
+    throw failure("invalid", `tail value must be at most ${tailLinesMax} or "all"`);
+  }
+  const sinceNs = parseTimestamp("since", query.get("since"));
+  return { follow: query.flag("follow"), tail, sinceNs, isProxy: query.flag("proxy") };
+}
+
+async function writeRecords(stream: OpenStream, records: AsyncIterable<object>): Promise<void> {
+  const batch = new WriteBatch(stream);
+  try {
+    for await (const record of records) {
+      batch.add(Buffer.from(`${JSON.stringify(record)}\n`));
+      if (batch.isBlocked) await batch.flush();
+    }
+    await batch.flush();
+  } finally {
+    stream.end();
+  }
 }
 
 function readSettingsChange(body: unknown): HttpSettingsChange {

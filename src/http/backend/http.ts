@@ -5,10 +5,12 @@ import type { UserSpec } from "../../access/model/user.ts";
 import type { HttpBackend } from "../../backend/http.ts";
 import { getFromLeader } from "../../daemon/common/leader-request.ts";
 import type { StoreAccess } from "../../daemon/common/store-access.ts";
+import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { mapInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
+import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { View } from "../../store/types.ts";
 import { getHttpSettings, getHttpState } from "../control/lookup.ts";
@@ -22,14 +24,18 @@ import {
   type RouteStatus,
 } from "../model/status.ts";
 import type { RecentTraffic } from "../model/traffic.ts";
+import { MergedAccessLogs, type NodeLogReader } from "./access-logs.ts";
+import { selectLogs } from "./log-selection.ts";
 
 /** The lists wait this long for the leader, because they are needed most during an outage. */
 const leaderWaitMs = 2_000;
 
 export interface HttpBackendOptions {
-  readonly swarm: Pick<SwarmNode, "manager" | "identity">;
+  readonly swarm: Pick<SwarmNode, "manager" | "identity" | "state">;
   readonly store: StoreAccess;
   readonly clock: Clock;
+  /** Replaces the connections to the nodes. */
+  readonly readAccessLog?: NodeLogReader;
 }
 
 export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
@@ -39,6 +45,8 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
     await waitBriefly(clock, store.linearizedState());
     return swarm.manager().store.view();
   };
+  const readNodeLog: NodeLogReader = ({ clusterAddress }, query, signal) =>
+    readLogs(dialAddress(swarm.state(), clusterAddress), swarm.identity(), query, signal);
   return {
     settings: async () => describeSettings(getHttpSettings(await readLatest())),
     async updateSettings(change, isDryRun) {
@@ -60,6 +68,24 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
       const traffic = swarm.manager().dispatcher()?.httpTraffic();
       if (traffic !== undefined) return traffic;
       throw failure("unavailable", "only the leader has the traffic of the HTTP routes");
+    },
+    async logs(reference, query, signal) {
+      const selection = selectLogs(
+        await readLatest(),
+        store.restrictedUser,
+        reference,
+        query.isProxy,
+      );
+      const merged = new MergedAccessLogs(
+        { store: swarm.manager().store, read: options.readAccessLog ?? readNodeLog, clock },
+        { ...query, services: selection.services },
+      );
+      return (async function* () {
+        for await (const record of merged.records(signal)) {
+          const visible = selection.present(record);
+          if (visible !== null) yield visible;
+        }
+      })();
     },
     async renew(hosts) {
       const names = selectRenewals(await readAll(), hosts, store.restrictedUser);

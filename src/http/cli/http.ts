@@ -2,6 +2,8 @@
 import type { CommandSpec, GroupSpec } from "../../cli/command.ts";
 import { httpApiPath } from "../model/status.ts";
 import { ls, nodes } from "./list.ts";
+import { logs } from "./logs.ts";
+import { renew } from "./renew.ts";
 
 const ca: CommandSpec = {
   name: "ca",
@@ -16,4 +18,4 @@ const ca: CommandSpec = {
   },
 };
 
-export const httpCommands: GroupSpec["commands"] = [ca, ls, nodes];
+export const httpCommands: GroupSpec["commands"] = [ca, logs, ls, nodes, renew];

@@ -7,14 +7,14 @@ import { type ListFormat, type ListLayout, renderList } from "../../cli/output/l
 import { ellipsis } from "../../cli/output/units.ts";
 import { failure } from "../../lib/errors.ts";
 import {
+  formatCertificate,
   formatErrorRate,
-  formatIssuer,
   formatLatency,
   formatRate,
+  formatReason,
   formatState,
   formatTarget,
   formatTasks,
-  formatValidity,
 } from "../model/format.ts";
 import {
   type EntryNodeStatus,
@@ -81,7 +81,7 @@ function parseFilters(filters: readonly string[]): (route: RouteStatus) => boole
 }
 
 /** Returns one line for each problem, with the routes that have it. */
-export function listProblems(routes: readonly RouteStatus[]): readonly string[] {
+function listProblems(routes: readonly RouteStatus[]): readonly string[] {
   const names = new Map<string, Set<string>>();
   for (const { Route, Problems } of routes) {
     for (const { Message } of Problems) {
@@ -95,6 +95,7 @@ export function listProblems(routes: readonly RouteStatus[]): readonly string[] 
 }
 
 function createRouteLayout(nowMs: number, isTruncated: boolean): ListLayout<RouteStatus> {
+  const shorten = (issuer: string) => (isTruncated ? ellipsis(issuer, issuerLengthMax) : issuer);
   const column = (header: string, value: (route: RouteStatus) => string) => ({ header, value });
   return {
     columns: {
@@ -107,12 +108,7 @@ function createRouteLayout(nowMs: number, isTruncated: boolean): ListLayout<Rout
       Port: column("PORT", ({ Port }) => String(Port ?? "")),
       Tasks: column("READY", formatTasks),
       TLS: column("TLS", ({ TLS }) => TLS),
-      Certificate: column("CERTIFICATE", (route) => {
-        const issuer = formatIssuer(route);
-        if (route.Certificate === null) return issuer;
-        const name = isTruncated ? ellipsis(issuer, issuerLengthMax) : issuer;
-        return `${name} (${formatValidity(route, nowMs)})`;
-      }),
+      Certificate: column("CERTIFICATE", (route) => formatCertificate(route, nowMs, shorten)),
       Issuer: column("ISSUER", ({ Certificate }) => Certificate?.Issuer ?? ""),
       Serial: column("SERIAL", ({ Certificate }) => Certificate?.Serial ?? ""),
       Expires: column("EXPIRES", ({ Certificate }) => Certificate?.NotAfter ?? ""),
@@ -121,7 +117,7 @@ function createRouteLayout(nowMs: number, isTruncated: boolean): ListLayout<Rout
       P95: column("P95", ({ Traffic }) => formatLatency(Traffic)),
       State: column("STATUS", ({ State }) => State),
       Status: column("STATUS", formatState),
-      Reason: column("REASON", ({ Problems }) => Problems.map((p) => p.Message).join(". ")),
+      Reason: column("REASON", formatReason),
     },
     table: ["Route", "Target", "Tasks", "Certificate", "Rate", "Errors", "P95", "State"],
     quiet: "Route",

@@ -94,7 +94,7 @@ function checkProxy(view: View, spec: ServiceSpec, current: Service | null, isNe
   if (conflict === undefined) return;
   throw refuse(
     spec,
-    `the label shoal.http needs port ${conflict.port} for the HTTP proxy, but service ${conflict.service.spec.name} publishes it; remove that port, or move the proxy with \`shoal swarm update --http-port 8080 --https-port 8443\``,
+    `the label shoal.http needs port ${conflict.port} for the HTTP proxy, but it is published by service ${conflict.service.spec.name}; remove that port, or move the proxy with \`shoal swarm update --http-port 8080 --https-port 8443\``,
   );
 }
 

@@ -31,7 +31,8 @@ export interface StatusOptions {
   readonly user: UserSpec | null;
 }
 
-interface Problem extends RouteProblem {
+interface Problem extends Omit<RouteProblem, "NeedsAction"> {
+  readonly isTransient?: boolean;
   /** True if the route serves no request because of it. */
   readonly isFatal: boolean;
 }
@@ -137,7 +138,11 @@ function judgeRoute(problems: readonly Problem[]): Pick<RouteStatus, "State" | "
   const sorted = [...fatal, ...problems.filter(({ isFatal }) => !isFatal)];
   return {
     State: fatal.length > 0 ? "waiting" : problems.length > 0 ? "degraded" : "serving",
-    Problems: sorted.map(({ Summary, Message }) => ({ Summary, Message })),
+    Problems: sorted.map(({ Summary, Message, isTransient }) => ({
+      Summary,
+      Message,
+      NeedsAction: isTransient !== true,
+    })),
   };
 }
 
@@ -170,7 +175,7 @@ function findProxyProblem(view: View, isAdmin: boolean): Problem | null {
       nodes.length === 0
         ? "no node meets the constraints for entry nodes; an admin can see them with `shoal http nodes`"
         : "the proxies of the entry nodes are starting";
-    return { isFatal, Summary, Message };
+    return { isFatal, isTransient: nodes.length > 0, Summary, Message };
   }
   const subject = isFatal
     ? "no entry node is serving"
@@ -193,11 +198,11 @@ function findServiceProblem(view: View, { spec }: Service, readyCount: number): 
   }
   if (readyCount > 0) return null;
   const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
-  return { isFatal: true, Summary: "no ready task", Message };
+  return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
 }
 
 /** Returns true in the last sixth of the lifetime, which is half of the time for a renewal. */
-function isNearExpiry({ notBefore, notAfter }: Certificate, now: InstantMs): boolean {
+export function isNearExpiry({ notBefore, notAfter }: Certificate, now: InstantMs): boolean {
   return notAfter - now < (notAfter - notBefore) / 6;
 }
 
@@ -206,9 +211,10 @@ export function findCertificateProblem(host: HttpHost | undefined, now: InstantM
   const nextAttemptAt = issuance?.nextAttemptAt ?? now;
   const retry = nextAttemptAt > now ? `; the next attempt is at ${formatTime(nextAttemptAt)}` : "";
   const reason = issuance?.reason == null ? "" : `: ${issuance.reason}${retry}`;
+  const isFailing = (issuance?.failureCount ?? 0) > 0;
   if (certificate === null) {
     const Message = `there is no certificate yet${reason}`;
-    return { isFatal: true, Summary: "no certificate", Message };
+    return { isFatal: true, isTransient: !isFailing, Summary: "no certificate", Message };
   }
   const expiry = formatTime(certificate.notAfter);
   const cause = reason || (host?.source.kind === "secret" ? "; replace its secret" : "");
@@ -221,9 +227,9 @@ export function findCertificateProblem(host: HttpHost | undefined, now: InstantM
     return { isFatal: false, Summary: "certificate expiring", Message };
   }
   if (reason === "") return null;
-  const isFailing = (issuance?.failureCount ?? 0) > 0;
   return {
     isFatal: false,
+    isTransient: !isFailing,
     Summary: isFailing ? "renewal failing" : "renewal pending",
     Message: `the certificate is valid until ${expiry}, and has not been replaced yet${reason}`,
   };

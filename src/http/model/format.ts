@@ -19,10 +19,6 @@ export function formatValidity({ Certificate }: RouteStatus, nowMs: number): str
   return minutes < 48 * 60 ? `${Math.floor(minutes / 60)}h` : `${Math.floor(minutes / 1440)}d`;
 }
 
-export function formatIssuer({ Certificate, TLS }: RouteStatus): string {
-  return Certificate?.Issuer ?? (TLS === "off" ? "off" : "-");
-}
-
 export function formatRate(traffic: TrafficStatus | null): string {
   if (traffic === null) return "-";
   const rate = traffic.RequestsPerSecond;
@@ -44,4 +40,18 @@ export function formatLatency(traffic: TrafficStatus | null): string {
 
 export function formatState({ State, Problems: [first] }: RouteStatus): string {
   return first === undefined ? State : `${State}: ${first.Summary}`;
+}
+
+export function formatCertificate(
+  route: RouteStatus,
+  nowMs: number,
+  shorten: (issuer: string) => string = (issuer) => issuer,
+): string {
+  const { Certificate, TLS } = route;
+  if (Certificate === null) return TLS === "off" ? "off" : "-";
+  return `${shorten(Certificate.Issuer)} (${formatValidity(route, nowMs)})`;
+}
+
+export function formatReason({ Problems }: RouteStatus): string {
+  return Problems.map(({ Message }) => Message).join("; ");
 }

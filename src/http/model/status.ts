@@ -35,6 +35,8 @@ export interface RouteProblem {
   /** A few words for a table, such as `no ready task`. */
   readonly Summary: string;
   readonly Message: string;
+  /** False for what is normal just after a deployment, such as tasks that are starting. */
+  readonly NeedsAction: boolean;
 }
 
 export interface CertificateStatus {

@@ -20,6 +20,7 @@ import {
 } from "./flags.ts";
 import { loadStack } from "./load.ts";
 import { stackAbort, stackExport, stackHistory, stackPromote, stackRollback } from "./revisions.ts";
+import { printRoutes } from "./routes.ts";
 import { stackLs, stackPs } from "./stack-list.ts";
 
 const deploy: CommandSpec = {
@@ -49,6 +50,7 @@ const deploy: CommandSpec = {
     await deployStack(cli, stack, { ...options, ifUnchanged, message, file }).catch((error) => {
       throw locate(error);
     });
+    await printRoutes(cli, stack);
     await wait(cli, stack.name, { kind: "deploy" });
     return 0;
   },

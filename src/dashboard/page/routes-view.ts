@@ -1,0 +1,76 @@
+/** Renders the HTTP routes with their certificates and traffic. */
+import { type ComponentChild, h } from "preact";
+import { compareNames, plural } from "./format.ts";
+import type { Overview, RouteRow } from "./overview.ts";
+import { SearchableTable, table } from "./table.ts";
+
+/** The maximum number of routes that the first page lists as needing attention. */
+const attentionRowsMax = 20;
+const severities = { serving: "ok", degraded: "notice", waiting: "problem" } as const;
+const headers = ["Route", "Service", "State", "Ready", "Certificate", "Requests/s", "5xx", "p95"];
+
+export function routesView(overview: Overview): ComponentChild {
+  const rows = listRoutes(overview).map((route) => ({
+    key: route.id,
+    keywords: [route.name, route.target, route.certificate],
+    facets: { State: route.state, Stack: route.stack },
+    cells: renderCells(route),
+  }));
+  const emptyText = "There are no routes yet. The label shoal.http gives a service one.";
+  return h(SearchableTable, { key: "routes", headers, rows, emptyText });
+}
+
+export function serviceRoutes(overview: Overview, id: string): ComponentChild {
+  const rows = listRoutes(overview)
+    .filter(({ serviceId }) => serviceId === id)
+    .map((route) => ({ key: route.id, cells: renderCells(route) }));
+  return rows.length > 0 && h("section", { "aria-label": "Routes" }, table(headers, rows));
+}
+
+/** Lists the routes that wait or are degraded. */
+export function routesPanel(overview: Overview): ComponentChild {
+  const routes = listRoutes(overview).filter(({ state }) => state !== "serving");
+  if (routes.length === 0) return null;
+  const severity = routes.some(({ state }) => state === "waiting") ? "problem" : "notice";
+  const items = routes
+    .slice(0, attentionRowsMax)
+    .map((route) =>
+      h("li", { key: route.id }, [
+        h(
+          "a",
+          { href: route.serviceId ? `#/services/${route.serviceId}` : "#/routes" },
+          route.name,
+        ),
+        stateBadge(route),
+        h("span", null, route.reason),
+      ]),
+    );
+  const verb = routes.length === 1 ? "needs" : "need";
+  return h("section", { class: `verdict attention ${severity}`, key: "routes" }, [
+    h("h2", null, `${plural(routes.length, "route")} ${verb} attention`),
+    h("ul", null, items),
+    routes.length > items.length && h("a", { href: "#/routes" }, "Show all routes"),
+  ]);
+}
+
+function listRoutes({ routes }: Overview): readonly RouteRow[] {
+  return Object.values(routes).sort((a, b) => compareNames(a.name, b.name));
+}
+
+function stateBadge({ state }: RouteRow): ComponentChild {
+  return h("span", { class: `state ${severities[state]}` }, state);
+}
+
+function renderCells(route: RouteRow): readonly ComponentChild[] {
+  const { name, url, serviceId, target, reason } = route;
+  return [
+    url === null ? name : h("a", { href: url, target: "_blank", rel: "noreferrer" }, name),
+    serviceId === "" ? target : h("a", { href: `#/services/${serviceId}` }, target),
+    [stateBadge(route), reason !== "" && h("span", { class: "why" }, ` ${reason}`)],
+    route.tasks,
+    route.certificate,
+    route.rate,
+    route.errorRate,
+    route.latency,
+  ];
+}

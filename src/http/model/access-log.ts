@@ -1,0 +1,53 @@
+/** The records of `shoal http logs`, and the query with which a manager requests them from a node. */
+import type { AccessLogEntry } from "./proxy.ts";
+
+/** `--tail` keeps this many timestamps in memory at most. */
+export const tailLinesMax = 100_000;
+
+export interface AccessLogQuery {
+  readonly follow: boolean;
+  /** The number of most recent records of each node, or -1 for all. */
+  readonly tail: number;
+  readonly sinceNs: bigint | null;
+  /** If true, the records are the proxy's own messages instead of requests. */
+  readonly isProxy: boolean;
+}
+
+export interface NodeLogQuery extends AccessLogQuery {
+  /** The names of the services, or null for all requests. */
+  readonly services: readonly string[] | null;
+}
+
+/** A node sends one of these on each line. `Time` is in RFC 3339 format. */
+export type NodeLogRecord =
+  | { readonly Time: string; readonly Request: AccessLogEntry }
+  | { readonly Time: string; readonly Message: string }
+  | { readonly Error: string };
+
+/** An `Error` means that records of the node are missing. */
+export type AccessLogRecord = NodeLogRecord & { readonly Node: string };
+
+/** The value of the parameter `source` that selects this log instead of a task's. */
+export const accessLogSource = "http";
+
+export function writeNodeLogQuery(query: NodeLogQuery): URLSearchParams {
+  return new URLSearchParams({
+    source: accessLogSource,
+    follow: String(query.follow),
+    proxy: String(query.isProxy),
+    tail: String(query.tail),
+    ...(query.sinceNs !== null && { since: String(query.sinceNs) }),
+    ...(query.services !== null && { services: query.services.join(" ") }),
+  });
+}
+
+export function readNodeLogQuery(query: URLSearchParams): NodeLogQuery {
+  const since = query.get("since");
+  return {
+    follow: query.get("follow") === "true",
+    isProxy: query.get("proxy") === "true",
+    tail: Math.min(Number(query.get("tail") ?? -1), tailLinesMax),
+    sinceNs: since === null ? null : BigInt(since),
+    services: query.get("services")?.split(" ") ?? null,
+  };
+}
