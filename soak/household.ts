@@ -21,7 +21,10 @@ export async function setUp(operator: Operator, random: SimRandom): Promise<void
     const rights = `--stack ${stack} --share network:proxy --ports ${basePort}-${basePort + 9}`;
     await operator.must("root", `shoal user create ${user} --role deployer ${rights}`);
     if (operator.themes.has("routes"))
-      await operator.must("root", `shoal user update --domain-add ${domain} ${user}`);
+      await operator.must(
+        "root",
+        `shoal user update --grant-add domain:${domain} --grant-add domain:*.${domain} ${user}`,
+      );
     if (stack !== "shop")
       await operator.must("root", `shoal user update --grant-add managers ${user}`);
     operator.note(`# ${user} gets a certificate from "shoal user context".`);

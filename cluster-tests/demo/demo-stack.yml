@@ -14,8 +14,6 @@ services:
         target: /run/shop/start
     secrets:
       - password
-    ports:
-      - "8080:80"
     networks:
       - front
     healthcheck:
@@ -24,6 +22,8 @@ services:
       retries: 20
     deploy:
       replicas: 6
+      labels:
+        shoal.http: shop.test:80
       update_config:
         parallelism: 2
         order: start-first

@@ -1,15 +1,15 @@
 /**
- * A timed demo of the main use case: a web application on five nodes serves requests while it is
+ * A timed demo of the main use case: a web application on five nodes serves HTTPS while it is
  * updated and while nodes fail. A database then follows its task to another node.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { checkout, must, until } from "../lib/command.ts";
+import { checkout, must, programs, until } from "../lib/command.ts";
 import { holdings, leaked } from "../lib/leaks.ts";
 import { ManagedVolumes, managedMount } from "../lib/managed-volumes.ts";
 import { Services } from "../lib/services.ts";
 import { busyboxTar, Swarm } from "../lib/swarm.ts";
-import { page, Visitors } from "../lib/visitors.ts";
+import { type PageSource, page, Visitors } from "../lib/visitors.ts";
 
 const keep = process.argv.includes("--keep");
 const started = Date.now();
@@ -27,8 +27,8 @@ function step(text: string): void {
   stepStarted = now;
 }
 
-/** The port on which the stack's page is published on every node. */
-const port = 8080;
+/** The host name in the stack's label `shoal.http`. */
+const name = "shop.test";
 const visitorCount = 8;
 const visitorPauseMs = 20;
 const folder = join(checkout, "cluster-tests/demo");
@@ -41,11 +41,15 @@ async function deploy(swarm: Swarm, manager: string, release: number): Promise<v
 }
 
 /** Waits until every address serves the page of this release. */
-async function served(addresses: readonly string[], release: number): Promise<string> {
+async function served(
+  addresses: readonly string[],
+  site: PageSource,
+  release: number,
+): Promise<string> {
   let last = "";
   for (const address of addresses) {
     last = await until(`release ${release} on ${address}`, async () => {
-      const text = await page(address, port);
+      const text = await page(address, site);
       return text.startsWith(`release ${release},`) ? text : null;
     });
   }
@@ -78,12 +82,16 @@ async function story(swarm: Swarm): Promise<void> {
   await swarm.converged(m1, "shop_web", 6);
   step("docker stack deploy: 6 tasks of the web application run and are healthy");
   print(await swarm.docker(m1, "service", "ps", "shop_web"));
-  const text = await served(without(), 1);
-  step(`http://NODE:${port}/ answers on every node: "${text}"`);
+  const shoal = (...args: string[]) =>
+    must(join(programs, "shoal"), args, { env: swarm.dockerEnvironment(m1) });
+  const site = { name, ca: await until("the swarm's CA", () => shoal("http", "ca")) };
+  const text = await served(without(), site, 1);
+  step(`https://${name}/ answers on every node, verified with "shoal http ca": "${text}"`);
+  print(await shoal("http", "ls"));
 
-  const visitors = new Visitors(without(), port, visitorCount, visitorPauseMs);
+  const visitors = new Visitors(without(), site, visitorCount, visitorPauseMs);
   try {
-    await failures(swarm, visitors, without);
+    await failures(swarm, site, visitors, without);
   } finally {
     await visitors.leave();
   }
@@ -124,13 +132,14 @@ async function followingDatabase(swarm: Swarm): Promise<void> {
  */
 async function failures(
   swarm: Swarm,
+  site: PageSource,
   visitors: Visitors,
   without: (...gone: readonly string[]) => readonly string[],
 ): Promise<void> {
   const [m1 = ""] = swarm.managers;
   await deploy(swarm, m1, 2);
   await updated(swarm, m1);
-  await served(without(), 2);
+  await served(without(), site, 2);
   step("release 2 rolled out while people visit the page");
 
   const [, w2 = ""] = swarm.workers;
@@ -153,7 +162,7 @@ async function failures(
   await deploy(swarm, witness, 3);
   await updated(swarm, witness);
   await swarm.converged(witness, "shop_web", 6, { notOn: [w2, leader] });
-  await served(without(w2, leader), 3);
+  await served(without(w2, leader), site, 3);
   step("release 3 rolled out by the managers that are left");
 
   const visits = await visitors.leave();
@@ -165,7 +174,7 @@ async function failures(
   await swarm.machine("start", w2);
   await swarm.machine("start", leader);
   await swarm.allReady(witness);
-  await served(without(), 3);
+  await served(without(), site, 3);
   step("the dead machines are started again, and serve the page, too");
   print(await swarm.docker(witness, "node", "ls"));
 }

@@ -1,5 +1,6 @@
 /** Simulated visitors that continuously request a page and count the failures. */
-import { Agent, get } from "node:http";
+import { get as getPlain } from "node:http";
+import { get as getSecure } from "node:https";
 
 /** The timeout for one request, in milliseconds. It is shorter than a browser's. */
 const requestTimeoutMs = 10_000;
@@ -12,11 +13,18 @@ export interface Visits {
   readonly firstFailure: string | null;
 }
 
-/** Requests `http://ADDRESS:PORT/` on a new connection. Rejects if no page is returned. */
-export async function page(address: string, port: number): Promise<string> {
+/** A published port, or the name of an HTTPS route with the certificate that verifies it. */
+export type PageSource = number | { readonly name: string; readonly ca: string };
+
+/** Requests the path `/` from a node, on a new connection. Rejects if no page is returned. */
+export async function page(address: string, source: PageSource): Promise<string> {
   return await new Promise((resolve, reject) => {
-    const agent = new Agent({ keepAlive: false });
-    const asked = get({ host: address, port, agent, timeout: requestTimeoutMs }, (answer) => {
+    const [get, target] =
+      typeof source === "number"
+        ? [getPlain, { port: source }]
+        : [getSecure, { servername: source.name, headers: { host: source.name }, ca: source.ca }];
+    const options = { ...target, host: address, agent: false, timeout: requestTimeoutMs };
+    const asked = get(options, (answer) => {
       let text = "";
       answer.setEncoding("utf8");
       answer.on("data", (chunk: string) => {
@@ -38,7 +46,7 @@ export async function page(address: string, port: number): Promise<string> {
 
 /** Requests the given addresses in rotation, starting immediately. */
 export class Visitors {
-  readonly #port: number;
+  readonly #source: PageSource;
   #addresses: readonly string[];
   #asked = 0;
   #failed = 0;
@@ -47,9 +55,9 @@ export class Visitors {
   #ended = false;
   readonly #all: Promise<void>[];
 
-  constructor(addresses: readonly string[], port: number, count: number, pauseMs: number) {
+  constructor(addresses: readonly string[], source: PageSource, count: number, pauseMs: number) {
     this.#addresses = addresses;
-    this.#port = port;
+    this.#source = source;
     this.#all = Array.from({ length: count }, (_, index) => this.#visit(index, pauseMs));
   }
 
@@ -76,7 +84,7 @@ export class Visitors {
       const started = Date.now();
       try {
         this.#asked++;
-        await page(address, this.#port);
+        await page(address, this.#source);
       } catch (error) {
         this.#failed++;
         this.#firstFailure ??= `${address} after ${Date.now() - started} ms: ${String(error)}`;

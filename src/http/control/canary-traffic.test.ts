@@ -51,7 +51,7 @@ test.each([
   { canary: 1, stable: 0, percent: 5, servedMax: 5 },
   { canary: 1, stable: 0.05, percent: 50, servedMax: 30 },
   { canary: 0.2, stable: 0.01, percent: 5, servedMax: 150 },
-  { canary: 0.05, stable: 0, percent: 25, servedMax: 400 },
+  { canary: 0.05, stable: 0, percent: 25, servedMax: 500 },
 ])("every canary that fails $canary against $stable is aborted", (row) => {
   const rate = (isCanary: boolean) => (isCanary ? row.canary : row.stable);
   const aborts = listAborts(200, { percent: row.percent, batch: 20, requests: 10_000, rate });

@@ -71,7 +71,7 @@ test("a service cannot leave its stack with a name that the stack still uses", a
 test("a service can replace its port 80 by a route, and can be scaled while the proxy is off", async () => {
   const swarm = new RouteFixture();
   await swarm.put(publishing(routedSpec("web", null), 80, "host"));
-  expect(() => swarm.decide(routedSpec("api", "b.test:80"))).toThrow("service web publishes it");
+  expect(() => swarm.decide(routedSpec("api", "b.test:80"))).toThrow("published by service web");
   const spec = routedSpec("web", "a.test:80");
   await swarm.put(spec);
   await swarm.configure({ mode: "off" });

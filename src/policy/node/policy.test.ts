@@ -5,7 +5,7 @@ import { planNetworks } from "../../overlay-net/plan/plan.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
 import { planPolicy } from "./policy.ts";
 
-const own = aNetwork("own", { vni: 4097, subnet: "10.0.0.0/24" });
+const own = aNetwork("own", { vni: 4097, subnet: "10.0.0.0/24", gateway: "10.0.0.1" });
 const plain = aNetwork("http");
 const http = { ...plain, spec: { ...plain.spec, labels: { "shoal.policy": "http" } } };
 
@@ -64,7 +64,10 @@ test("only the proxies reach a task on their network, and only on the ports of i
 });
 
 test("shoal.allow-from neither admits a service to that network nor excludes the proxies", () => {
-  expect(plan(routes, peers, "other")).toMatchObject({ own: { clients: [] }, http: onlyProxy });
+  expect(plan(routes, peers, "other")).toMatchObject({
+    own: { clients: [{ addresses: ["10.0.0.1"] }] },
+    http: onlyProxy,
+  });
 });
 
 test("without a proxy or without a route, nothing is admitted", () => {
