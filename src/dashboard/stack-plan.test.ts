@@ -46,7 +46,7 @@ test("converts the demo stack to objects and specs that the API accepts", () => 
       Networks: [{ Target: "shop_front", Aliases: ["web"] }],
     },
     UpdateConfig: { Parallelism: 2, Order: "start-first", Monitor: 5e8 },
-    EndpointSpec: { Ports: [{ PublishedPort: 8080, TargetPort: 80, Protocol: "tcp" }] },
+    Labels: { "shoal.http": "shop.test:80" },
   });
   expect(specs[1]).toMatchObject({
     TaskTemplate: {
