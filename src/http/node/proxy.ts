@@ -170,9 +170,12 @@ export class HttpProxy {
   async #runPass(): Promise<void> {
     const place = this.#isShutDown ? null : this.#place;
     if (this.#isClosed || place === undefined) return;
+    // A change that arrives during the pass needs another one.
+    const wasStale = this.#isStale;
+    this.#isStale = false;
     try {
       if (place === null) await this.#remove();
-      else await this.#serve(place);
+      else await this.#serve(place, wasStale);
     } catch (error) {
       this.#isStale = true;
       const isServing =
@@ -190,7 +193,6 @@ export class HttpProxy {
   }
 
   async #remove(): Promise<void> {
-    this.#isStale = false;
     if (this.#run !== null || this.#status !== undefined) {
       await this.#stopContainer(this.#isShutDown ? stopTimeoutMs : 0);
       await this.#options.files.removeConfig();
@@ -201,7 +203,7 @@ export class HttpProxy {
     this.#setStatus(undefined);
   }
 
-  async #serve(place: ProxyPlace): Promise<void> {
+  async #serve(place: ProxyPlace, wasStale: boolean): Promise<void> {
     const isPoll = this.#isPollDue;
     this.#isPollDue = false;
     if (this.#run !== null) await this.#stopIfUnusable(this.#run, place);
@@ -211,7 +213,7 @@ export class HttpProxy {
       throw failure("unavailable", "waiting for a manager to send the routes and their keys");
     }
     const hasChanged = this.#expireTaskWaits() || program.stamp !== this.#programStamp;
-    if (this.#isStale || hasChanged || this.#run === null || this.#status?.problem != null) {
+    if (wasStale || hasChanged || this.#run === null || this.#status?.problem != null) {
       await this.#applyTable(table, place, program);
     }
     if (isPoll) await this.#readTraffic(place);
@@ -233,7 +235,6 @@ export class HttpProxy {
 
   async #applyTable(table: RouteTable, place: ProxyPlace, program: Program): Promise<void> {
     const { haproxy, capacity } = this.#options;
-    this.#isStale = false;
     const plan = this.#plan(table, place);
     const hasIpv6 = this.#run?.hasIpv6 ?? this.#options.hasIpv6();
     const listen = (port: number) => [`0.0.0.0:${port}`, ...(hasIpv6 ? [`[::]:${port}`] : [])];

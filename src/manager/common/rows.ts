@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { isRouted } from "../../model/http-routes.ts";
 import type { Service } from "../../model/service.ts";
 import type { DataLocation, PastFailure, Task, TaskStatus } from "../../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
@@ -49,6 +50,7 @@ export interface NewTask {
  * created as pending, which saves a write on every manager.
  */
 function needsAllocator({ spec }: Service): boolean {
+  if (isRouted(spec.labels)) return true;
   return spec.task.networks.length > 0 || spec.ports.length > 0;
 }
 
