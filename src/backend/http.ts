@@ -13,7 +13,7 @@ export interface HttpBackend {
   settings(): Promise<HttpSettingsJson>;
   /** Returns warnings. A dry run only validates the change. */
   updateSettings(change: HttpSettingsChange, isDryRun: boolean): Promise<readonly string[]>;
-  /** Returns the certificate of the swarm's authority for sites. */
+  /** Returns the certificate of the swarm's authority for sites, or an empty string. */
   authority(): Promise<string>;
   /** Lists the routes that the caller may see. It also answers while the swarm has no leader. */
   routes(): Promise<RouteList>;

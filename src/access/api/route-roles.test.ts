@@ -19,6 +19,7 @@ const adminRoutes: readonly RegExp[] = [
   /^DELETE \/containers\/:id(\/:alias)?$/,
   /^GET \/(system\/df|shoal\/v1\/(audit|networks\/doctor))$/,
   /^\w+ \/shoal\/v1\/dashboard\/(sign-ins|usage|events)$/,
+  /^\w+ \/shoal\/v1\/http\/(settings|nodes|traffic)/,
   /^PUT \/volumes\/:name$/,
   /^OPTIONS /,
 ];

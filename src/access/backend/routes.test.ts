@@ -23,7 +23,7 @@ const backend = fakeBackend(aFakeState());
 const routes = createApiServer({ backend, log: silentLog, acceptWebSocket }).routes.list();
 /** The allowed requests of users that are audited although they change no row. */
 const auditedReads = /\/(logs|export)$|^GET .*\/archive$/;
-const unauditedPosts = /\/(wait|resize|plan|trial)$|\/exec\/:id\//;
+const unauditedPosts = /\/(wait|resize|plan|trial|settings\/check)$|\/exec\/:id\//;
 /** `docker inspect` tries these in turn, so they find nothing instead of refusing a lower role. */
 const lookups = /^GET \/(containers\/:id.*\/json|(images|plugins)\/\*)$/;
 /** These pass the access check and then fail, because the fixture has no update in progress. */

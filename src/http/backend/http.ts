@@ -54,14 +54,7 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
       const decide = (view: View) => updateHttpSettings(view, change);
       return (isDryRun ? decide(await readAll()) : await store.change("default", decide)).warnings;
     },
-    async authority() {
-      const { authority } = getHttpState(await readLatest());
-      if (authority !== null) return authority.certificatePem;
-      throw failure(
-        "not-found",
-        "the swarm has no certificate authority for sites yet; it is created with the first name that needs it, such as app.localhost or one with shoal.http.tls=internal",
-      );
-    },
+    authority: async () => getHttpState(await readLatest()).authority?.certificatePem ?? "",
     routes: () => listRoutes(options),
     nodes: async () => describeEntryNodes(await readLatest()),
     async traffic() {

@@ -85,8 +85,19 @@ function toFields(line: LogLine): object {
   const { service, client, method, host, uri, protocol, status, bytes, ms, task, state } =
     line.Request;
   return {
-    ...{ Time, Node, Service: service, Client: client, Method: method, Host: host, URI: uri },
-    ...{ Protocol: protocol, Status: status, Bytes: bytes, Ms: ms, Task: task, State: state },
+    Time,
+    Node,
+    Service: service,
+    Client: client,
+    Method: method,
+    Host: host,
+    URI: uri,
+    Protocol: protocol,
+    Status: status,
+    Bytes: bytes,
+    Ms: ms,
+    Task: task,
+    State: state,
   };
 }
 
