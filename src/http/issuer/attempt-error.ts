@@ -1,5 +1,5 @@
 /** The error that ends an attempt to get a certificate. */
-import type { FailureKind } from "./decisions/attempts.ts";
+import type { FailureKind } from "../model/host.ts";
 
 export interface Problem {
   /** The HTTP status, or 0 if there was no response. */

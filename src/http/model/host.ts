@@ -74,8 +74,17 @@ export interface DnsRecord {
   readonly iteration: number;
 }
 
+/**
+ * An `outage` keeps the order for the next attempt, and so does a failed `job`. An order is `lost`
+ * if the certificate authority no longer knows it or its account.
+ */
+export type FailureKind = "outage" | "job" | "lost" | "refusal" | "validation";
+
 /** The last attempt, which has failed. */
 export interface AcmeFailure {
+  readonly kind: FailureKind;
+  /** The number of failures of the same kind directly before it. */
+  readonly repeats: number;
   readonly at: InstantMs;
   readonly message: string;
   readonly retryAt: InstantMs;

@@ -1,6 +1,6 @@
 /** Decides when a failed order is attempted again. */
 import { after, type InstantMs } from "../../../lib/clock.ts";
-import type { AcmeFailure, AcmeLimits, Issuance } from "../../model/host.ts";
+import type { AcmeFailure, AcmeLimits, FailureKind, Issuance } from "../../model/host.ts";
 import {
   type Backoff,
   clockToleranceMs,
@@ -11,12 +11,6 @@ import {
   retryAfterMsMax,
   validationBackoff,
 } from "../limits.ts";
-
-/**
- * An `outage` keeps the order for the next attempt, and so does a failed `job`. An order is `lost`
- * if the certificate authority no longer knows it or its account.
- */
-export type FailureKind = "outage" | "job" | "lost" | "refusal" | "validation";
 
 export interface FailedAttempt {
   readonly kind: FailureKind;
@@ -42,10 +36,13 @@ export function recordFailure(before: Issuance, attempt: FailedAttempt, now: Ins
   const isValidation = kind === "validation";
   const recent = listRecentValidations(before.limits, directory, now);
   const { firstMs, factor, longestMs } = backoffs[kind];
+  const repeats = before.failure?.kind === kind ? before.failure.repeats + 1 : 0;
   const failure: AcmeFailure = {
+    kind,
+    repeats,
     at: now,
     message,
-    retryAt: after(now, Math.min(longestMs, firstMs * factor ** before.failureCount)),
+    retryAt: after(now, Math.min(longestMs, firstMs * factor ** repeats)),
     inputs,
     checkProblem: isValidation ? attempt.checkProblem : null,
   };
