@@ -107,6 +107,36 @@ groups:
         annotations:
           summary: "The backups of volume {{ $labels.volume_name }} may not restore"
           description: "For the reason, run shoal volume inspect {{ $labels.volume_name }}"
+      - alert: HttpProxyNotServing
+        expr: shoal_http_proxy_serving == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The HTTP proxy on {{ $labels.instance }} does not serve"
+          description: For the reason, run shoal http nodes
+      - alert: HttpRouteErrors
+        expr: >-
+          sum by (route) (rate(shoal_http_responses_total{code="5xx"}[5m]))
+          > 0.05 * sum by (route) (rate(shoal_http_responses_total[5m]))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.route }} answers more than 5 % of its requests with a 5xx status"
+          description: For the requests, run shoal http logs --since 5m
+      - alert: CertificateFailing
+        expr: shoal_http_certificate_failures > 0 and on (instance) swarm_manager_leader == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.host }} does not get a new certificate"
+          description: For the reason, run shoal http ls
+      - alert: CertificateExpiresSoon
+        expr: shoal_http_certificate_expiry_timestamp_seconds < time() + 7 * 86400 and on (instance) swarm_manager_leader == 1
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.host }} has no certificate that is valid for another week"
+          description: For the reason, run shoal http ls
       - alert: ContainersUnhealthy
         expr: shoal_containers_unhealthy > 0
         for: 5m

@@ -57,6 +57,42 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
     expect(await browser.evaluate(`document.querySelector("dialog .main")`)).toBeNull();
   });
 
+  test("lists a route with its link and traffic, and its problem on the first page", async () => {
+    dashboard.world.routes = [
+      {
+        Route: "shop.test",
+        Host: "shop.test",
+        URL: "https://shop.test",
+        ServiceID: ids.service,
+        Service: "web",
+        Stack: "",
+        Port: 80,
+        Redirect: "",
+        BuiltIn: "",
+        Tasks: { Ready: 1, Desired: 2 },
+        TLS: "internal",
+        Certificate: { Issuer: "Test CA", Serial: "0a", NotBefore: "", NotAfter: "2999-01-01" },
+        Issuance: null,
+        Traffic: { Requests: 600, RequestsPerSecond: 10, ErrorRate: 0.025, P95Ms: 25 },
+        State: "degraded",
+        Problems: [{ Summary: "renewal failing", Message: "the CA is down", NeedsAction: true }],
+      },
+    ];
+    await browser.evaluate(`location.hash = "#/"`);
+    await browser.untilShown("1 route needs attention");
+    const pages = { "#/routes": "input[type=search]", [`#/services/${ids.service}`]: ".service" };
+    for (const [hash, selector] of Object.entries(pages)) {
+      await browser.evaluate(`location.hash = "${hash}"`);
+      await browser.until(`document.querySelector("${selector}") !== null`);
+      await look(`routes-${hash.split("/")[1]}`);
+      const row = `document.querySelector('a[href="https://shop.test"]').closest("tr").innerText`;
+      expect(await browser.evaluate(row)).toMatch(
+        /the CA is down\s+1\/2\s+Test CA.*10\s+2.5%\s+25ms/s,
+      );
+    }
+    dashboard.world.routes = [];
+  });
+
   test("renders markup in names as plain text", async () => {
     const [service, ...others] = dashboard.world.services;
     if (service === undefined) throw new Error("the world has services");

@@ -43,7 +43,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
     managedVolumes: fakeManagedVolumes,
     volumeBackups: fakeVolumeBackups,
     stacks: fakeStacks,
-    http: fakeHttp,
+    http: fakeHttp(state),
     nodeDisks: { measure: async () => [], prune: async () => [] },
     listRetainedImages: async () => new Set(),
     dashboard: {

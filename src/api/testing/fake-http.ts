@@ -1,16 +1,19 @@
-/** A backend for a swarm without HTTP routes. */
+/** A backend that only lists the routes of the state. */
 import type { HttpBackend } from "../../backend/http.ts";
 import { failure } from "../../lib/errors.ts";
+import type { FakeState } from "./fake-state.ts";
 
 const unavailable = () => Promise.reject(failure("unavailable", "the fake has no HTTP proxy"));
 
-export const fakeHttp: HttpBackend = {
-  settings: unavailable,
-  updateSettings: async () => [],
-  authority: unavailable,
-  routes: async () => ({ Routes: [], Warnings: [] }),
-  nodes: async () => [],
-  traffic: async () => ({ windowMs: 0, routes: [] }),
-  logs: unavailable,
-  renew: async () => [],
-};
+export function fakeHttp(state: FakeState): HttpBackend {
+  return {
+    settings: unavailable,
+    updateSettings: async () => [],
+    authority: unavailable,
+    routes: async () => ({ Routes: state.routes ?? [], Warnings: [] }),
+    nodes: async () => [],
+    traffic: async () => ({ windowMs: 0, routes: [] }),
+    logs: unavailable,
+    renew: async () => [],
+  };
+}

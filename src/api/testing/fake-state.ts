@@ -3,6 +3,7 @@
 import type { TaskLogLine } from "../../backend/logs.ts";
 import type { LocalNetwork } from "../../backend/networks.ts";
 import type { LocalSwarm } from "../../backend/system.ts";
+import type { RouteStatus } from "../../http/model/status.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Container } from "../../model/container.ts";
@@ -28,6 +29,7 @@ import type { Volume } from "../../model/volume.ts";
 
 /** The data that a test can set. `calls` records the operations that the backend received. */
 export interface FakeState {
+  routes?: readonly RouteStatus[];
   swarm: LocalSwarm;
   cluster: Cluster;
   nodes: Node[];
