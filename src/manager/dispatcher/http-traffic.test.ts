@@ -51,7 +51,7 @@ async function startCanary(labels: Labels = {}) {
     message: () => swarm.service("web").updateStatus?.message,
     /** Returns the releases that run after a minute. */
     async outcome() {
-      await swarm.cluster.clock.advance(60_000);
+      await swarm.cluster.clock.advance(20_000);
       return swarm.cluster
         .running(id)
         .map(({ spec }) => spec.forceUpdate)

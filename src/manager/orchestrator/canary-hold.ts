@@ -20,7 +20,7 @@ import type { ReconcileContext } from "./context.ts";
 /** How often the tasks of a check job are examined. */
 const checkPollMs = 500;
 /** After this wait for requests, the update is reported as held, so that commands stop waiting for it. */
-export const requestsWaitMs = 120_000;
+export const requestsWaitMs = 60_000;
 
 export interface HoldDecision {
   readonly state: CanaryState;
