@@ -203,8 +203,8 @@ withPrometheus(
       await query(expression, "instance");
       const names = expression.match(/\b(shoal|swarm|container|machine|engine|process)_\w+/g);
       const figures = (names ?? []).filter((name) => !name.startsWith("container_label_"));
-      // These metrics exist only with several managers, after a failure, or with managed volumes.
-      const seldom = /^shoal_(raft_peer|task_failures|node_condition$|volume_)/;
+      // These metrics exist only with several managers, after a failure, or with volumes or routes.
+      const seldom = /^shoal_(raft_peer|task_failures|node_condition$|volume_|http_)/;
       const missing = figures.filter((name) => !known.has(name) && !seldom.test(name));
       expect(missing, expression).toEqual([]);
     }

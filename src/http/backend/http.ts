@@ -1,14 +1,11 @@
 /** The backend operations for HTTP routes. They apply the rights of the store's user themselves. */
 import { X509Certificate } from "node:crypto";
-import { redactText } from "../../access/control/redact.ts";
-import type { UserSpec } from "../../access/model/user.ts";
 import type { HttpBackend } from "../../backend/http.ts";
 import { getFromLeader } from "../../daemon/common/leader-request.ts";
 import type { StoreAccess } from "../../daemon/common/store-access.ts";
 import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import { mapInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -17,12 +14,7 @@ import { getHttpSettings, getHttpState } from "../control/lookup.ts";
 import { renewalsPerChangeMax, requestRenewals, selectRenewals } from "../control/renewal.ts";
 import { describeSettings, splitCertificates, updateHttpSettings } from "../control/settings.ts";
 import { describeEntryNodes, describeRoutes } from "../control/status.ts";
-import {
-  httpApiPath,
-  type RenewalRequest,
-  type RouteList,
-  type RouteStatus,
-} from "../model/status.ts";
+import { httpApiPath, type RenewalRequest, type RouteList } from "../model/status.ts";
 import type { RecentTraffic } from "../model/traffic.ts";
 import { MergedAccessLogs, type NodeLogReader } from "./access-logs.ts";
 import { selectLogs } from "./log-selection.ts";
@@ -109,26 +101,12 @@ async function listRoutes({ swarm, store, clock }: HttpBackendOptions): Promise<
         ? "This manager cannot reach a leader, so the list may be outdated."
         : "The leader did not report the traffic.";
     return {
-      Routes:
-        user === null
-          ? routes
-          : await runInSlices(mapInSteps(routes, (route) => redactRoute(route, user, view))),
+      Routes: routes,
       Warnings: state === null || (traffic === null && routes.length > 0) ? [warning] : [],
     };
   } finally {
     release();
   }
-}
-
-/** The reason why a certificate is missing can name the swarm's DNS job. */
-function redactRoute(route: RouteStatus, user: UserSpec, view: View): RouteStatus {
-  if (route.Issuance === null) return route;
-  const redact = (text: string) => redactText(text, user, view);
-  return {
-    ...route,
-    Issuance: { ...route.Issuance, Reason: redact(route.Issuance.Reason) },
-    Problems: route.Problems.map((problem) => ({ ...problem, Message: redact(problem.Message) })),
-  };
 }
 
 /** Returns null if the operation fails or takes too long. The caller reports what is missing. */

@@ -9,6 +9,8 @@ import { fetchRoutes } from "./list.ts";
 
 /** The pause between two polls doubles from the first value to the second. */
 const [pollMsMin, pollMsMax] = [50, 1_000];
+/** Until then, the reason and the next attempt may still be those from before the request. */
+const answerWaitMs = 10_000;
 /** The command gives up if no name has had an outcome for this long. */
 const renewalWaitMs = 600_000;
 
@@ -40,47 +42,54 @@ export const renew: CommandSpec = {
 };
 
 async function waitForRenewals(cli: Cli, requests: readonly RenewalRequest[]): Promise<number> {
-  const pending = new Set(requests);
-  let [exitCode, deadline] = [0, cli.now() + renewalWaitMs];
+  /** The requests without an outcome, and the last reason that was printed for each. */
+  const pending = new Map(requests.map((request) => [request, ""]));
+  let [exitCode, progressAt] = [0, cli.now()];
   for (let pauseMs = pollMsMin; pending.size > 0; pauseMs = Math.min(2 * pauseMs, pollMsMax)) {
     await sleep(pauseMs, undefined, { signal: cli.signal });
     const served = (await fetchRoutes(cli)).Routes.filter(({ TLS }) => TLS !== "");
     const routes = new Map(served.map((route) => [route.Host, route]));
-    const lastChance = cli.now() >= deadline;
-    for (const request of pending) {
-      const outcome = judgeRenewal(request, routes.get(request.Host), cli.now(), lastChance);
-      if (outcome === null) continue;
+    const waitedMs = cli.now() - progressAt;
+    for (const [request, printed] of pending) {
+      const route = routes.get(request.Host);
+      const { state, text } = judgeRenewal(request, route, cli.now(), waitedMs);
+      if (state === "pending") {
+        if (text !== printed && text !== "") warn(cli, escapeLine(`${request.Host}: ${text}`));
+        pending.set(request, text);
+        continue;
+      }
       pending.delete(request);
-      deadline = cli.now() + renewalWaitMs;
-      if (outcome.isRenewed) printLine(cli, `${request.Host}: ${outcome.text}`);
-      else warn(cli, escapeLine(`${request.Host}: not renewed: ${outcome.text}`));
-      if (!outcome.isRenewed) exitCode = 1;
+      progressAt = cli.now();
+      if (state === "renewed") printLine(cli, `${request.Host}: ${text}`);
+      else warn(cli, escapeLine(`${request.Host}: not renewed: ${text}`));
+      if (state === "failed") exitCode = 1;
     }
   }
   return exitCode;
 }
 
-/** Returns null while the outcome is open, unless it is the last chance. */
+/** `waitedMs` is the time since the request, or since another name had its outcome. */
 export function judgeRenewal(
   request: RenewalRequest,
-  route: RouteStatus | undefined,
+  route: Pick<RouteStatus, "Certificate" | "Issuance"> | undefined,
   nowMs: number,
-  isLastChance: boolean,
-): { readonly isRenewed: boolean; readonly text: string } | null {
-  if (route === undefined) return { isRenewed: false, text: "no route has this name any more" };
+  waitedMs: number,
+): { readonly state: "pending" | "renewed" | "failed"; readonly text: string } {
+  if (route === undefined) return { state: "failed", text: "no route has this name any more" };
   const { Certificate, Issuance } = route;
   if (Certificate !== null && Certificate.Serial !== request.Serial) {
     const { Issuer, NotAfter } = Certificate;
-    return { isRenewed: true, text: `renewed by ${Issuer}, valid until ${NotAfter}` };
+    return { state: "renewed", text: `renewed by ${Issuer}, valid until ${NotAfter}` };
   }
-  if (Issuance === null) return { isRenewed: false, text: "the request was withdrawn" };
+  if (Issuance === null) return { state: "failed", text: "the request was withdrawn" };
   const { Reason, Failures, NextAttempt } = Issuance;
-  const hasFailed = Failures > request.Failures;
+  const isAnswered = waitedMs >= answerWaitMs;
   // A limit of the certificate authority also applies to a requested renewal.
-  const isPostponed =
-    !Issuance.Requested && NextAttempt !== null && Date.parse(NextAttempt) > nowMs + renewalWaitMs;
-  if (!hasFailed && !isPostponed && !isLastChance) return null;
+  const isPostponed = NextAttempt !== null && Date.parse(NextAttempt) > nowMs + renewalWaitMs;
+  if (Failures <= request.Failures && !(isAnswered && isPostponed) && waitedMs < renewalWaitMs) {
+    return { state: "pending", text: isAnswered ? Reason : "" };
+  }
   const next =
     NextAttempt === null ? "the leader keeps trying" : `the next attempt is at ${NextAttempt}`;
-  return { isRenewed: false, text: `${Reason || "no answer yet"}; ${next}` };
+  return { state: "failed", text: `${Reason || "no answer yet"}; ${next}` };
 }

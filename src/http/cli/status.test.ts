@@ -14,6 +14,7 @@ import { listHttpWarnings } from "../control/warnings.ts";
 import { formatErrorRate, formatLatency, formatRate } from "../model/format.ts";
 import type { HttpHost } from "../model/host.ts";
 import type { RouteTraffic } from "../model/traffic.ts";
+import { judgeRenewal } from "./renew.ts";
 
 const swarm = new HttpFixture();
 const view = () => swarm.access.store.view();
@@ -120,6 +121,18 @@ describe("a route states why it does not serve, and its advice works:", () => {
     const route = await readRoute();
     expect(route).toMatchObject({ State, Reason: expect.stringMatching(reason) });
     expect(listHttpWarnings(view(), now())).toEqual([`WARNING: shop.test: ${route.Reason}`]);
+  });
+
+  test("the swarm's DNS job fails, whose errors only admins see", async () => {
+    await swarm.create("blog_dns", {}, "root", { Mode: { ReplicatedJob: {} } });
+    await swarm.shoal("swarm update --acme-dns-job blog_dns");
+    await serveShop({ "shoal.http.tls": "dns" });
+    const issuance = { ...aFailure(), reason: "the DNS job blog_dns has failed: bad token" };
+    swarm.setHost("shop.test", { issuance });
+    expect((await readRoute()).Reason).toContain("bad token");
+    const { text } = await swarm.access.call("deployer", "GET", "/shoal/v1/http/routes");
+    expect(text).toContain("the swarm's DNS job has not created the record");
+    expect(text).not.toMatch(/blog|token/);
   });
 
   test("another stack has the name, which the user does not learn", async () => {
@@ -262,6 +275,26 @@ describe("renew", () => {
       code: 1,
       out: "",
       err: "shop.test: not renewed: the CA is down; the next attempt is at 2023-11-14T22:14:20Z\n",
+    });
+  });
+
+  test.for([
+    [1_000, "2000-01-01T01:00:00Z", "pending", ""],
+    [10_000, null, "pending", "limited"],
+    [
+      10_000,
+      "2000-01-01T01:00:00Z",
+      "failed",
+      "limited; the next attempt is at 2000-01-01T01:00:00Z",
+    ],
+    [600_000, null, "failed", "limited; the leader keeps trying"],
+  ] as const)("after %i ms with the next attempt at %s is %s", ([ms, NextAttempt, state, text]) => {
+    const Issuance = { Requested: true, Reason: "limited", Failures: 1, NextAttempt };
+    const request = { Host: "shop.test", Serial: "", Failures: 1 };
+    const nowMs = Date.parse("2000-01-01T00:00:00Z");
+    expect(judgeRenewal(request, { Certificate: null, Issuance }, nowMs, ms)).toEqual({
+      state,
+      text,
     });
   });
 

@@ -93,7 +93,7 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
       const serviceId = target.kind === "service" ? target.serviceId : "";
       // The certificate and the traffic of a contested name belong to the route that is served.
       const tls = conflict === null ? source : "";
-      const host = tls === "" || tls === "off" ? undefined : findHost(view, name);
+      const host = tls === "" || tls === "off" ? undefined : findVisibleHost(view, name, user);
       const Tasks = tasks.get(serviceId) ?? null;
       const problems = [
         conflict === null ? proxyProblem : describeConflict(conflict),
@@ -113,6 +113,20 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
     yield;
   }
   return routes.sort((a, b) => (a.Route === b.Route ? 0 : a.Route < b.Route ? -1 : 1));
+}
+
+/** The errors of the swarm's DNS job are those of an admin's service, which users may not read. */
+function findVisibleHost(view: View, name: string, user: UserSpec | null): HttpHost | undefined {
+  const host = findHost(view, name);
+  if (user === null || host?.source.kind !== "acme-dns" || host.issuance === null) return host;
+  const [job] = host.source.names.flatMap((jobName) => [
+    ...view.table("services").by("name", jobName),
+  ]);
+  const { issuance } = host;
+  if (job === undefined || ownsStack(user, getOwner(job))) return host;
+  if (issuance.reason?.includes(job.spec.name) !== true) return host;
+  const reason = "the swarm's DNS job has not created the record; an admin can see why";
+  return { ...host, issuance: { ...issuance, reason } };
 }
 
 function describeTarget(route: ResolvedRoute, settings: HttpSettings, isHttps: boolean) {
@@ -226,10 +240,10 @@ export function findCertificateProblem(host: HttpHost | undefined, now: InstantM
     const Message = `the certificate expires at ${expiry}${cause}`;
     return { isFatal: false, Summary: "certificate expiring", Message };
   }
-  if (reason === "") return null;
+  // A renewal that is under way is no problem until it fails.
+  if (reason === "" || (!isFailing && issuance?.order !== undefined)) return null;
   return {
     isFatal: false,
-    isTransient: !isFailing,
     Summary: isFailing ? "renewal failing" : "renewal pending",
     Message: `the certificate is valid until ${expiry}, and has not been replaced yet${reason}`,
   };
