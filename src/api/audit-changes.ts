@@ -14,6 +14,7 @@ const objectTables: readonly string[] = [
   "configs",
   "volumes",
   "users",
+  "httpHosts",
 ];
 
 interface ObjectRow {

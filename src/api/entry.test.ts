@@ -82,6 +82,7 @@ describe("a manager", () => {
       "GET /shoal/v1/audit",
       "GET /shoal/v1/dashboard/events",
       "GET /shoal/v1/dashboard/usage",
+      "GET /shoal/v1/http/traffic",
       "GET /shoal/v1/nodes/load",
       "HEAD /containers/:id/archive",
       "POST /containers/:id/attach",

@@ -1,7 +1,7 @@
 /** The backend for HTTP routes, their certificates and the entry nodes. */
 import type { AccessLogQuery, AccessLogRecord } from "../http/model/access-log.ts";
 import type {
-  EntryNodeStatus,
+  EntryNodeList,
   HttpSettingsChange,
   HttpSettingsJson,
   RenewalRequest,
@@ -17,7 +17,7 @@ export interface HttpBackend {
   authority(): Promise<string>;
   /** Lists the routes that the caller may see. It also answers while the swarm has no leader. */
   routes(): Promise<RouteList>;
-  nodes(): Promise<readonly EntryNodeStatus[]>;
+  nodes(): Promise<EntryNodeList>;
   /** Returns what the proxies have reported. Only the leader has it. */
   traffic(): Promise<RecentTraffic>;
   /** Resolves once the request is accepted. Without a service, it reads all that the caller may see. */

@@ -8,6 +8,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import { Histogram } from "../lib/histogram.ts";
 import { eachInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import { assessServices } from "../manager/health/service-health.ts";
+import { proxyContainerId } from "../model/http-routes.ts";
 import { currentConditions } from "../model/node-conditions.ts";
 import type { Service } from "../model/service.ts";
 import { taskStates } from "../model/task-state.ts";
@@ -149,7 +150,8 @@ function nodeFamilies(view: View): readonly Family[] {
 function* taskFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
   const counts = new Map(taskStates.map((state) => [state, 0]));
   let oldestPendingAt = now;
-  yield* eachInSteps(view.table("tasks").all(), ({ status, meta }) => {
+  yield* eachInSteps(view.table("tasks").all(), ({ status, meta, attached }) => {
+    if (attached?.id === proxyContainerId) return;
     counts.set(status.state, (counts.get(status.state) ?? 0) + 1);
     if (status.state === "pending" && meta.createdAt < oldestPendingAt)
       oldestPendingAt = meta.createdAt;

@@ -111,13 +111,14 @@ function authorizeDiscovery(
   );
 }
 
-/** A manager may read node load, task usage, task events and the audit log, and use forwarded routes on the containers of tasks. */
+/** A manager may read node load, HTTP traffic, task usage, task events and the audit log, and use forwarded routes on the containers of tasks. */
 async function authorizeManager(
   { description, operation, reference }: AccessRequest,
   { containers }: Pick<Backend, "containers">,
 ): Promise<void> {
   if (operation?.resource === "node" && operation.action === "stats") return;
   if (operation?.resource === "dashboard" && operation.action === "stats") return;
+  if (operation?.resource === "http" && operation.action === "stats") return;
   if (operation?.resource === "audit") return;
   if (operation?.forwarded !== true) {
     throw failure(

@@ -11,7 +11,7 @@ export function fakeHttp(state: FakeState): HttpBackend {
     updateSettings: async () => [],
     authority: unavailable,
     routes: async () => ({ Routes: state.routes ?? [], Warnings: [] }),
-    nodes: async () => [],
+    nodes: async () => ({ Nodes: [], Warnings: [] }),
     traffic: async () => ({ windowMs: 0, routes: [] }),
     logs: unavailable,
     renew: async () => [],

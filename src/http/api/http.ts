@@ -69,6 +69,7 @@ export function httpRoutes(routes: RouteTable, { closing }: ApiContext): void {
       const query = getQuery(request);
       const signal = clientSignal(request, reply, closing);
       const service = query.get("service") || null;
+      if (service !== null) getScope(request).audit.noteTarget({ name: service });
       const records = await getHttp(request).logs(service, readLogQuery(query), signal);
       await writeRecords(openStream(reply, "application/x-ndjson", signal), records);
     },

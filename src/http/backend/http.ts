@@ -21,6 +21,7 @@ import { selectLogs } from "./log-selection.ts";
 
 /** The lists wait this long for the leader, because they are needed most during an outage. */
 const leaderWaitMs = 2_000;
+const staleWarning = "This manager cannot reach a leader, so the list may be outdated.";
 
 export interface HttpBackendOptions {
   readonly swarm: Pick<SwarmNode, "manager" | "identity" | "state">;
@@ -48,7 +49,11 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
     },
     authority: async () => getHttpState(await readLatest()).authority?.certificatePem ?? "",
     routes: () => listRoutes(options),
-    nodes: async () => describeEntryNodes(await readLatest()),
+    async nodes() {
+      const state = await waitBriefly(clock, store.linearizedState());
+      const Nodes = describeEntryNodes(swarm.manager().store.view());
+      return { Nodes, Warnings: state === null ? [staleWarning] : [] };
+    },
     async traffic() {
       const traffic = swarm.manager().dispatcher()?.httpTraffic();
       if (traffic !== undefined) return traffic;
@@ -96,10 +101,7 @@ async function listRoutes({ swarm, store, clock }: HttpBackendOptions): Promise<
   const { view, release } = manager.store.pin();
   try {
     const routes = await runInSlices(describeRoutes(view, { now: clock.now(), traffic, user }));
-    const warning =
-      state === null
-        ? "This manager cannot reach a leader, so the list may be outdated."
-        : "The leader did not report the traffic.";
+    const warning = state === null ? staleWarning : "The leader did not report the traffic.";
     return {
       Routes: routes,
       Warnings: state === null || (traffic === null && routes.length > 0) ? [warning] : [],

@@ -17,6 +17,7 @@ import {
   formatTasks,
 } from "../model/format.ts";
 import {
+  type EntryNodeList,
   type EntryNodeStatus,
   type HttpSettingsJson,
   httpApiPath,
@@ -24,7 +25,7 @@ import {
   type RouteStatus,
 } from "../model/status.ts";
 
-const issuerLengthMax = 16;
+const issuerLengthMax = 18;
 /** A problem that many routes share names only this many. */
 const routesNamedMax = 3;
 
@@ -95,7 +96,9 @@ function listProblems(routes: readonly RouteStatus[]): readonly string[] {
 }
 
 function createRouteLayout(nowMs: number, isTruncated: boolean): ListLayout<RouteStatus> {
-  const shorten = (issuer: string) => (isTruncated ? ellipsis(issuer, issuerLengthMax) : issuer);
+  // The name of the swarm's own CA ends with an ID.
+  const shorten = (issuer: string) =>
+    isTruncated ? ellipsis(issuer.replace(/ [0-9a-f]{8}$/, ""), issuerLengthMax) : issuer;
   const column = (header: string, value: (route: RouteStatus) => string) => ({ header, value });
   return {
     columns: {
@@ -131,12 +134,13 @@ export const nodes: CommandSpec = {
   arguments: [0, 0],
   flags: [listFormatFlag, quietFlag("Only display IDs")],
   run: async ({ cli, flags }) => {
-    const [entries, settings] = await Promise.all([
-      cli.engine().json<readonly EntryNodeStatus[]>("GET", `${httpApiPath}/nodes`),
+    const [{ Nodes: entries, Warnings }, settings] = await Promise.all([
+      cli.engine().json<EntryNodeList>("GET", `${httpApiPath}/nodes`),
       cli.engine().json<HttpSettingsJson>("GET", `${httpApiPath}/settings`),
     ]);
     const format = readFormat(flags);
     cli.out.write(renderList(createNodeLayout(settings), entries, format));
+    for (const warning of Warnings) warn(cli, `WARNING: ${warning}`);
     if (!isTable(format)) return 0;
     const sick = entries.filter(({ Problem }) => Problem !== "");
     printParagraph(

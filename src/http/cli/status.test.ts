@@ -177,7 +177,10 @@ test("the lists answer without a leader", async () => {
       out: "shop.test\n",
       err: "WARNING: This manager cannot reach a leader, so the list may be outdated.\n",
     });
-    expect((await swarm.shoal("http nodes -q")).out).toBe("w1\n");
+    expect(await swarm.shoal("http nodes -q")).toMatchObject({
+      out: "w1\n",
+      err: expect.stringContaining("may be outdated"),
+    });
   } finally {
     propose.mockRestore();
   }

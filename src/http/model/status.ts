@@ -81,6 +81,11 @@ export interface EntryNodeStatus {
   readonly HoldsAddress: boolean;
 }
 
+export interface EntryNodeList {
+  readonly Nodes: readonly EntryNodeStatus[];
+  readonly Warnings: readonly string[];
+}
+
 /** An empty text means that the setting has no value. */
 export interface HttpSettingsJson {
   readonly Mode: string;
