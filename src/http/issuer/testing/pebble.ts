@@ -40,6 +40,8 @@ export class Pebble {
   directory = "";
   caPem = "";
   caPath = "";
+  /** The key and the certificate of the directory's server. */
+  serverPem = "";
   /** The URL at which the name server takes records. */
   dnsUrl = "";
   /** What Pebble has logged since its start. */
@@ -57,6 +59,7 @@ export class Pebble {
     const pem = openssl(
       `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=pebble -addext subjectAltName=IP:${address}`,
     );
+    this.serverPem = pem;
     this.caPem = pem.slice(pem.indexOf("-----BEGIN CERTIFICATE"));
     await writeFile(join(this.#folder, "server.pem"), pem);
     await writeFile(this.caPath, this.caPem);
