@@ -21,3 +21,8 @@ export class AttemptError extends Error {
     this.problem = problem;
   }
 }
+
+/** Returns true if the server has answered, and would answer the same request in the same way later. */
+export function isFinalAnswer(error: unknown): boolean {
+  return error instanceof AttemptError && (error.kind === "refusal" || error.kind === "lost");
+}

@@ -14,6 +14,11 @@ const folder = mkdtempSync(join(tmpdir(), "shoal-issuer-"));
 afterAll(() => rmSync(folder, { recursive: true }));
 const split = (pem: string) => pem.split(/(?=-----BEGIN)/) as [string, string];
 
+function withDamagedDate(pem: string): string {
+  const der = new X509Certificate(pem).raw.toString("latin1").replace(/\d{12}Z/, "999999999999Z");
+  return `-----BEGIN CERTIFICATE-----\n${btoa(der)}\n-----END CERTIFICATE-----\n`;
+}
+
 describe("the swarm's own CA", () => {
   test.each(["shop.test", "*.shop.test", `${"a".repeat(63)}.shop.test`])(
     "signs a certificate for %s that OpenSSL accepts",
@@ -89,6 +94,7 @@ describe("a secret", () => {
     ["is encrypted", () => leaf + openssl("pkey -in key.pem -aes128 -passout pass:abcd", folder)],
     ["is encrypted", () => leaf + openssl("ec -in key.pem -aes128 -passout pass:abcd", folder)],
     ["certificates is damaged", () => key + leaf.replace("MII", "AAA")],
+    ["no valid dates", () => key + withDamagedDate(leaf)],
     ["has 1024 bits", () => signed(" -newkey rsa:1024")],
     ["key type ed25519", () => signed(" -newkey ed25519")],
     ["SHA-1", () => signed(" -sha1")],

@@ -75,10 +75,10 @@ export interface DnsRecord {
 }
 
 /**
- * An `outage` keeps the order for the next attempt, and so does a failed `job`. An order is `lost`
- * if the certificate authority no longer knows it or its account.
+ * An `outage`, a rate `limit` and a failed `job` keep the order for the next attempt. An order is
+ * `lost` if the certificate authority no longer knows it or its account.
  */
-export type FailureKind = "outage" | "job" | "lost" | "refusal" | "validation";
+export type FailureKind = "outage" | "limit" | "job" | "lost" | "refusal" | "validation";
 
 /** The last attempt, which has failed. */
 export interface AcmeFailure {

@@ -14,7 +14,7 @@ import type { Task } from "../../../model/task.ts";
 import { insertRow, updateRow } from "../../../store/actions.ts";
 import { getHttpState } from "../../control/lookup.ts";
 import { systemProbe } from "../adapters/name-probe.ts";
-import { dayMs, hourMs, jobRunMs, minuteMs } from "../limits.ts";
+import { dayMs, hourMs, jobRunMs, minuteMs, ordersMax } from "../limits.ts";
 import { IssuerFixture, respond } from "../testing/issuer-fixture.ts";
 import { hasPebble, Pebble } from "../testing/pebble.ts";
 
@@ -217,6 +217,42 @@ describe.skipIf(!hasPebble)("with Pebble", () => {
     fixture.intercept = (_, send) => send();
     fixture.clock.skip(2 * hourMs);
     await fixture.certificate("limited.test");
+  });
+
+  test("the account's limit of new orders holds back other names", async () => {
+    const fixture = createSwarm("first.test");
+    const detail = "too many new orders (300) from this account";
+    fixture.intercept = async (request, send) =>
+      isNewOrder(request) ? respond(429, { detail }, { "retry-after": "600" }) : send();
+    await fixture.start().failure("first.test", 1);
+    fixture.addHost("second.test", http);
+    expect((await fixture.failure("second.test", 1)).reason).toContain(detail);
+    expect(fixture.requests.filter(isNewOrder)).toHaveLength(1);
+  });
+
+  test("a maintenance page is not kept as the directory", async () => {
+    const fixture = createSwarm("page.test");
+    fixture.intercept = async () => respond(200, "<html>");
+    await fixture.start().reason("page.test", /does not answer as an ACME server/);
+    fixture.intercept = (_, send) => send();
+    fixture.clock.skip(5_000);
+    await fixture.certificate("page.test");
+  });
+
+  test("a renewal comes before new names", async () => {
+    const fixture = createSwarm("z.test").start();
+    await fixture.certificate("z.test");
+    fixture.stop();
+    for (let index = 0; index < 2 * ordersMax; index++) fixture.addHost(`new${index}.test`, http);
+    fixture.update("z.test", { renewalRequestedAt: fixture.clock.now() });
+    const first = new Promise((resolve) => {
+      fixture.probe.resolve = async (name) => {
+        resolve(name);
+        return [];
+      };
+    });
+    fixture.start();
+    expect(await first).toBe("z.test");
   });
 
   test("an unknown root gets advice, and new settings end the wait", async () => {

@@ -9,7 +9,7 @@ import { type AcmeResponse, readProblem, readRetryAfter } from "../adapters/acme
 import { createRequest, getRecordValue, getRenewalId } from "../adapters/acme-crypto.ts";
 import { readBundle } from "../adapters/certificate-bundle.ts";
 import { createKeyPem } from "../adapters/pem.ts";
-import { AttemptError, noProblem } from "../attempt-error.ts";
+import { AttemptError, isFinalAnswer, noProblem } from "../attempt-error.ts";
 import type { IssuerContext } from "../context.ts";
 import { isSameTarget, type OrderStep } from "../decisions/acme.ts";
 import { recordFailure, settle } from "../decisions/attempts.ts";
@@ -132,17 +132,17 @@ class OrderAttempt {
     const identifiers = [{ type: "dns", value: this.#host.name }];
     const create = (more: object) => this.#post(newOrder, { identifiers, ...more });
     try {
+      if (replaces === null) connection.checkOrderLimit();
       const { headers } = await create(replaces === null ? {} : { replaces }).catch((error) => {
         // The server refuses to replace a certificate twice, or one of another account.
-        const isRefusal = error instanceof AttemptError && error.kind !== "outage";
-        if (replaces === null || !isRefusal) throw error;
+        if (replaces === null || !isFinalAnswer(error)) throw error;
         return create({});
       });
       if (headers["location"]) return headers["location"];
       throw new AttemptError("refusal", `${this.#server} has sent no URL for the order`);
     } catch (error) {
       // There is certainly no order, so the next attempt need not search for it.
-      if (error instanceof AttemptError && error.problem.status === 429) {
+      if (error instanceof AttemptError && error.kind === "limit") {
         await this.#host.patch({ order: undefined });
       }
       throw error;

@@ -1,5 +1,5 @@
 /** Finds an order that a leader has created without storing its URL. */
-import { AttemptError } from "../attempt-error.ts";
+import { isFinalAnswer } from "../attempt-error.ts";
 import { orderPagesMax, ordersSearchedMax } from "../limits.ts";
 import type { Session } from "./account.ts";
 
@@ -39,6 +39,6 @@ export async function findOpenOrder(session: Session, name: string): Promise<str
 }
 
 function ignoreRefusal(error: unknown): null {
-  if (error instanceof AttemptError && error.kind !== "outage") return null;
+  if (isFinalAnswer(error)) return null;
   throw error;
 }

@@ -3,7 +3,7 @@
  * own transport is replaced, because that has no deadline and repeats requests that create orders.
  */
 import "reflect-metadata";
-import HttpClient, { type Response } from "acme-client/src/http.js";
+import HttpClient from "acme-client/src/http.js";
 import { readText } from "../../../image/registry-client/http/read.ts";
 import type { Method, Transport } from "../../../image/registry-client/http/transport.ts";
 import { systemTls } from "../../../image/registry-client/http/trust.ts";
@@ -11,10 +11,16 @@ import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock
 import { errorMessage } from "../../../lib/errors.ts";
 import { shoalVersion } from "../../../lib/version.ts";
 import type { AcmeSettings } from "../../model/settings.ts";
-import { AttemptError, noProblem } from "../attempt-error.ts";
-import { nonceRetriesMax, outagePauseMs, requestMs, responseBytesMax } from "../limits.ts";
+import { AttemptError } from "../attempt-error.ts";
+import {
+  nonceRetriesMax,
+  outagePauseMs,
+  requestMs,
+  responseBytesMax,
+  retryAfterMsMax,
+} from "../limits.ts";
 
-export type AcmeResponse = Response;
+export type AcmeResponse = Awaited<ReturnType<HttpClient["request"]>>;
 
 export type AcmeTransport = Pick<Transport, "send" | "close">;
 
@@ -22,6 +28,12 @@ export interface ConnectionOptions {
   readonly openTransport: () => AcmeTransport;
   readonly clock: Clock;
   readonly signal: AbortSignal;
+}
+
+interface Pause {
+  readonly error: AttemptError;
+  /** A time of the monotonic clock. */
+  readonly until: InstantMs;
 }
 
 const detailLengthMax = 500;
@@ -34,7 +46,9 @@ export class AcmeConnection extends HttpClient {
   readonly #transport: AcmeTransport;
   readonly #authorities: readonly string[];
   #nonces: string[] = [];
-  #outage: { readonly error: AttemptError; readonly until: InstantMs } | null = null;
+  #outage: Pause | null = null;
+  /** Set when the account has reached its limit of new orders. */
+  #orderLimit: Pause | null = null;
 
   constructor({ directory, caPem }: AcmeSettings, keyPem: string, options: ConnectionOptions) {
     super(directory, keyPem);
@@ -58,11 +72,20 @@ export class AcmeConnection extends HttpClient {
 
   /** Throws the last error while the server is down, so that waiting hosts do not all ask it. */
   checkAvailability(): void {
-    const remainingMs = (this.#outage?.until ?? 0) - monotonic(this.#options.clock).now();
-    if (this.#outage === null || remainingMs <= 0) return;
-    const { message, problem } = this.#outage.error;
+    this.#checkPause(this.#outage);
+  }
+
+  /** Like `checkAvailability`, for the limit of new orders. Renewals through ARI are exempt. */
+  checkOrderLimit(): void {
+    this.#checkPause(this.#orderLimit);
+  }
+
+  #checkPause(pause: Pause | null): void {
+    const remainingMs = (pause?.until ?? 0) - monotonic(this.#options.clock).now();
+    if (pause === null || remainingMs <= 0) return;
+    const { kind, message, problem } = pause.error;
     const retryAfterMs = problem.retryAfterMs === null ? null : remainingMs;
-    throw new AttemptError("outage", message, { ...problem, retryAfterMs });
+    throw new AttemptError(kind, message, { ...problem, retryAfterMs });
   }
 
   override async getNonce(): Promise<string> {
@@ -82,9 +105,17 @@ export class AcmeConnection extends HttpClient {
     }
     const nonce = response.headers["replay-nonce"];
     if (method === "post" && nonce) this.#nonces = [...this.#nonces, nonce].slice(-noncesMax);
-    if (error === null) return response;
-    // A server error can concern one name only, but these statuses concern the server.
-    throw [502, 503, 504].includes(response.status) ? this.#noteOutage(error) : error;
+    if (error === null) {
+      if (method !== "get" || typeof response.data === "object") return response;
+      // The library would keep such a page as the directory for a day.
+      throw new AttemptError("outage", `${url} does not answer as an ACME server`);
+    }
+    // Other errors can concern one name only.
+    if ([502, 503, 504].includes(response.status)) this.#outage = this.#toPause(error);
+    if (error.kind === "limit" && /new orders/i.test(error.message)) {
+      this.#orderLimit = this.#toPause(error);
+    }
+    throw error;
   }
 
   async #send(url: string, method: Method, data: unknown): Promise<AcmeResponse> {
@@ -117,17 +148,17 @@ export class AcmeConnection extends HttpClient {
         ? "; name its root with `shoal swarm update --acme-ca-cert FILE`"
         : "";
       const message = `${this.host} is unreachable: ${reason}${advice}`;
-      throw this.#noteOutage(new AttemptError("outage", message, noProblem));
+      this.#outage = this.#toPause(new AttemptError("outage", message));
+      throw this.#outage.error;
     } finally {
       cancel();
       signal.removeEventListener("abort", abort);
     }
   }
 
-  #noteOutage(error: AttemptError): AttemptError {
-    const pauseMs = error.problem.retryAfterMs ?? outagePauseMs;
-    this.#outage = { error, until: after(monotonic(this.#options.clock).now(), pauseMs) };
-    return error;
+  #toPause(error: AttemptError): Pause {
+    const pauseMs = Math.min(error.problem.retryAfterMs ?? outagePauseMs, retryAfterMsMax);
+    return { error, until: after(monotonic(this.#options.clock).now(), pauseMs) };
   }
 
   #toError(response: AcmeResponse): AttemptError {
@@ -136,7 +167,7 @@ export class AcmeConnection extends HttpClient {
     const problem = { status, type, retryAfterMs: readRetryAfter(response, this.#options.clock) };
     const text = detail || `status ${status}`;
     if (status === 429 || type === "rateLimited") {
-      return new AttemptError("outage", `${this.host} limits the rate: ${text}`, problem);
+      return new AttemptError("limit", `${this.host} limits the rate: ${text}`, problem);
     }
     if (status >= 500 || type === "badNonce" || type === "orderNotReady") {
       return new AttemptError("outage", `${this.host} has failed: ${text}`, problem);

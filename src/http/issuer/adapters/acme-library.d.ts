@@ -1,12 +1,11 @@
 /** The request layer of acme-client, for which the package has no types. */
 declare module "acme-client/src/http.js" {
-  export interface Response {
+  interface Response {
     readonly status: number;
     readonly headers: Readonly<Record<string, string | null>>;
     readonly data: unknown;
   }
-  // biome-ignore lint/style/noDefaultExport: The package exports it so.
-  export default class HttpClient {
+  class HttpClient {
     maxBadNonceRetries: number;
     constructor(directoryUrl: string, accountKey: string);
     request(url: string, method: string, options?: { data?: unknown }): Promise<Response>;
@@ -19,4 +18,5 @@ declare module "acme-client/src/http.js" {
       options: { kid: string | null },
     ): Promise<Response>;
   }
+  export = HttpClient;
 }

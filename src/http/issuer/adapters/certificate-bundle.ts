@@ -57,6 +57,9 @@ function assemble(
   if (leaf === undefined) return "its private key does not belong to its certificate";
   const intermediates = listIssuers(leaf, certificates);
   const certificate = toCertificate(leaf, intermediates, exportKey(key), origin);
+  if (!(certificate.notBefore < certificate.notAfter)) {
+    return "its certificate has no valid dates";
+  }
   const names = (leaf.subjectAltName ?? "")
     .split(", ")
     .filter((entry) => entry.startsWith("DNS:"))

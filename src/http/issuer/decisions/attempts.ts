@@ -26,6 +26,7 @@ export const noIssuance: Issuance = { reason: null, failureCount: 0, nextAttempt
 const backoffs: Readonly<Record<FailureKind, Backoff>> = {
   outage: outageBackoff,
   lost: outageBackoff,
+  limit: refusalBackoff,
   job: refusalBackoff,
   refusal: refusalBackoff,
   validation: validationBackoff,
@@ -56,7 +57,7 @@ export function recordFailure(before: Issuance, attempt: FailedAttempt, now: Ins
     reason: describeFailure(failure),
     failureCount: before.failureCount + 1,
     nextAttemptAt: getAttemptTime({ failure, limits }, directory, inputs, now),
-    order: kind === "outage" || kind === "job" ? before.order : undefined,
+    order: ["outage", "limit", "job"].includes(kind) ? before.order : undefined,
     // A job that has failed may have created the record all the same.
     record:
       kind === "job" && before.record !== undefined
