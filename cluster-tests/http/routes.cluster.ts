@@ -13,7 +13,7 @@ import * as tls from "node:tls";
 import bcrypt from "bcryptjs";
 import { expect, test } from "vitest";
 import { healthPath } from "../../src/http/model/proxy.ts";
-import { must, isLong, run, until } from "../lib/command.ts";
+import { isLong, must, run, until } from "../lib/command.ts";
 import { HttpSites, requestHttp2 } from "../lib/http-site.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
@@ -41,7 +41,9 @@ async function updateEnds(name: string, state: string, message = /./): Promise<s
 
 /** Fails if `work` fails a request to web.test, or closes a WebSocket of chat.test. */
 async function withoutFailures(work: () => Promise<void>): Promise<void> {
-  const sockets = await Promise.all(sites.addresses.map((item) => sites.openWebSocket(item, "chat.test")));
+  const sockets = await Promise.all(
+    sites.addresses.map((item) => sites.openWebSocket(item, "chat.test")),
+  );
   const { count, failures } = await swarm.explained(() => sites.underLoad("web.test", work));
   expect(failures).toEqual([]);
   expect(count).toBeGreaterThan(50);
@@ -51,8 +53,11 @@ async function withoutFailures(work: () => Promise<void>): Promise<void> {
 /** Returns the process IDs of a machine's HAProxy. */
 async function proxyPids(machine: string): Promise<number[]> {
   const pids = (await run("pgrep", ["-x", "haproxy"])).out.split("\n").filter(Boolean);
-  const cgroups = await Promise.all(pids.map((pid) => readFile(`/proc/${pid}/cgroup`, "utf8").catch(() => "")));
-  const isOwn = (text = "") => text.includes(`/${machine}/`) && swarm.marks.some((mark) => text.includes(mark));
+  const cgroups = await Promise.all(
+    pids.map((pid) => readFile(`/proc/${pid}/cgroup`, "utf8").catch(() => "")),
+  );
+  const isOwn = (text = "") =>
+    text.includes(`/${machine}/`) && swarm.marks.some((mark) => text.includes(mark));
   return pids.filter((_, index) => isOwn(cgroups[index])).map(Number);
 }
 
@@ -62,22 +67,42 @@ test("one label serves a site by HTTPS on every node, with the client's address"
   await sites.create("chat", "--constraint", `node.hostname==${first}`);
   await services.settled("web", 2);
   const client = /src (\S+)/.exec(await must("ip", ["route", "get", address()]))?.[1];
-  for (const item of sites.addresses) expect(await sites.get(item, "web.test")).toMatchObject({ client });
+  for (const item of sites.addresses)
+    expect(await sites.get(item, "web.test")).toMatchObject({ client });
   expect(await services.docker("ps", "--format", "{{.Names}}")).not.toContain("proxy");
 });
 
 test("a bad label and another stack's name are refused, and only the proxy reaches a task", async () => {
   const refusal = async (...flags: string[]) =>
-    (await swarm.dockerRun(first, ["service", "create", "-d", "--no-resolve-image", ...flags, "busybox"])).err;
-  expect(await refusal("-l", "shoal.http=x.test:80\nlisten x")).toContain("shoal.http=x.test:80\\nlisten x: expected");
-  expect(await refusal("-l", "shoal.http=web.test/x:80", "-l", "com.docker.stack.namespace=other")).toContain(
-    "web.test belongs to another stack",
+    (
+      await swarm.dockerRun(first, [
+        "service",
+        "create",
+        "-d",
+        "--no-resolve-image",
+        ...flags,
+        "busybox",
+      ])
+    ).err;
+  expect(await refusal("-l", "shoal.http=x.test:80\nlisten x")).toContain(
+    "shoal.http=x.test:80\\nlisten x: expected",
   );
+  expect(
+    await refusal("-l", "shoal.http=web.test/x:80", "-l", "com.docker.stack.namespace=other"),
+  ).toContain("web.test belongs to another stack");
   expect(await refusal("-p", "443:443")).toContain("cannot publish port 443");
   const [task] = await swarm.running(first, "web");
   const target = task?.NetworksAttachments?.at(-1)?.Addresses[0]?.replace(/\/.*/, "") ?? "";
   const chat = await services.docker("ps", "-q", "--filter", "name=chat");
-  const outcome = await swarm.dockerRun(first, ["exec", chat, "wget", "-qT", "3", "-O-", `http://${target}:8000`]);
+  const outcome = await swarm.dockerRun(first, [
+    "exec",
+    chat,
+    "wget",
+    "-qT",
+    "3",
+    "-O-",
+    `http://${target}:8000`,
+  ]);
   expect(outcome.err).toContain("Connection refused");
 });
 
@@ -86,17 +111,22 @@ test("an update, a drain and a restart of the daemon fail no request", async () 
     await services.update("web", "--env-add", "VERSION=2");
     await updateEnds("web", "completed");
     const slow = [0, 1].map(() => sites.get(address(), "web.test/wait/3000"));
-    const drained = (await swarm.nodes(first)).filter(({ Description }) => Description.Hostname !== first);
+    const drained = (await swarm.nodes(first)).filter(
+      ({ Description }) => Description.Hostname !== first,
+    );
     for (const { ID } of isLong ? drained : drained.slice(1)) {
       await services.docker("node", "update", "--availability", "drain", ID);
       await services.until("web", "the tasks to leave", (rows) =>
-        rows.every(({ NodeID, Status }) => NodeID !== ID || Status.State !== "running") ? true : null,
+        rows.every(({ NodeID, Status }) => NodeID !== ID || Status.State !== "running")
+          ? true
+          : null,
       );
       await services.settled("web", 2);
     }
     expect(await Promise.all(slow)).toMatchObject([{ status: 200 }, { status: 200 }]);
     expect((await sites.get(address(2), `web.test${healthPath}`)).status).toBe(503);
-    for (const { ID } of drained) await services.docker("node", "update", "--availability", "active", ID);
+    for (const { ID } of drained)
+      await services.docker("node", "update", "--availability", "active", ID);
     const before = await proxyPids(third);
     await swarm.machine("upgrade", third);
     await swarm.allReady(first);
@@ -105,11 +135,18 @@ test("an update, a drain and a restart of the daemon fail no request", async () 
 }, 120_000);
 
 test("a canary at 5% gets 5% of the requests on four connections", async () => {
-  await services.update("web", "--env-add", "VERSION=3", ...label("shoal.canary=1", "shoal.canary.traffic=5%", "shoal.canary.header=yes"));
+  await services.update(
+    "web",
+    "--env-add",
+    "VERSION=3",
+    ...label("shoal.canary=1", "shoal.canary.traffic=5%", "shoal.canary.header=yes"),
+  );
   await updateEnds("web", "updating", /^update held/);
   for (const item of sites.addresses) {
     await until("the header to select the canary", async () =>
-      (await sites.get(item, "web.test", { headers: { "x-canary": "yes" } })).version === "3" ? true : null,
+      (await sites.get(item, "web.test", { headers: { "x-canary": "yes" } })).version === "3"
+        ? true
+        : null,
     );
   }
   const agents = [0, 1].map(() => new https.Agent({ keepAlive: true }));
@@ -141,60 +178,96 @@ test("a canary that answers 500 is aborted without an operator", async () => {
   void aborted.catch(() => {}).finally(() => (isDone = true));
   while (!isDone) await sites.get(address(), "web.test/wait/2", { agent });
   agent.destroy();
-  expect(await aborted).toMatch(/answered 100% of \d+ requests with a 5xx status, and the other tasks failed 0%/);
+  expect(await aborted).toMatch(
+    /answered 100% of \d+ requests with a 5xx status, and the other tasks failed 0%/,
+  );
   expect(await sites.get(address(), "web.test")).toMatchObject({ status: 200, version: "2" });
 }, 120_000);
 
-test.skipIf(!isLong)("a good canary and a blue-green switch are promoted after requests", async () => {
-  for (const [version, size] of [["4", "1"], ["5", "100%"]]) {
+test.skipIf(!isLong)(
+  "a good canary and a blue-green switch are promoted after requests",
+  async () => {
+    for (const [version, size] of [
+      ["4", "1"],
+      ["5", "100%"],
+    ]) {
+      await withoutFailures(async () => {
+        const labels = label(
+          `shoal.canary=${size}`,
+          "shoal.canary.traffic=20%",
+          "shoal.canary.promote=1s",
+        );
+        await services.update("web", "--env-add", `VERSION=${version}`, ...labels);
+        await updateEnds("web", "completed");
+        await services.settled("web", 2);
+      });
+      expect(await sites.get(address(), "web.test")).toMatchObject({ version });
+    }
+  },
+  240_000,
+);
+
+test.skipIf(!isLong)(
+  "100 route changes fail no request, also those that need a reload",
+  async () => {
+    const line = `ann:${bcrypt.hashSync("secret", 4)}\n`;
+    await swarm.dockerRun(first, ["secret", "create", "users", "-"], line);
+    await sites.create("other");
+    const tasks = await swarm.running(first, "other");
     await withoutFailures(async () => {
-      const labels = label(`shoal.canary=${size}`, "shoal.canary.traffic=20%", "shoal.canary.promote=1s");
-      await services.update("web", "--env-add", `VERSION=${version}`, ...labels);
-      await updateEnds("web", "completed");
-      await services.settled("web", 2);
+      for (let index = 0; index < 100; index++) {
+        const auth =
+          index % 20 === 10 ? label("shoal.http.auth=users") : ["--label-rm", "shoal.http.auth"];
+        await services.update("other", ...label(`shoal.http=other.test/v${index}:8000`), ...auth);
+        await sites.served(`other.test/v${index}`, index % 20 === 10 ? 401 : 200);
+      }
     });
-    expect(await sites.get(address(), "web.test")).toMatchObject({ version });
-  }
-}, 240_000);
+    expect(await swarm.running(first, "other")).toEqual(tasks);
+    await services.remove("other");
+  },
+  300_000,
+);
 
-test.skipIf(!isLong)("100 route changes fail no request, also those that need a reload", async () => {
-  const line = `ann:${bcrypt.hashSync("secret", 4)}\n`;
-  await swarm.dockerRun(first, ["secret", "create", "users", "-"], line);
-  await sites.create("other");
-  const tasks = await swarm.running(first, "other");
-  await withoutFailures(async () => {
-    for (let index = 0; index < 100; index++) {
-      const auth = index % 20 === 10 ? label("shoal.http.auth=users") : ["--label-rm", "shoal.http.auth"];
-      await services.update("other", ...label(`shoal.http=other.test/v${index}:8000`), ...auth);
-      await sites.served(`other.test/v${index}`, index % 20 === 10 ? 401 : 200);
-    }
-  });
-  expect(await swarm.running(first, "other")).toEqual(tasks);
-  await services.remove("other");
-}, 300_000);
+test.skipIf(!isLong)(
+  "an upgrade of all nodes, and a crash of a daemon and its core, fail no request",
+  async () => {
+    await withoutFailures(async () => {
+      await swarm.machine("cluster", "upgrade", swarm.name);
+      for (const program of ["shoald", "core"] as const) {
+        kill(await pidsOf(swarm.storage, second, program));
+        await swarm.answers(second);
+        await swarm.allReady(first);
+      }
+    });
+  },
+  180_000,
+);
 
-test.skipIf(!isLong)("an upgrade of all nodes, and a crash of a daemon and its core, fail no request", async () => {
-  await withoutFailures(async () => {
-    await swarm.machine("cluster", "upgrade", swarm.name);
-    for (const program of ["shoald", "core"] as const) {
-      kill(await pidsOf(swarm.storage, second, program));
-      await swarm.answers(second);
-      await swarm.allReady(first);
-    }
-  });
-}, 180_000);
-
-test.skipIf(!isLong)("the only task of a service is replaced without a failed request", async () => {
-  const { failures } = await sites.underLoad("chat.test", async () => {
-    await services.update("chat", "--env-add", "PORT=8001", ...label("shoal.http=chat.test:8001", "shoal.ready=tcp://:8001"));
-    await updateEnds("chat", "completed");
-  });
-  expect(failures).toEqual([]);
-}, 120_000);
+test.skipIf(!isLong)(
+  "the only task of a service is replaced without a failed request",
+  async () => {
+    const { failures } = await sites.underLoad("chat.test", async () => {
+      await services.update(
+        "chat",
+        "--env-add",
+        "PORT=8001",
+        ...label("shoal.http=chat.test:8001", "shoal.ready=tcp://:8001"),
+      );
+      await updateEnds("chat", "completed");
+    });
+    expect(failures).toEqual([]);
+  },
+  120_000,
+);
 
 test("a gRPC client streams in both directions", async () => {
   const session = sites.connectHttp2(address(1), "web.test");
-  const stream = session.request({ ":method": "POST", ":path": "/echo.Echo/Chat", "content-type": "application/grpc", te: "trailers" });
+  const stream = session.request({
+    ":method": "POST",
+    ":path": "/echo.Echo/Chat",
+    "content-type": "application/grpc",
+    te: "trailers",
+  });
   for (let index = 0; index < 50; index++) {
     // A flag, the length, and a message whose field 1 is the index.
     const frame = Buffer.from([0, 0, 0, 0, 2, 8, index]);
@@ -205,64 +278,108 @@ test("a gRPC client streams in both directions", async () => {
   session.close();
 });
 
-test.skipIf(!isLong || !hasCurl)("curl uploads 1 GB, and an IPv6 client keeps its address", async () => {
-  const [ca, file] = [join(swarm.storage, "ca.pem"), join(swarm.storage, "upload")];
-  await writeFile(ca, sites.ca);
-  await must("truncate", ["-s", "1G", file]);
-  const curl = async (target: string, ...flags: string[]) => {
-    const args = ["-sS", "--cacert", ca, "--resolve", `web.test:443:${target}`, ...flags, "https://web.test/x"];
-    return JSON.parse(await must("curl", args, { timeoutMs: 200_000 }));
-  };
-  for (const protocol of ["--http2", "--http1.1"]) {
-    expect(await curl(address(), protocol, "-T", file)).toMatchObject({ bytes: 2 ** 30 });
-  }
-  const bridge = /dev (\S+)/.exec(await must("ip", ["route", "get", address()]))?.[1] ?? "";
-  await must("ip", ["address", "add", "fd77:5::1/64", "dev", bridge, "nodad"]);
-  await swarm.machine("ssh", first, "ip address add fd77:5::2/64 dev eth0 nodad");
-  expect(await curl("[fd77:5::2]")).toMatchObject({ client: "fd77:5::1" });
-}, 420_000);
+test.skipIf(!isLong || !hasCurl)(
+  "curl uploads 1 GB, and an IPv6 client keeps its address",
+  async () => {
+    const [ca, file] = [join(swarm.storage, "ca.pem"), join(swarm.storage, "upload")];
+    await writeFile(ca, sites.ca);
+    await must("truncate", ["-s", "1G", file]);
+    const curl = async (target: string, ...flags: string[]) => {
+      const args = [
+        "-sS",
+        "--cacert",
+        ca,
+        "--resolve",
+        `web.test:443:${target}`,
+        ...flags,
+        "https://web.test/x",
+      ];
+      return JSON.parse(await must("curl", args, { timeoutMs: 200_000 }));
+    };
+    for (const protocol of ["--http2", "--http1.1"]) {
+      expect(await curl(address(), protocol, "-T", file)).toMatchObject({ bytes: 2 ** 30 });
+    }
+    const bridge = /dev (\S+)/.exec(await must("ip", ["route", "get", address()]))?.[1] ?? "";
+    await must("ip", ["address", "add", "fd77:5::1/64", "dev", bridge, "nodad"]);
+    await swarm.machine("ssh", first, "ip address add fd77:5::2/64 dev eth0 nodad");
+    expect(await curl("[fd77:5::2]")).toMatchObject({ client: "fd77:5::1" });
+  },
+  420_000,
+);
 
-test.skipIf(!isLong || !hasChromium)("Chromium follows the redirect and opens the site", async () => {
-  const socket = tls.connect({ host: address(), port: 443, servername: "web.test", ca: sites.ca });
-  await once(socket, "secureConnect");
-  const key = new X509Certificate(socket.getPeerCertificate().raw).publicKey.export({ type: "spki", format: "der" });
-  socket.destroy();
-  const page = await must("chromium", [
-    ...["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-background-networking"],
-    `--user-data-dir=${join(swarm.storage, "chromium")}`,
-    `--host-resolver-rules=MAP web.test ${address()}, MAP * ~NOTFOUND`,
-    // The connection above has verified the chain of this key.
-    `--ignore-certificate-errors-spki-list=${createHash("sha256").update(key).digest("base64")}`,
-    ...["--dump-dom", "http://web.test/"],
-  ]);
-  expect(page).toContain('"version":');
-}, 90_000);
+test.skipIf(!isLong || !hasChromium)(
+  "Chromium follows the redirect and opens the site",
+  async () => {
+    const socket = tls.connect({
+      host: address(),
+      port: 443,
+      servername: "web.test",
+      ca: sites.ca,
+    });
+    await once(socket, "secureConnect");
+    const key = new X509Certificate(socket.getPeerCertificate().raw).publicKey.export({
+      type: "spki",
+      format: "der",
+    });
+    socket.destroy();
+    const page = await must("chromium", [
+      ...["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-background-networking"],
+      `--user-data-dir=${join(swarm.storage, "chromium")}`,
+      `--host-resolver-rules=MAP web.test ${address()}, MAP * ~NOTFOUND`,
+      // The connection above has verified the chain of this key.
+      `--ignore-certificate-errors-spki-list=${createHash("sha256").update(key).digest("base64")}`,
+      ...["--dump-dom", "http://web.test/"],
+    ]);
+    expect(page).toContain('"version":');
+  },
+  90_000,
+);
 
-test.skipIf(!isLong)("a client that sends its headers slowly gets the status 408", async () => {
-  const socket = connect(80, address());
-  socket.write("GET / HTTP/1.1\r\nHost: web.test\r\n");
-  expect(Buffer.concat(await socket.toArray()).toString()).toMatch(/^HTTP\/1.1 408/);
-}, 30_000);
+test.skipIf(!isLong)(
+  "a client that sends its headers slowly gets the status 408",
+  async () => {
+    const socket = connect(80, address());
+    socket.write("GET / HTTP/1.1\r\nHost: web.test\r\n");
+    expect(Buffer.concat(await socket.toArray()).toString()).toMatch(/^HTTP\/1.1 408/);
+  },
+  30_000,
+);
 
-test.skipIf(!isLong)("a taken port gets a reason, and the old port serves meanwhile", async () => {
-  const taker = await services.docker("run", "-d", "-p", "8443:80", "busybox", "sleep", "1d");
-  await sites.shoal("swarm", "update", "--https-port", "8443");
-  await until("the reason", async () =>
-    (await sites.shoal("http", "nodes")).includes("port 8443 cannot be opened: a container publishes it") ? true : null,
-  );
-  expect((await sites.get(address(), "web.test")).status).toBe(200);
-  await services.docker("rm", "-f", taker);
-  await until("the new port", () => sites.get(address(), "web.test", { port: 8443 }));
-  await sites.shoal("swarm", "update", "--https-port", "443");
-  await sites.served("web.test");
-}, 90_000);
+test.skipIf(!isLong)(
+  "a taken port gets a reason, and the old port serves meanwhile",
+  async () => {
+    const taker = await services.docker("run", "-d", "-p", "8443:80", "busybox", "sleep", "1d");
+    await sites.shoal("swarm", "update", "--https-port", "8443");
+    await until("the reason", async () =>
+      (await sites.shoal("http", "nodes")).includes(
+        "port 8443 cannot be opened: a container publishes it",
+      )
+        ? true
+        : null,
+    );
+    expect((await sites.get(address(), "web.test")).status).toBe(200);
+    await services.docker("rm", "-f", taker);
+    await until("the new port", () => sites.get(address(), "web.test", { port: 8443 }));
+    await sites.shoal("swarm", "update", "--https-port", "443");
+    await sites.served("web.test");
+  },
+  90_000,
+);
 
-test.skipIf(!isLong)("a proxy that hangs is replaced", async () => {
-  const pids = await proxyPids(second);
-  for (const pid of pids) process.kill(pid, "SIGSTOP");
-  await until("a new proxy", async () => ((await proxyPids(second)).some((pid) => !pids.includes(pid)) ? true : null), 60_000);
-  await sites.served("web.test");
-}, 90_000);
+test.skipIf(!isLong)(
+  "a proxy that hangs is replaced",
+  async () => {
+    const pids = await proxyPids(second);
+    for (const pid of pids) process.kill(pid, "SIGSTOP");
+    await until(
+      "a new proxy",
+      async () => ((await proxyPids(second)).some((pid) => !pids.includes(pid)) ? true : null),
+      60_000,
+    );
+    await sites.served("web.test");
+  },
+  90_000,
+);
 
 test("without a quorum, a restarted daemon restarts a proxy that was killed", async () => {
   await swarm.machine("kill", second, third);

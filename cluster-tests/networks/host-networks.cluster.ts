@@ -93,6 +93,8 @@ beforeAll(async () => {
   await start("web", "-p", "7101:80", "-p", "172.17.0.1:7102:80", "--add-host=h:host-gateway");
   await start("peer", "-p", "[::1]:7105:80");
   await start("vpn", "--network=app", "--ip=172.30.0.50", "--cap-add=NET_ADMIN");
+  await create("--ipv6", "--subnet=172.30.6.0/24", "dual");
+  await start("dual", "--network=dual", "-p", "7106:80");
   await start("inner1", "--network=inner");
   await start("inner2", "--network=inner");
   await start("apart1", "--network=apart", "-p", "7103:80");
@@ -124,6 +126,7 @@ const paths = [
   ["the host reaches a container", "host", "172.17.0.2", "172.17.0.1"],
   ["the host reaches a port on loopback", "host", "127.0.0.1:7101", "172.17.0.1"],
   ["the host reaches a port on ::1", "host", "[::1]:7101", "172.17.0.1"],
+  ["a container with IPv6 is also on ::1", "host", "[::1]:7106", "172.30.6.1"],
   ["a port is published on ::1", "host", "[::1]:7105", "172.17.0.1"],
   ["a port on ::1 is not on 127.0.0.1", "host", "127.0.0.1:7105", "unreachable"],
   ["a port on one address is not on ::1", "host", "[::1]:7102", "unreachable"],

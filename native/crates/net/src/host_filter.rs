@@ -270,6 +270,14 @@ fn add_published_rules<A: Address>(transaction: &mut Transaction, destination: F
     let publish = |rule: Expressions, map| rule.map(map, None, 0).redirect::<A>(true);
     for (chain, hook) in [("arriving", BEFORE_ROUTING), ("local", LOCAL_OUTPUT)] {
         transaction.base_chain(chain, hook);
+        if A::IS_IPV6 && chain == "local" {
+            // A packet from `::1` cannot leave the loopback interface, so the proxy serves it.
+            transaction.rule(chain, |rule| {
+                rule.load(0, destination)
+                    .equals(0, &Ipv6Addr::LOCALHOST.octets())
+                    .verdict(NF_ACCEPT)
+            });
+        }
         transaction.rule(chain, |rule| {
             publish(port(rule).load(2, destination), PUBLISHED)
         });
