@@ -114,6 +114,13 @@ const constants: Readonly<Record<string, string>> = {
   "Open uploads": "image/registry-server/limits.ts#uploadsMax",
   "Names in one page of a list": "image/registry-server/limits.ts#pageSizeMax",
 
+  "Key and chain of a site's certificate": "http/issuer/limits.ts#pemBytesMax",
+  "Orders with HTTP challenges at a time": "http/issuer/limits.ts#ordersMax",
+  "Failed validations of a name in an hour": "http/issuer/limits.ts#failedValidationsPerHourMax",
+  "Request to an ACME server": "http/issuer/limits.ts#requestMs",
+  "Wait for a validation or a certificate": "http/issuer/limits.ts#orderStepMs",
+  "Run of a DNS job": "http/issuer/limits.ts#jobRunMs",
+
   "Live views": "dashboard/limits.ts#viewersMax",
   "Events on the events page": "dashboard/limits.ts#eventRowsMax",
   "Tasks with usage samples on one node": "model/task-usage.ts#usageTasksMax",

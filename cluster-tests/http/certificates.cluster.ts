@@ -123,6 +123,8 @@ test("one order gives every node the same certificate", async () => {
   await addRoute("shop", "shop.test");
   await listed(new RegExp(await served("shop.test"), "i"));
   expect(pebble.orderCount).toBe(1);
+  sites.addresses = [...addresses.values()];
+  await sites.served("shop.test");
 });
 
 describe.skipIf(!isLong)("in the long form", () => {

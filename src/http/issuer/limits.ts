@@ -27,14 +27,14 @@ export const nonceRetriesMax = 20;
 /** For this long after a certificate authority has failed, other hosts do not ask it. */
 export const outagePauseMs = 2_000;
 /** How long one attempt waits for a validation, and for the certificate. */
-export const orderStepMs: number = 2 * minuteMs;
+export const orderStepMs = 120_000;
 export const pollMsMin = 200;
 export const pollMsMax = 5_000;
 /** The extent of the search for an order whose URL was not stored. */
 export const orderPagesMax = 100;
 export const ordersSearchedMax = 200;
 /** How long a run of a DNS job may take, and how long the issuer waits for another run to end. */
-export const jobRunMs: number = 10 * minuteMs;
+export const jobRunMs = 600_000;
 
 /** Let's Encrypt refuses a name after five failed validations in an hour. */
 export const failedValidationsPerHourMax = 4;
