@@ -49,6 +49,7 @@ import { serveRegistryLogins } from "./backend/registry-logins.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
+import { BuiltInRoutes } from "./built-in-routes.ts";
 import { createLocalNetworks } from "./common/local-networks.ts";
 import { openConditions } from "./conditions/open-conditions.ts";
 import type { Config } from "./config/config.ts";
@@ -112,6 +113,7 @@ export async function startDaemon(
   await swarm.resume();
   nodeEngine.networks.start();
   if (swarm.local().state === "inactive") await nodeEngine.http.proxy.leave();
+  nodeEngine.http.address.start(node.worker);
   node.housekeeping.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
@@ -119,7 +121,7 @@ export async function startDaemon(
   await node.userListener.start(api, tcpLimit);
   await dashboard.open(config, backend, api);
   await metrics?.open(backend, node.audit);
-  const closeRegistry = await openRegistry({
+  const registry = await openRegistry({
     config,
     repositories: nodeEngine.repositories,
     images: nodeEngine.images,
@@ -127,6 +129,10 @@ export async function startDaemon(
     swarm,
     clock,
     log,
+  });
+  await node.builtInRoutes.open({
+    dashboard: (connection) => dashboard.serveConnection(connection),
+    registry: registry.serveConnection,
   });
   const removePidFile = await writePidFile(config.pidFile);
   log.info({ hosts: config.hosts, version: shoalVersion }, "API listening");
@@ -138,12 +144,14 @@ export async function startDaemon(
       node.housekeeping.stop();
       closeShutdownSocket();
       await removeSocketLink();
-      await closeRegistry();
+      await node.builtInRoutes.close();
+      await registry.close();
       await dashboard.close();
       await metrics?.close();
       await node.userListener.close();
       await api.close();
       node.audit.close();
+      nodeEngine.http.address.close();
       nodeEngine.http.proxy.close();
       await swarm.stop();
       await node.taskSockets.close();
@@ -227,6 +235,7 @@ async function openNode(
     engine: (connection, { nodeId }) => serveApi(connection, { kind: "manager", nodeId }),
     taskApi: (connection, { nodeId }, taskId) =>
       serveApi(connection, { kind: "task", credential: { kind: "task", nodeId, taskId } }),
+    builtIn: (query) => builtInRoutes.findServer(query),
     volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     registryLogins: (body, { nodeId }) => serveRegistryLogins(swarm, body, nodeId),
@@ -238,6 +247,7 @@ async function openNode(
     onFatal,
   });
   openedSwarm = swarm;
+  const builtInRoutes: BuiltInRoutes = new BuiltInRoutes(swarm, nodeEngine.http, clock, log);
   nodeEngine.plugins.onChange(worker.refreshDescription);
   nodeEngine.http.proxy.onStatus(worker.refreshDescription);
   swarm.onManager(createSwarmEvents(engine.events).follow);
@@ -251,6 +261,7 @@ async function openNode(
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
+    builtInRoutes,
     conditions,
     housekeeping,
     taskSockets,

@@ -1,11 +1,20 @@
 /** Runs the node's dashboard, if it is enabled, and provides this node's data to all dashboards. */
 
 import { readFile } from "node:fs/promises";
+import type { Duplex } from "node:stream";
 import type { Backend } from "../backend/backend.ts";
 import type { Principal } from "../backend/requests.ts";
 import type { DashboardBackend, TaskEventJson } from "../backend/system.ts";
-import { type Dashboard, type DashboardOptions, openDashboard } from "../dashboard/server.ts";
+import {
+  createRoutedDashboard,
+  type Dashboard,
+  type DashboardOptions,
+  type HandlerOptions,
+  openDashboard,
+  type RoutedDashboard,
+} from "../dashboard/server.ts";
 import type { SignInStore } from "../dashboard/sign-in.ts";
+import { isServingEntry } from "../http/control/entry-nodes.ts";
 import { ConnectionLimit, listenerCaps } from "../io/connections/connection-limit.ts";
 import { acceptWebSocket } from "../io/connections/web-socket.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -14,6 +23,7 @@ import type { Log } from "../lib/log.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import type { TaskUsageJson } from "../model/task-usage.ts";
 import { StackPlanner } from "../stacks/backend/stack-planner.ts";
+import { findBuiltInOrigin } from "./built-in-routes.ts";
 import type { Config } from "./config/config.ts";
 import { createNodeQueries, keepNodesSampling } from "./dashboard/node-queries.ts";
 import { readTaskEvents } from "./dashboard/task-events.ts";
@@ -27,7 +37,9 @@ export class NodeDashboard implements DashboardBackend {
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #stacks = new StackPlanner();
+  readonly #limit: ConnectionLimit;
   #dashboard: Dashboard | null = null;
+  #routed: RoutedDashboard | null = null;
   #local: { readonly backend: Backend; readonly sampler: UsageSampler } | null = null;
   #stopRenewals: () => void = () => {};
 
@@ -36,6 +48,7 @@ export class NodeDashboard implements DashboardBackend {
     this.#signIns = createSignInStore(swarm);
     this.#clock = clock;
     this.#log = log;
+    this.#limit = new ConnectionLimit(listenerCaps.dashboard, log);
   }
 
   async open(
@@ -44,8 +57,26 @@ export class NodeDashboard implements DashboardBackend {
     engineApi: DashboardOptions["engineApi"],
   ): Promise<void> {
     this.#local = { backend, sampler: new UsageSampler(backend.containers, this.#clock) };
-    if (address === null) return;
     const nodes = createNodeQueries(this.#swarm, this);
+    const options: HandlerOptions = {
+      node: {
+        swarm: () => backend.system.swarm(),
+        recoveryPreview: () => backend.swarm.recoveryPreview(),
+      },
+      signIns: this.#signIns,
+      limitConnections: (server) => this.#limit.guardHttp(server),
+      engineApi,
+      acceptWebSocket,
+      nodes,
+      planStack: (body, signal) => this.#stacks.plan(body, signal),
+      folders: findProgramPaths().page,
+      clock: this.#clock,
+      log: this.#log,
+    };
+    this.#routed = createRoutedDashboard(options, () => this.#findRoute() ?? throwNoDashboard());
+    const isNeeded = () => address !== null || this.#findRoute() !== null;
+    this.#stopRenewals = keepNodesSampling(this.#swarm, nodes, this.#clock, isNeeded);
+    if (address === null) return;
     const read = (path: string) => readFile(path, "utf8");
     const isUnprotected = tls === null && !/^(127\.|localhost$|::1$)/.test(address.host);
     if (isUnprotected) {
@@ -57,37 +88,24 @@ export class NodeDashboard implements DashboardBackend {
     this.#dashboard = await openDashboard({
       ...address,
       tls: tls === null ? null : { cert: await read(tls.cert), key: await read(tls.key) },
-      node: {
-        swarm: () => backend.system.swarm(),
-        recoveryPreview: () => backend.swarm.recoveryPreview(),
-      },
-      signIns: this.#signIns,
-      limitConnections: (server) =>
-        new ConnectionLimit(listenerCaps.dashboard, this.#log).guardHttp(server),
-      engineApi,
-      acceptWebSocket,
-      nodes,
-      planStack: (body, signal) => this.#stacks.plan(body, signal),
-      folders: findProgramPaths().page,
-      clock: this.#clock,
-      log: this.#log,
+      ...options,
     });
-    this.#stopRenewals = keepNodesSampling(this.#swarm, nodes, this.#clock);
     this.#log.info(address, "dashboard listening; run `shoal dashboard` to sign in");
   }
 
+  /** Serves a connection that an entry node relays from the dashboard's route. */
+  serveConnection(connection: Duplex): void {
+    if (this.#routed === null) connection.destroy();
+    else this.#routed.serveConnection(connection);
+  }
+
   async createSignInLink(principal: Principal | null): Promise<string> {
-    if (this.#dashboard === null) {
-      throw failure(
-        "unavailable",
-        "this node has no dashboard: start shoald with --dashboard ADDRESS:PORT",
-      );
-    }
-    if (principal === null) return await this.#dashboard.link();
+    const dashboard = this.#chooseDashboard() ?? throwNoDashboard();
+    if (principal === null) return await dashboard.link();
     if (principal.certificate === null) {
       throw failure("forbidden", "signing in to the dashboard requires a user's certificate");
     }
-    return await this.#dashboard.link(principal.certificate.fingerprint);
+    return await dashboard.link(principal.certificate.fingerprint);
   }
 
   async signOutAll(): Promise<void> {
@@ -103,6 +121,18 @@ export class NodeDashboard implements DashboardBackend {
     return await readTaskEvents(this.#requireLocal().backend.system);
   }
 
+  #findRoute(): string | null {
+    return findBuiltInOrigin(this.#swarm.managerOrNull(), "dashboard");
+  }
+
+  /** Prefers the route, unless no proxy serves it and this node has a listener. */
+  #chooseDashboard(): Dashboard | null {
+    if (this.#findRoute() === null) return this.#dashboard;
+    const view = this.#swarm.manager().store.view();
+    const isServed = [...view.table("nodes").all()].some((node) => isServingEntry(view, node));
+    return isServed ? this.#routed : (this.#dashboard ?? this.#routed);
+  }
+
   #requireLocal() {
     if (this.#local === null) throw failure("unavailable", "the daemon is starting");
     return this.#local;
@@ -112,5 +142,13 @@ export class NodeDashboard implements DashboardBackend {
     this.#stopRenewals();
     this.#local?.sampler.stop();
     await this.#dashboard?.close();
+    await this.#routed?.close();
   }
+}
+
+function throwNoDashboard(): never {
+  throw failure(
+    "unavailable",
+    "this node has no dashboard: start shoald with --dashboard ADDRESS:PORT, or run `shoal swarm update --http-dashboard NAME` and `shoal dashboard` on a manager",
+  );
 }

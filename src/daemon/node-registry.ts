@@ -15,7 +15,11 @@ import { Passwords } from "../image/registry-server/passwords.ts";
 import { HostedRegistry } from "../image/registry-server/registry.ts";
 import type { Repositories } from "../image/registry-server/repositories.ts";
 import { RegistryRoutes } from "../image/registry-server/routes.ts";
-import { openRegistryServer, type ServerCertificate } from "../image/registry-server/server.ts";
+import {
+  openRegistryServer,
+  type RegistryServer,
+  type ServerCertificate,
+} from "../image/registry-server/server.ts";
 import { type ManagerAccess, SwarmCopies } from "../image/registry-server/swarm-copies.ts";
 import { Uploads } from "../image/registry-server/uploads.ts";
 import { findPeers } from "../image/store/content/peer-images.ts";
@@ -38,8 +42,7 @@ export interface NodeRegistryOptions {
   readonly log: Log;
 }
 
-/** Opens the registry and returns a function that closes it. */
-export async function openNodeRegistry(options: NodeRegistryOptions): Promise<() => Promise<void>> {
+export async function openNodeRegistry(options: NodeRegistryOptions): Promise<RegistryServer> {
   const { config, repositories, images, swarm, clock, log } = options;
   const abortController = new AbortController();
   const { signal } = abortController;
@@ -68,9 +71,12 @@ export async function openNodeRegistry(options: NodeRegistryOptions): Promise<()
   swarm.onManager(follow);
   follow(swarm.managerOrNull());
   const server = config.registry && (await openServer(options, config.registry, copies, signal));
-  return async () => {
-    abortController.abort();
-    await server?.close();
+  return {
+    serveConnection: server?.serveConnection ?? null,
+    async close() {
+      abortController.abort();
+      await server?.close();
+    },
   };
 }
 

@@ -53,7 +53,13 @@ import { scanDataRoot } from "./data-root-warnings.ts";
 import { createDiskMeter } from "./housekeeping/disk-usage.ts";
 import { createLargestDiskUse } from "./housekeeping/largest-disk-use.ts";
 import { NodePlugins } from "./node-plugins.ts";
-import { getProxyContainerId, type NodeProxy, openHttpProxy } from "./open-http-proxy.ts";
+import {
+  describeProxy,
+  getProxyContainerId,
+  listProxyWarnings,
+  type NodeProxy,
+  openHttpProxy,
+} from "./open-http-proxy.ts";
 import { openNetworks } from "./open-networks.ts";
 
 export interface EngineOptions {
@@ -239,9 +245,7 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
       ...firewall.warnings(),
       ...engine.warnings(),
       ...plugins.warnings(),
-      ...(http.proxy.status?.problem
-        ? [`WARNING: The HTTP proxy of this node has a problem: ${http.proxy.status.problem}.`]
-        : []),
+      ...listProxyWarnings(http),
       ...appArmor.warnings(),
       ...bridge.warnings,
       ...networks.warnings(),
@@ -301,6 +305,7 @@ export async function describeNode(
   const runtimes = await listInstalledRuntimes(config.containerDefaults);
   const { devices } = await readDevices();
   const volumeDrivers = await plugins.statuses();
+  const httpProxy = describeProxy(http);
   return {
     hostname: config.nodeName ?? systemHostname(),
     os: "linux",
@@ -319,7 +324,7 @@ export async function describeNode(
     ...(volumeDrivers.length > 0 && { volumeDrivers }),
     ...(devices.length > 0 && { devices }),
     ...(runtimes.length > 0 && { runtimes }),
-    ...(http.proxy.status && { httpProxy: http.proxy.status }),
+    ...(httpProxy && { httpProxy }),
   };
 }
 

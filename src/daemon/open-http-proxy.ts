@@ -8,10 +8,13 @@ import { accessLogPath } from "../http/model/proxy.ts";
 import { Haproxy } from "../http/node/adapters/haproxy.ts";
 import { findProgram, hostHasIpv6, ProxyContainer } from "../http/node/adapters/proxy-container.ts";
 import { ProxyFiles } from "../http/node/adapters/proxy-files.ts";
+import { hostLan } from "../http/node/address/adapters/host-lan.ts";
+import { SharedAddress } from "../http/node/address/shared-address.ts";
 import { bytesPerConnection, connectionsMax, threadsMax } from "../http/node/limits.ts";
 import { HttpProxy } from "../http/node/proxy.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
+import type { HttpProxyStatus } from "../model/node.ts";
 import type { ProxyNetworks } from "../overlay-net/node/proxy-networks.ts";
 import type { NativeCore } from "../wire/native-core.ts";
 import type { Config } from "./config/config.ts";
@@ -23,6 +26,23 @@ const alertSearchBytes = 16_384;
 export interface NodeProxy {
   readonly proxy: HttpProxy;
   readonly files: ProxyFiles;
+  readonly address: SharedAddress;
+}
+
+/** Returns what the node's description says about its proxy. It is undefined unless this is an entry node. */
+export function describeProxy({ proxy, address }: NodeProxy): HttpProxyStatus | undefined {
+  return proxy.status && { ...proxy.status, ...(address.status && { address: address.status }) };
+}
+
+/** Returns the warnings for `docker info`. */
+export function listProxyWarnings({ proxy, address }: NodeProxy): readonly string[] {
+  const problems = [
+    ["HTTP proxy of this node", proxy.status?.problem],
+    [`shared HTTP address ${address.status?.ip}`, address.status?.problem],
+  ];
+  return problems.flatMap(([subject, problem]) =>
+    problem ? `WARNING: The ${subject} has a problem: ${problem}.` : [],
+  );
 }
 
 export function getProxyContainerId(engineId: string): string {
@@ -79,7 +99,10 @@ export async function openHttpProxy(options: {
   native.onEvent((event) => {
     if (event.event === "exit" && event.containerId === id) proxy.check();
   });
-  return { proxy, files };
+  const address = new SharedAddress({ proxy, lan: hostLan, clock, log: options.log });
+  proxy.onStatus(() => void address.update());
+  proxy.onAssignment(() => void address.update());
+  return { proxy, files, address };
 }
 
 /** Returns the last line in which HAProxy names the cause of a failure. */

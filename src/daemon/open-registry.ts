@@ -2,15 +2,15 @@
  * Loads the registry code lazily: on nodes that run a registry, and on managers once any registry
  * in the swarm has images.
  */
+import type { RegistryServer } from "../image/registry-server/server.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { NodeRegistryOptions } from "./node-registry.ts";
 
-/** Returns a function that closes the registry. */
-export async function openRegistry(options: NodeRegistryOptions): Promise<() => Promise<void>> {
+export async function openRegistry(options: NodeRegistryOptions): Promise<RegistryServer> {
   const { config, swarm, log } = options;
   const load = async () => await (await import("./node-registry.ts")).openNodeRegistry(options);
   if (config.registry !== null) return await load();
-  let opened: Promise<() => Promise<void>> | null = null;
+  let opened: Promise<RegistryServer> | null = null;
   const openIfNeeded = (manager: Manager) => {
     if (manager.store.view().table("hostedManifests").size === 0) return;
     opened ??= load();
@@ -28,5 +28,5 @@ export async function openRegistry(options: NodeRegistryOptions): Promise<() => 
   };
   swarm.onManager(follow);
   follow(swarm.managerOrNull());
-  return async () => await (await opened)?.();
+  return { serveConnection: null, close: async () => await (await opened)?.close() };
 }

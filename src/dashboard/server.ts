@@ -2,15 +2,8 @@
  * The dashboard's HTTP server. It handles sign-in and serves the page, a stream of cluster changes,
  * and the subset of the Engine API that the page uses.
  */
-import {
-  createServer,
-  type IncomingMessage,
-  type RequestListener,
-  type Server,
-  type ServerResponse,
-} from "node:http";
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
-import { hostname } from "node:os";
 import type { Duplex } from "node:stream";
 import type { Backend } from "../backend/backend.ts";
 import type { Action, Caller, Operation, Principal, Resource } from "../backend/requests.ts";
@@ -34,7 +27,7 @@ import { OpenResponses } from "./open-responses.ts";
 import { OutageProbe } from "./outage.ts";
 import { shellProtocol, tokenHeader } from "./page/session.ts";
 import { servePageFile } from "./page-files.ts";
-import { requireAllowedHost, requireSameOrigin } from "./request-origin.ts";
+import { requireSameOrigin } from "./request-origin.ts";
 import { connectShell, parseShellUrl } from "./shell.ts";
 import {
   type Credentials,
@@ -45,6 +38,7 @@ import {
   SignIns,
   sessionLifetimeMs,
 } from "./sign-in.ts";
+import { createListenerSite, createRoutedSite, type Site } from "./site.ts";
 
 interface Admission {
   readonly backend: Backend;
@@ -85,6 +79,10 @@ export interface Dashboard {
   link(fingerprint?: string): Promise<string>;
   close(): Promise<void>;
 }
+export interface RoutedDashboard extends Dashboard {
+  serveConnection(connection: Duplex): void;
+}
+export type HandlerOptions = Omit<DashboardOptions, "host" | "port" | "tls">;
 
 /** The paths outside `/api` that need a session. Any other GET request is for a static file. */
 const sessionPaths = ["/stream", "/usage", "/events"];
@@ -94,21 +92,8 @@ const sessionPaths = ["/stream", "/usage", "/events"];
  */
 export async function openDashboard(options: DashboardOptions): Promise<Dashboard> {
   const { host, port, tls, log } = options;
-  const handler = new DashboardHandler(options);
-  const handleRequest: RequestListener = (request, response) => {
-    handler
-      .handleRequest(request, response)
-      .catch((error: unknown) => sendError(response, error, log));
-  };
-  const server = tls === null ? createServer(handleRequest) : createTlsServer(tls, handleRequest);
-  server.on("upgrade", (request: IncomingMessage, socket: Duplex) => {
-    // The code that reads or writes the socket notices a disconnect.
-    socket.on("error", () => {});
-    handler
-      .handleUpgrade(request, socket)
-      .catch((error: unknown) => refuseUpgrade(socket, error, log));
-  });
-  options.limitConnections(server);
+  const server = tls === null ? createServer() : createTlsServer(tls);
+  const dashboard = attachDashboard(server, options, createListenerSite(host, port, tls !== null));
   await new Promise<void>((resolve, reject) => {
     server.once("listening", resolve);
     server.on("error", (error) => {
@@ -123,6 +108,38 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
     });
     server.listen({ host, port });
   });
+  return dashboard;
+}
+
+/** Creates a dashboard without a listener, for the connections that the HTTP proxies relay. */
+export function createRoutedDashboard(
+  options: HandlerOptions,
+  getOrigin: () => string,
+): RoutedDashboard {
+  // The proxy closes idle connections. If the server did, a request could be under way.
+  const server = createServer({ keepAliveTimeout: 0 });
+  return {
+    ...attachDashboard(server, options, createRoutedSite(getOrigin)),
+    serveConnection: (connection) => void server.emit("connection", connection),
+  };
+}
+
+function attachDashboard(server: Server, options: HandlerOptions, site: Site): Dashboard {
+  const { log } = options;
+  const handler = new DashboardHandler(options, site);
+  server.on("request", (request, response) => {
+    handler
+      .handleRequest(request, response)
+      .catch((error: unknown) => sendError(response, error, log));
+  });
+  server.on("upgrade", (request: IncomingMessage, socket: Duplex) => {
+    // The code that reads or writes the socket notices a disconnect.
+    socket.on("error", () => {});
+    handler
+      .handleUpgrade(request, socket)
+      .catch((error: unknown) => refuseUpgrade(socket, error, log));
+  });
+  options.limitConnections(server);
   return {
     link: (fingerprint) => handler.link(fingerprint),
     async close() {
@@ -159,18 +176,9 @@ function refuseUpgrade(socket: Duplex, error: unknown, log: Log): void {
   );
 }
 
-function createCaller(request: IncomingMessage, session: Session): Caller {
-  const fingerprint = getSessionFingerprint(session);
-  return {
-    kind: "dashboard",
-    signInId: session.id,
-    address: request.socket.remoteAddress ?? "",
-    ...(fingerprint !== undefined && { credential: { kind: "sign-in", fingerprint } }),
-  };
-}
-
 class DashboardHandler {
-  readonly #options: DashboardOptions;
+  readonly #options: HandlerOptions;
+  readonly #site: Site;
   readonly #signIns: SignIns;
   readonly #openResponses: OpenResponses;
   readonly #outages: OutageProbe;
@@ -180,7 +188,8 @@ class DashboardHandler {
   readonly #userFeeds = new WeakMap<Principal["user"], Feed>();
   readonly #viewers = new Set<ServerResponse>();
 
-  constructor(options: DashboardOptions) {
+  constructor(options: HandlerOptions, site: Site) {
+    this.#site = site;
     this.#options = options;
     this.#signIns = new SignIns(options.signIns, options.clock);
     this.#openResponses = new OpenResponses(options.signIns, this.#signIns, options.clock);
@@ -193,11 +202,11 @@ class DashboardHandler {
   }
 
   async link(fingerprint?: string): Promise<string> {
-    const { host, node, signIns } = this.#options;
+    const { node, signIns } = this.#options;
     const { nodeId, nodeAddress } = node.swarm();
-    const text = this.#signIns.link(await signIns.read(), nodeId, createSessionId(fingerprint));
-    const linkHost = host === "0.0.0.0" || host === "::" ? nodeAddress || "127.0.0.1" : host;
-    return `${this.#origin(linkHost)}/#${text}`;
+    const audience = this.#site.getAudience(nodeId);
+    const text = this.#signIns.link(await signIns.read(), audience, createSessionId(fingerprint));
+    return `${this.#site.getOrigin(nodeAddress)}/#${text}`;
   }
 
   async handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -205,10 +214,9 @@ class DashboardHandler {
     const method = request.method ?? "GET";
     response.setHeader("x-content-type-options", "nosniff");
     response.setHeader("referrer-policy", "no-referrer");
-    // With TLS, the browser already verifies the host name against the certificate.
-    if (this.#options.tls === null) requireAllowedHost(request, [this.#options.host, hostname()]);
+    this.#site.requireHost(request);
     if (method === "GET" && !path.startsWith("/api/") && !sessionPaths.includes(path)) {
-      const origins = this.#otherManagers().map(({ address }) => this.#origin(address));
+      const origins = this.#otherManagers().map(({ origin }) => origin);
       return await servePageFile(path, response, this.#options.folders, origins);
     }
     requireSameOrigin(request, method);
@@ -222,13 +230,13 @@ class DashboardHandler {
     if (!this.#openResponses.add(response, session)) return;
     if (!path.startsWith("/api/")) return await this.#handlePageRequest(request, response, session);
     request.url = (request.url ?? "").slice("/api".length);
-    this.#options.engineApi.handle(request, response, createCaller(request, session));
+    this.#options.engineApi.handle(request, response, this.#createCaller(request, session));
   }
 
   /** Opens the WebSocket of a shell. The page has created its exec through the Engine API. */
   async handleUpgrade(request: IncomingMessage, socket: Duplex): Promise<void> {
-    const { tls, host, engineApi, acceptWebSocket } = this.#options;
-    if (tls === null) requireAllowedHost(request, [host, hostname()]);
+    const { engineApi, acceptWebSocket } = this.#options;
+    this.#site.requireHost(request);
     // The same-origin policy does not apply to WebSockets, so the Origin header is mandatory.
     requireSameOrigin(request, "UPGRADE");
     const execId = parseShellUrl(request.url ?? "");
@@ -238,7 +246,7 @@ class DashboardHandler {
     }
     const session = await this.#signIns.require({ ...this.#readCredentials(request), token });
     if (!this.#openResponses.add(socket, session)) return;
-    const caller = createCaller(request, session);
+    const caller = this.#createCaller(request, session);
     connectShell(acceptWebSocket(request, socket), execId, (connection) =>
       engineApi.serveConnection(connection, caller),
     );
@@ -252,7 +260,11 @@ class DashboardHandler {
   ): Promise<void> {
     const [path = "", query = ""] = (request.url ?? "").split("?");
     const admit = (action: Action, resource: Resource) =>
-      this.#options.engineApi.admit(createCaller(request, session), { action, resource }, response);
+      this.#options.engineApi.admit(
+        this.#createCaller(request, session),
+        { action, resource },
+        response,
+      );
     switch (`${request.method} ${path}`) {
       case "POST /stack": {
         const closed = new AbortController();
@@ -308,18 +320,18 @@ class DashboardHandler {
       sendJsonText(response, 503, JSON.stringify({ message: outage.message, outage }));
   }
 
-  #origin(host: string): string {
-    const { tls, port } = this.#options;
-    return `${tls === null ? "http" : "https"}://${host.includes(":") ? `[${host}]` : host}:${port}`;
-  }
-
-  /** The name includes the port, because browsers share cookies across all ports of a host. */
-  #cookieName(): string {
-    return `shoal-${this.#options.port}`;
+  #createCaller(request: IncomingMessage, session: Session): Caller {
+    const fingerprint = getSessionFingerprint(session);
+    return {
+      kind: "dashboard",
+      signInId: session.id,
+      address: this.#site.getClientAddress(request),
+      ...(fingerprint !== undefined && { credential: { kind: "sign-in", fingerprint } }),
+    };
   }
 
   #readCredentials({ headers }: IncomingMessage): Credentials {
-    const prefix = `${this.#cookieName()}=`;
+    const prefix = `${this.#site.cookieName}=`;
     const cookie = (headers.cookie ?? "").split(/; */).find((entry) => entry.startsWith(prefix));
     return {
       cookie: cookie?.slice(prefix.length) ?? "",
@@ -328,10 +340,10 @@ class DashboardHandler {
   }
 
   #setCookie(response: ServerResponse, value: string, seconds: number): void {
-    const secure = this.#options.tls === null ? "" : "; Secure";
+    const secure = this.#site.isSecure ? "; Secure" : "";
     response.setHeader(
       "set-cookie",
-      `${this.#cookieName()}=${value}; Path=/; HttpOnly; SameSite=Strict; Max-Age=${seconds}${secure}`,
+      `${this.#site.cookieName}=${value}; Path=/; HttpOnly; SameSite=Strict; Max-Age=${seconds}${secure}`,
     );
   }
 
@@ -341,24 +353,33 @@ class DashboardHandler {
     // An open page renews its session with an empty link.
     const session = await (link === ""
       ? this.#signIns.renew(this.#readCredentials(request))
-      : this.#signIns.redeemLink(link, node.swarm().nodeId));
-    if (link !== "") log.info({ address: request.socket.remoteAddress }, "dashboard sign-in");
+      : this.#signIns.redeemLink(link, this.#site.getAudience(node.swarm().nodeId)));
+    if (link !== "")
+      log.info({ address: this.#site.getClientAddress(request) }, "dashboard sign-in");
     this.#setCookie(response, session.cookie, sessionLifetimeMs / 1000);
     response.writeHead(204, { [tokenHeader]: session.token, "cache-control": "no-store" }).end();
   }
 
   async #signOut(session: Session, response: ServerResponse): Promise<void> {
     await this.#signIns.signOut(session);
-    this.#options.log.info({ address: response.socket?.remoteAddress }, "dashboard sign-out");
+    this.#options.log.info(
+      { address: this.#site.getClientAddress(response.req) },
+      "dashboard sign-out",
+    );
     this.#setCookie(response, "", 0);
     response.writeHead(204).end();
   }
 
-  #otherManagers(): readonly { readonly nodeId: string; readonly address: string }[] {
+  #otherManagers(): readonly { readonly nodeId: string; readonly origin: string }[] {
+    const { getManagerOrigin } = this.#site;
+    if (getManagerOrigin === null) return [];
     const { managers, nodeId } = this.#options.node.swarm();
     return managers
       .filter((manager) => manager.nodeId !== nodeId)
-      .map((manager) => ({ ...manager, address: manager.address.replace(/:\d+$/, "") }));
+      .map((manager) => ({
+        ...manager,
+        origin: getManagerOrigin(manager.address.replace(/:\d+$/, "")),
+      }));
   }
 
   #createFeed(backend: Backend): Feed {
@@ -420,16 +441,12 @@ class DashboardHandler {
     });
   }
 
-  /**
-   * Returns sign-in links that the page uses to fail over to the other managers. All managers are
-   * assumed to use the same dashboard port.
-   */
+  /** Returns sign-in links that the page uses to fail over to the other managers. */
   #failoverLinks(session: Session): readonly string[] {
     const cluster = this.#options.signIns.current();
     if (cluster === null || this.#signIns.verifySession(cluster, session) === null) return [];
     return this.#otherManagers().map(
-      ({ nodeId, address }) =>
-        `${this.#origin(address)}/#${this.#signIns.link(cluster, nodeId, session.id)}`,
+      ({ nodeId, origin }) => `${origin}/#${this.#signIns.link(cluster, nodeId, session.id)}`,
     );
   }
 }

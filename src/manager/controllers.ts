@@ -1,5 +1,6 @@
 /** The list of controllers. The leader and every rehearsal run it. */
 
+import { addressHolderController } from "../http/control/address-holder.ts";
 import { httpHostController } from "../http/control/hosts.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { PeerId } from "../raft/types.ts";
@@ -32,6 +33,7 @@ export function createControllers(
     ...orchestratorControllers,
     httpHostController,
     httpProxyController,
+    addressHolderController,
     allocatorController,
     nodeAddressController,
     networkRemovalController,

@@ -25,6 +25,7 @@ export function createClusterHandlers(options: {
   readonly imageNames: ImageNameServer;
   readonly engine: ClusterHandlers["engine"];
   readonly taskApi: ClusterHandlers["taskApi"];
+  readonly builtIn: ClusterHandlers["builtIn"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly disk: ClusterHandlers["disk"];
@@ -85,6 +86,7 @@ export function createClusterHandlers(options: {
     },
     engine: options.engine,
     taskApi: options.taskApi,
+    builtIn: options.builtIn,
     volumeCopy: options.volumeCopy,
     networkCheck: options.networkCheck,
     disk: options.disk,

@@ -79,6 +79,7 @@ function open(dataRoot: string): SwarmNode {
     findImage: async () => null,
     blobs: async () => {},
     taskApi: () => {},
+    builtIn: () => () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
     disk: async () => ({}),

@@ -59,6 +59,7 @@ export interface SwarmNodeOptions
   /** Accepts a manager's connection to this node's API. */
   readonly engine: ClusterHandlers["engine"];
   readonly taskApi: ClusterHandlers["taskApi"];
+  readonly builtIn: ClusterHandlers["builtIn"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly disk: ClusterHandlers["disk"];
@@ -148,6 +149,7 @@ class DefaultSwarmNode implements SwarmNode {
         imageNames: new ImageNameServer(options.findImage, options.log),
         engine: options.engine,
         taskApi: options.taskApi,
+        builtIn: options.builtIn,
         volumeCopy: options.volumeCopy,
         networkCheck: options.networkCheck,
         disk: options.disk,

@@ -88,6 +88,15 @@ export interface HttpProxyStatus {
   readonly isServing: boolean;
   /** What is wrong and what to do, or null. A proxy with a problem may still serve its last routes. */
   readonly problem: string | null;
+  /** Absent unless this node is to hold the swarm's shared address. */
+  readonly address?: SharedAddressStatus;
+}
+export interface SharedAddressStatus {
+  readonly ip: string;
+  /** True if one of the node's interfaces has the address. */
+  readonly isHeld: boolean;
+  /** Why the address is not held or not announced, or null. */
+  readonly problem: string | null;
 }
 /** A node's resource utilization. Each value is between 0 and 1. */
 export interface NodeLoad {

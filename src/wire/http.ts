@@ -61,3 +61,10 @@ export interface TrafficSample extends RouteTraffic {
   /** The canaries that may have sent them. It is empty for the other tasks. */
   readonly taskIds: readonly string[];
 }
+
+/** An entry node's request for a connection to a manager's dashboard or registry. */
+export interface BuiltInRequest {
+  readonly name: BuiltInTarget;
+  /** If true, a manager that has no leader refuses, so that the node tries the others first. */
+  readonly needsLeader: boolean;
+}

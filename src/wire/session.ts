@@ -359,6 +359,11 @@ export const clusterPaths = {
    */
   taskApi: "/shoal/v1/task-api",
   /**
+   * GET on a manager, with any node's certificate, `Upgrade: shoal-engine` and a BuiltInRequest as
+   * the query. Serves the dashboard or the registry while it has a route.
+   */
+  builtIn: "/shoal/v1/built-in",
+  /**
    * GET on any node, with any node's certificate and `Upgrade: shoal-engine`. The client then sends
    * a CopyRequest. The node serves only the client that its volume assignment names.
    */

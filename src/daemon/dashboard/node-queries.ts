@@ -36,15 +36,21 @@ export function createNodeQueries(swarm: Swarm, local: DashboardBackend): NodeQu
   };
 }
 
-/** Keeps all ready nodes sampling while this node is a manager. Returns a function that stops it. */
-export function keepNodesSampling(swarm: Swarm, queries: NodeQueries, clock: Clock): () => void {
+/** Keeps all ready nodes sampling while this manager has a dashboard. Returns a function that stops it. */
+export function keepNodesSampling(
+  swarm: Swarm,
+  queries: NodeQueries,
+  clock: Clock,
+  isNeeded: () => boolean,
+): () => void {
   let renewals = new Map<string, number>();
   let cancel = () => {};
   const renew = () => {
     const now = clock.now();
     const previous = renewals;
     renewals = new Map();
-    for (const node of swarm.managerOrNull()?.store.view().table("nodes").all() ?? []) {
+    const manager = isNeeded() ? swarm.managerOrNull() : null;
+    for (const node of manager?.store.view().table("nodes").all() ?? []) {
       if (node.state !== "ready") continue;
       const renewedAt = previous.get(node.id) ?? 0;
       const isDue = Math.abs(now - renewedAt) >= renewalIntervalMs;

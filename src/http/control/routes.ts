@@ -107,7 +107,7 @@ export function toProxySettings(
 ): ProxySettings {
   const { settings, account, addressHolder } = getHttpState(view);
   const { httpPort, httpsPort, trustedProxies, usesProxyProtocol, address: ip } = settings;
-  const isHolder = ip !== null && addressHolder?.nodeId === nodeId;
+  const isHolder = addressHolder?.ip === ip && addressHolder.nodeId === nodeId;
   return {
     httpPort,
     httpsPort,

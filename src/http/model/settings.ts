@@ -63,8 +63,10 @@ export interface AcmeAccount {
 }
 
 export interface AddressHolder {
+  /** The value of `settings.address` for which the node was chosen. */
+  readonly ip: string;
   readonly nodeId: string;
-  /** True if another node had the address before, so that it may still answer for it. */
+  /** True once a node has held the address. A new holder then takes it, whoever still answers for it. */
   readonly isTakeover: boolean;
 }
 

@@ -12,6 +12,7 @@ import type { Attachment } from "../../model/task.ts";
 import type { ProxyConnection, ProxyNetworks } from "../../overlay-net/node/proxy-networks.ts";
 import type { HttpAssignment, ProxySettings, TrafficSample } from "../../wire/http.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
+import type { BuiltInTarget } from "../model/settings.ts";
 import { accumulate, type RouteTraffic } from "../model/traffic.ts";
 import type { Haproxy } from "./adapters/haproxy.ts";
 import type { Program, ProxyContainer } from "./adapters/proxy-container.ts";
@@ -55,6 +56,7 @@ export class HttpProxy {
   readonly #routes = new RouteStore();
   readonly #job = new CoalescedJob(() => this.#runPass());
   readonly #listeners = new Set<() => void>();
+  readonly #assignmentListeners = new Set<() => void>();
   readonly #totals = new Map<string, RouteTraffic>();
   /** Null if the node is no entry node, and undefined until that is known. */
   #place: ProxyPlace | null | undefined;
@@ -102,6 +104,13 @@ export class HttpProxy {
     return [...this.#totals.values()];
   }
 
+  /** Returns the parts of Shoal that have a route. */
+  listBuiltInTargets(): readonly BuiltInTarget[] {
+    return [...(this.#routes.table?.hosts.values() ?? [])].flatMap(({ routes: [route] }) =>
+      route?.target.kind === "built-in" ? route.target.name : [],
+    );
+  }
+
   getServiceName(serviceId: string): string | undefined {
     return this.#routes.table?.services.get(serviceId)?.name;
   }
@@ -109,6 +118,11 @@ export class HttpProxy {
   /** Calls `listener` when `status` has changed. */
   onStatus(listener: () => void): void {
     this.#listeners.add(listener);
+  }
+
+  /** Calls `listener` when the leader has sent settings or routes. */
+  onAssignment(listener: () => void): void {
+    this.#assignmentListeners.add(listener);
   }
 
   onTraffic(send: (samples: readonly TrafficSample[]) => void): void {
@@ -129,6 +143,7 @@ export class HttpProxy {
 
   receive(assignment: HttpAssignment): void {
     this.#routes.receive(assignment);
+    for (const listener of this.#assignmentListeners) listener();
     this.#isStale = true;
   }
 

@@ -28,3 +28,5 @@ export const pageSizeMax = 1_000;
 export const passwordsBytesMax: number = 1024 * 1024;
 /** Maximum number of cached successful password checks. */
 export const verifiedPasswordsMax = 1_000;
+/** The maximum number of requests that wait for their password to be hashed. */
+export const pendingPasswordsMax = 64;

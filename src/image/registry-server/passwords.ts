@@ -6,7 +6,9 @@ import { createHash } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import { compare } from "bcryptjs";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { passwordsBytesMax, verifiedPasswordsMax } from "./limits.ts";
+import { SerialQueue } from "../../lib/serial-queue.ts";
+import { RegistryError } from "./errors.ts";
+import { passwordsBytesMax, pendingPasswordsMax, verifiedPasswordsMax } from "./limits.ts";
 
 /**
  * The hash checked for unknown users, so that rejecting them takes as long as rejecting a wrong
@@ -20,6 +22,9 @@ export class Passwords {
   #hashes: ReadonlyMap<string, string> = new Map();
   /** Caches successful checks as digests of the user name, password and hash. */
   readonly #verified = new Set<string>();
+  /** bcrypt runs on the event loop, so concurrent checks would add up to a pause that Raft notices. */
+  readonly #checks = new SerialQueue();
+  #pendingCount = 0;
 
   constructor(path: string) {
     this.#path = path;
@@ -59,6 +64,16 @@ export class Passwords {
       .update(JSON.stringify([user, password, hash]))
       .digest("hex");
     if (this.#verified.has(key)) return true;
+    if (this.#pendingCount >= pendingPasswordsMax) {
+      throw new RegistryError("TOOMANYREQUESTS", "too many passwords are being checked; try again");
+    }
+    this.#pendingCount++;
+    return await this.#checks
+      .run(async () => this.#verified.has(key) || (await this.#verify(key, password, hash)))
+      .finally(() => this.#pendingCount--);
+  }
+
+  async #verify(key: string, password: string, hash: string | undefined): Promise<boolean> {
     const matches = await compare(password, hash ?? dummyHash);
     if (!matches || hash === undefined) return false;
     if (this.#verified.size >= verifiedPasswordsMax) this.#verified.clear();

@@ -1,7 +1,14 @@
 /** The server of this node's registry: listener, authentication and periodic cleanup. */
 
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from "node:http";
 import { createServer as createTcpServer, type Socket, type Server as TcpServer } from "node:net";
+import type { Duplex } from "node:stream";
 import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
 import { ConnectionLimit, listenerCaps } from "../../io/connections/connection-limit.ts";
 import { inFaultScope, reportFault } from "../../io/faults/fault-scope.ts";
@@ -44,6 +51,8 @@ export interface RegistryServerOptions {
   readonly log: Log;
 }
 export interface RegistryServer {
+  /** Serves a connection that an HTTP proxy relays. Null without passwords, because a route is public. */
+  readonly serveConnection: ((connection: Duplex) => void) | null;
   close(): Promise<void>;
 }
 
@@ -53,16 +62,20 @@ export interface RegistryServer {
 export async function openRegistryServer(options: RegistryServerOptions): Promise<RegistryServer> {
   const { host, port, registry, clock, log, certificate } = options;
   await options.passwords?.open();
-  // There is no request timeout, because large blobs can take arbitrarily long.
-  const server = createServer({ requestTimeout: 0 }, (request, response) => {
+  const onRequest: RequestListener = (request, response) => {
     inFaultScope("registry", log, () => handleRequest(options, request, response)).catch(
       (error: unknown) => sendError(response, error, log),
     );
-  });
+  };
+  // There is no request timeout, because large blobs can take arbitrarily long.
+  const server = createServer({ requestTimeout: 0 }, onRequest);
+  // The proxy closes idle connections. If the server did, a request could be under way.
+  const routed = createServer({ requestTimeout: 0, keepAliveTimeout: 0 }, onRequest);
   const listener = certificate === null ? server : withTls(server, certificate, log);
   const limit = new ConnectionLimit(listenerCaps.registry, log);
   limit.trackConnections(listener, certificate === null);
   limit.countRequests(server);
+  limit.guardHttp(routed);
   await listen(listener, host, port, log);
   let cancelCleanup = () => {};
   const runCleanup = () => {
@@ -73,6 +86,8 @@ export async function openRegistryServer(options: RegistryServerOptions): Promis
   };
   runCleanup();
   return {
+    serveConnection:
+      options.passwords && ((connection) => void routed.emit("connection", connection)),
     async close() {
       cancelCleanup();
       const closed = new Promise<void>((resolve) => listener.close(() => resolve()));

@@ -20,6 +20,7 @@ import type { Identity } from "../../wire/authority.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { type DiskRequest, diskTimeoutsMs } from "../../wire/disk.ts";
+import type { BuiltInRequest } from "../../wire/http.ts";
 import { connectTimeoutMs, messageBytesMax, requestTimeoutMs } from "../../wire/limits.ts";
 import type { NodeRights, NodeRightsReply } from "../../wire/node-rights.ts";
 import type { LoginsReply, LoginsRequest } from "../../wire/registry-logins.ts";
@@ -367,6 +368,16 @@ export async function openTaskApiConnection(
   } catch (error) {
     throw failure("unavailable", errorMessage(error), error);
   }
+}
+
+/** Opens a connection to the dashboard or the registry of the manager at `address`. */
+export async function openBuiltInConnection(
+  address: string,
+  identity: TlsIdentity,
+  { name, needsLeader }: BuiltInRequest,
+): Promise<Duplex> {
+  const path = `${clusterPaths.builtIn}?name=${name}&needsLeader=${needsLeader}`;
+  return await openRawStream(address, identity, path, requireManagerCertificate);
 }
 
 async function openRawStream(

@@ -91,6 +91,7 @@ beforeAll(async () => {
       },
       isLastKnownKey: () => false,
       taskApi: () => {},
+      builtIn: () => () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       disk: async () => ({}),

@@ -69,6 +69,8 @@ export interface ClusterHandlers {
   engine(connection: Duplex, peer: Identity): void;
   /** Accepts a connection on which a node forwards the API requests of one of its tasks. */
   taskApi(connection: Duplex, peer: Identity, taskId: string): void;
+  /** Returns the server for a route to the dashboard or the registry. Throws to refuse the connection. */
+  builtIn(query: URLSearchParams): (connection: Duplex) => void;
   /** Accepts the connection of a node that copies a managed volume. */
   volumeCopy(connection: Duplex, peer: Identity): void;
   /** Serves an image blob. `address` is the client's address. */
@@ -114,6 +116,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.logs]: "manager",
   [clusterPaths.engine]: "manager",
   [clusterPaths.taskApi]: "node",
+  [clusterPaths.builtIn]: "member",
   [clusterPaths.blobs]: "member",
   [clusterPaths.volumeCopy]: "member",
   [clusterPaths.nodeRights]: "node",
@@ -124,6 +127,7 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
 const streamPaths: readonly string[] = [
   clusterPaths.engine,
   clusterPaths.taskApi,
+  clusterPaths.builtIn,
   clusterPaths.volumeCopy,
 ];
 const upgradedPaths: readonly string[] = [
@@ -389,12 +393,14 @@ class MutualTlsListener implements ClusterListener {
     this.#upgraded.add(socket);
     socket.once("close", () => this.#upgraded.delete(socket));
     let peer: Identity;
+    let serveBuiltIn: ((connection: Duplex) => void) | null = null;
     try {
       const identity = await this.#authorize(request, path, socket);
       if (identity === null || !upgradedPaths.includes(path)) {
         throw failure("not-found", `${path} is not a websocket`);
       }
       peer = identity;
+      if (path === clusterPaths.builtIn) serveBuiltIn = this.#handlers.builtIn(query);
     } catch (error) {
       refuseUpgrade(socket, error);
       return;
@@ -406,7 +412,8 @@ class MutualTlsListener implements ClusterListener {
       socket.write(
         `HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: ${engineProtocol}\r\n\r\n`,
       );
-      if (path === clusterPaths.engine) this.#handlers.engine(socket, peer);
+      if (serveBuiltIn !== null) serveBuiltIn(socket);
+      else if (path === clusterPaths.engine) this.#handlers.engine(socket, peer);
       else if (path === clusterPaths.volumeCopy) this.#handlers.volumeCopy(socket, peer);
       else this.#handlers.taskApi(socket, peer, query.get("task") ?? "");
     } else if (path === clusterPaths.raft) {

@@ -8,6 +8,7 @@ import type { CgroupSupport } from "../../model/cgroup-support.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
 import { checkStorage, type StorageCheck } from "../native/storage-check.ts";
 import { execute } from "../programs/execute.ts";
+import { listHostAddresses } from "./shared-address.ts";
 
 /** The timeout for `ip`. */
 const ipTimeoutMs = 2_000;
@@ -134,21 +135,28 @@ let linksCache: {
   readonly cachedAt: number;
   readonly links: Links;
 } | null = null;
-type Links = Promise<ReadonlyMap<string, Link>>;
+type Links = Promise<{
+  readonly links: ReadonlyMap<string, Link>;
+  readonly sharedAddresses: readonly string[];
+}>;
+type Interfaces = ReturnType<typeof networkInterfaces>;
 
 /**
  * Returns the cached links. `ip` runs again only if the addresses have changed or after a minute,
  * because spawning it costs more than all the daemon's other work for a container.
  */
-function currentLinks(): Links {
-  const addresses = JSON.stringify(networkInterfaces());
+function currentLinks(interfaces: Interfaces): Links {
+  const addresses = JSON.stringify(interfaces);
   const now = performance.now();
   if (
     linksCache === null ||
     linksCache.addresses !== addresses ||
     now - linksCache.cachedAt > linksCacheMs
   ) {
-    linksCache = { addresses, cachedAt: now, links: readLinks() };
+    const links = Promise.all([readLinks(), findSharedAddresses(interfaces)]).then(
+      ([byName, sharedAddresses]) => ({ links: byName, sharedAddresses }),
+    );
+    linksCache = { addresses, cachedAt: now, links };
   }
   return linksCache.links;
 }
@@ -157,7 +165,7 @@ function currentLinks(): Links {
  * Reads the links with `ip`, because /sys may show another network namespace. Returns an empty map
  * if `ip` fails.
  */
-async function readLinks(): Links {
+async function readLinks(): Promise<ReadonlyMap<string, Link>> {
   const args = ["-j", "-d", "link", "show"];
   const { problem, stdout } = await execute("ip", args, { timeoutMs: ipTimeoutMs });
   const output = problem === null ? stdout : "";
@@ -175,6 +183,14 @@ async function readLinks(): Links {
   );
 }
 
+async function findSharedAddresses(interfaces: Interfaces): Promise<readonly string[]> {
+  const entries = Object.values(interfaces).flatMap((list) => list ?? []);
+  if (!entries.some(({ netmask }) => netmask === "255.255.255.255")) return [];
+  // Shoal adds the address with `ip`, so a host without that program has none.
+  const addresses = await listHostAddresses().catch(() => []);
+  return addresses.filter(({ isShared }) => isShared).map(({ ip }) => ip);
+}
+
 export interface HostInterface {
   readonly name: string;
   /**
@@ -186,13 +202,18 @@ export interface HostInterface {
   readonly addresses: readonly string[];
 }
 
-/** Returns the interfaces in this namespace that have an IPv4 address, except the loopback. */
+/**
+ * Returns the interfaces in this namespace that have an IPv4 address, except the loopback. The
+ * swarm's shared address is omitted, because it moves between nodes.
+ */
 export async function ipv4Interfaces(): Promise<readonly HostInterface[]> {
-  const links = await currentLinks();
-  return Object.entries(networkInterfaces()).flatMap(([name, entries]) => {
+  const interfaces = networkInterfaces();
+  const { links, sharedAddresses } = await currentLinks(interfaces);
+  return Object.entries(interfaces).flatMap(([name, entries]) => {
     const addresses = (entries ?? [])
       .filter((entry) => entry.family === "IPv4" && !entry.internal)
-      .map((entry) => entry.address);
+      .map((entry) => entry.address)
+      .filter((address) => !sharedAddresses.includes(address));
     return addresses.length === 0
       ? []
       : [{ name, kind: links.get(name)?.kind ?? "device", addresses }];

@@ -185,6 +185,7 @@ async function open(
       blobs: async () => {},
       isLastKnownKey: () => false,
       taskApi: () => {},
+      builtIn: () => () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       disk: async () => ({}),

@@ -96,6 +96,7 @@ export class LoopbackNodes {
       findImage: async () => null,
       blobs: async () => {},
       taskApi: () => {},
+      builtIn: () => () => {},
       volumeCopy: () => {},
       networkCheck: async () => ({}),
       disk: async () => ({}),

@@ -101,6 +101,7 @@ async function listen(store: PeerStore): Promise<string> {
     blobs: blobsOf.handleRequest.bind(blobsOf),
     isLastKnownKey: () => false,
     taskApi: () => {},
+    builtIn: () => () => {},
     volumeCopy: () => {},
     networkCheck: async () => ({}),
     disk: async () => ({}),

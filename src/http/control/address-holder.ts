@@ -1,0 +1,86 @@
+/**
+ * Chooses the entry node that holds the swarm's shared address. A move breaks the connections to the
+ * address, so it stays on its node for as long as that node can serve it.
+ */
+import { after, type InstantMs } from "../../lib/clock.ts";
+import { contains, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
+import { type Controller, noChange } from "../../manager/common/controller.ts";
+import { isDeepEqual } from "../../manager/common/dirty.ts";
+import { isShuttingDown, type Node } from "../../model/node.ts";
+import type { View } from "../../store/types.ts";
+import type { AddressHolder } from "../model/settings.ts";
+import { isServingEntry } from "./entry-nodes.ts";
+import { getHttpState, isProxyNeeded, isProxyTask, writeHttpState } from "./lookup.ts";
+
+/** The address outlives a stopped daemon by at least 25 s, so it moves before it expires. */
+export const stoppedHolderMsMax = 20_000;
+const controllerKey = "address";
+
+export const addressHolderController: Controller = {
+  name: "http-address",
+  keysForChange({ table, before, after: row }, view) {
+    if (table === "http") return [controllerKey];
+    if (getHttpState(view).settings.address === null) return [];
+    const isRelevant = table === "nodes" || (table === "tasks" && isProxyTask(row ?? before ?? {}));
+    return isRelevant ? [controllerKey] : [];
+  },
+  keysAtStart: () => [controllerKey],
+  reconcile(_key, view, now) {
+    const holder = chooseHolder(view, now);
+    if (!isDeepEqual(holder, getHttpState(view).addressHolder)) {
+      return { groups: [[writeHttpState(view, { addressHolder: holder })]], requeueAt: null };
+    }
+    const node = view.table("nodes").get(holder?.nodeId ?? "");
+    return node?.state === "disconnected" && !hasStoppedTooLong(node, now)
+      ? { groups: [], requeueAt: after(node.meta.updatedAt, stoppedHolderMsMax) }
+      : noChange;
+  },
+};
+
+/** Returns the node's routes that contain the address. */
+export function listSubnetsOf({ description }: Node, ip: string): readonly string[] {
+  return (description?.routes ?? []).filter((subnet) => isInSubnet(ip, subnet));
+}
+
+function chooseHolder(view: View, now: InstantMs): AddressHolder | null {
+  const { settings, addressHolder } = getHttpState(view);
+  const ip = settings.address;
+  if (ip === null || !isProxyNeeded(view)) return null;
+  const current = addressHolder?.ip === ip ? addressHolder : null;
+  const node = view.table("nodes").get(current?.nodeId ?? "");
+  // Until a node has held the address, it may be another host's, so each new holder must probe.
+  const reported = node?.description?.httpProxy?.address;
+  const isTakeover = current?.isTakeover === true || (reported?.ip === ip && reported.isHeld);
+  const canServe = (entry: Node) =>
+    isServingEntry(view, entry) && listSubnetsOf(entry, ip).length > 0;
+  if (node !== undefined && canServe(node) && !isShuttingDown(node)) {
+    if (!hasStoppedTooLong(node, now)) return { ip, nodeId: node.id, isTakeover };
+  }
+  const [successor] = [...view.table("nodes").all()]
+    .filter((entry) => entry.state === "ready" && canServe(entry))
+    .sort((a, b) => rank(a, ip) - rank(b, ip) || (a.id < b.id ? -1 : 1));
+  const nodeId = successor?.id ?? current?.nodeId;
+  return nodeId === undefined ? null : { ip, nodeId, isTakeover };
+}
+
+/** The difference is negative if the row was written by a leader whose clock is ahead. */
+function hasStoppedTooLong({ state, meta }: Node, now: InstantMs): boolean {
+  return state === "disconnected" && Math.abs(now - meta.updatedAt) >= stoppedHolderMsMax;
+}
+
+/**
+ * The lowest rank is preferred. A route can lead through a gateway, but one that also contains the
+ * node's own address is connected. A drained node is likely to be shut down next.
+ */
+function rank(node: Node, ip: string): number {
+  const own = [node.address, node.description?.dataPathAddress ?? ""];
+  const isConnected = listSubnetsOf(node, ip).some((subnet) =>
+    own.some((address) => isInSubnet(address, subnet)),
+  );
+  return (isConnected ? 0 : 2) + (node.spec.availability === "drain" ? 1 : 0);
+}
+
+function isInSubnet(ip: string, subnet: string): boolean {
+  const [address, block] = [parseIpv4(ip), parseCidr(subnet)?.block];
+  return address !== null && block !== undefined && contains(block, address);
+}
