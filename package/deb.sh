@@ -13,7 +13,8 @@ build_deb() {
   case $libraries in *libnode*)
     say "package: this Node.js is linked against the distribution's libnode, so the .deb installs only on that release; an official Node.js binary avoids that" ;;
   esac
-  # Ubuntu 22.04 has an earlier restic, so the version that backups need is only recommended.
+  # Ubuntu 22.04 has an earlier restic and HAProxy, so the versions that backups and routes need are only recommended.
+  # The package arping conflicts with iputils-arping, and the installation must not remove it.
   cat > "$tree/DEBIAN/control" <<END
 Package: shoal
 Version: $package_version
@@ -22,13 +23,14 @@ Maintainer: The Shoal authors
 Section: admin
 Priority: optional
 Installed-Size: $(du -sk "$tree/usr" | cut -f1)
-Depends: $libraries, init-system-helpers (>= 1.54), rsync (>= 3.1.3), restic
-Recommends: iproute2, iptables, ca-certificates, openssh-client, restic (>= 0.14)
+Depends: $libraries, init-system-helpers (>= 1.54), iproute2, haproxy, iputils-arping | arping, rsync (>= 3.1.3), restic
+Recommends: iptables, ca-certificates, openssh-client, restic (>= 0.14), haproxy (>= 2.6)
 Suggests: docker-cli | docker.io
 Node-Version: $node_version
 Description: $description
  Services on a swarm of machines, driven by the docker command.
- The package contains Node.js $node_version. Volume backups need restic 0.14 or later.
+ The package contains Node.js $node_version. Volume backups need restic 0.14 or later,
+ and HTTP routes need HAProxy 2.6 or later.
 END
   # The default, xz, is several times slower on a file as large as Node.js.
   dpkg-deb --build -Zgzip -z"$compression" --root-owner-group "$tree" "$file" >/dev/null

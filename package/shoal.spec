@@ -11,13 +11,14 @@ License: Apache-2.0
 # The libraries beside Node.js are private, so they must not be offered to other packages.
 AutoReqProv: no
 Provides: bundled(nodejs) = %{node_version}
-Requires: glibc >= 2.28, libstdc++, systemd, util-linux, tar, findutils
-# restic is in EPEL, which not every host has.
-Recommends: restic >= 0.14, iproute, iptables-nft, ca-certificates, openssh-clients
+Requires: glibc >= 2.28, libstdc++, systemd, util-linux, tar, findutils, iproute, iputils, haproxy
+# restic is in EPEL, which not every host has, and some supported releases have an earlier HAProxy.
+Recommends: restic >= 0.14, haproxy >= 2.6, iptables-nft, ca-certificates, openssh-clients
 
 %description
 Services on a swarm of machines, driven by the docker command.
-The package contains Node.js %{node_version}. Volume backups need restic 0.14 or later.
+The package contains Node.js %{node_version}. Volume backups need restic 0.14 or later,
+and HTTP routes need HAProxy 2.6 or later.
 
 %install
 cp -a "%{shoal_tree}/usr" "%{buildroot}"
@@ -38,6 +39,7 @@ if [ -d /run/systemd/system ]; then
   systemctl stop shoal.service shoal.socket shoal-containers.service ||
     echo "shoal: The daemon could not be stopped. Run \"systemctl status shoal\" for the reason." >&2
 fi
+/usr/bin/shoald --remove-http-proxy || echo "shoal: The HTTP proxy could not be removed. It ends at the next reboot." >&2
 echo "shoal: Removing the package does not stop containers or delete the data root." >&2
 
 # After an upgrade, the daemon is restarted if it runs. The socket never is, because containers that mount it would lose it.

@@ -70,12 +70,15 @@ test("tutorial: one command makes a swarm of three servers with only sshd and uf
   const guests = await bootGuests("new", 3);
   const { home, shell } = await createOperator();
   const key = (await readFile(join(home, ".ssh/id_ed25519.pub"), "utf8")).trim();
-  await offerPackages(guests, ["restic", "rsync"]);
+  const dependencies = ["restic", "rsync", "haproxy", "iputils-arping"];
+  await offerPackages(guests, dependencies);
   const addUser = `useradd -m -p '*' -s /bin/bash ubuntu; echo 'ubuntu ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/ubuntu`;
   await Promise.all(
     guests.map(async (guest, index) => {
       const user = index === 2 ? "ubuntu" : "root";
-      await guest.sh("dpkg --purge restic rsync docker-cli; ufw allow 22/tcp; ufw --force enable");
+      await guest.sh(
+        `dpkg --purge ${dependencies.join(" ")} docker-cli; ufw allow 22/tcp; ufw --force enable`,
+      );
       if (user !== "root") await guest.sh(addUser);
       await guest.sh(`mkdir -p ~${user}/.ssh; echo '${key}' >> ~${user}/.ssh/authorized_keys`);
     }),
@@ -147,7 +150,8 @@ test("rpm: dnf installs, upgrades and removes the package, and containers keep r
   );
   await guest.sh(`mkdir -p /etc/yum.repos.d\n${await readCommands("shoal.repo")}`);
   // Debian's own packages are not in the database of rpm, so an empty package provides their names.
-  const provides = "glibc = 2.36, libstdc++, systemd, util-linux, tar, findutils, /bin/sh";
+  const provides =
+    "glibc = 2.36, libstdc++, systemd, util-linux, tar, findutils, iproute, iputils, haproxy, /bin/sh";
   const spec = `Name: base\nVersion: 1\nRelease: 1\nSummary: base\nLicense: none\nProvides: ${provides}\n%description\n%files`;
   await guest.sh(
     `printf '%s\\n' '${spec}' > base.spec; rpmbuild --quiet -bb base.spec; rpm --force-debian -i rpmbuild/RPMS/*/base-*.rpm`,

@@ -16,7 +16,7 @@ const apiPort = 2375;
 const packages = [
   ...["base-files", "dash", "coreutils", "diffutils", "tar", "libc-bin", "dpkg", "perl-base"],
   ...["init-system-helpers", "libstdc++6", "libatomic1", "iproute2", "kmod", "busybox-static"],
-  ...["socat", "restic", "rsync", "linux-image-cloud-arm64"],
+  ...["socat", "restic", "rsync", "haproxy", "iputils-arping", "linux-image-cloud-arm64"],
 ];
 
 /** The host cannot run arm64 maintainer scripts, so the packages are only extracted. This registers them for dpkg's dependency check. */

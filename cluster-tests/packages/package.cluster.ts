@@ -69,10 +69,11 @@ test("the Debian package creates a swarm and runs a service", async () => {
   });
 });
 
-test("the Debian package recommends the versions for backups, and exempts Shoal from needrestart", async () => {
+test("the Debian package recommends the versions for backups and routes, and exempts Shoal from needrestart", async () => {
   const field = (name: string) => must("dpkg-deb", ["--field", fileOf(".deb"), name]);
   expect(await field("Depends")).toMatch(/, restic$/);
-  expect(await field("Recommends")).toContain("restic (>= 0.14)");
+  expect(await field("Depends")).toContain("iproute2, haproxy, iputils-arping | arping,");
+  expect(await field("Recommends")).toContain("restic (>= 0.14), haproxy (>= 2.6)");
   // needrestart evaluates the file as Perl, and matches each key with the name of a service.
   const check = `our %nrconf; eval join "", <STDIN>; die $@ if $@; my $rules = $nrconf{override_rc};
     for my $name (@ARGV) { print "$name=$rules->{$_} " for grep { $name =~ /$_/ } keys %$rules }`;

@@ -62,6 +62,7 @@ import { withNames } from "./named-log.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
+import { shutDownProxy } from "./open-http-proxy.ts";
 import { followWithIssuer } from "./open-issuer.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
@@ -258,7 +259,8 @@ async function openNode(
   swarm.onManager(followWithIssuer({ clock, log }));
   const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
-  const shutdown = new NodeShutdown({ engine, swarm, proxy: nodeEngine.http.proxy, clock, log });
+  const proxy = { shutDown: () => shutDownProxy(nodeEngine.http) };
+  const shutdown = new NodeShutdown({ engine, swarm, proxy, clock, log });
   const dashboard = new NodeDashboard(swarm, clock, log);
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });

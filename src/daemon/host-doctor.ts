@@ -3,7 +3,7 @@
  * that it would start with.
  */
 import { join, resolve } from "node:path";
-import { pingDaemon } from "../doctor/adapters/daemon.ts";
+import { pingDaemon, readDaemonWarnings } from "../doctor/adapters/daemon.ts";
 import { readFirewall } from "../doctor/adapters/firewall.ts";
 import { readNetwork } from "../doctor/adapters/network.ts";
 import {
@@ -77,11 +77,14 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
   );
   const socket = api?.find((address) => typeof address === "string");
   const kernel = readKernel();
+  const isDaemonResponsive =
+    daemon === null || socket === undefined ? null : await pingDaemon(socket);
   return {
     isRoot,
     osRelease: readOsRelease(),
     daemonPid,
-    isDaemonResponsive: daemon === null || socket === undefined ? null : await pingDaemon(socket),
+    isDaemonResponsive,
+    daemonWarnings: isDaemonResponsive && inSwarm && socket ? await readDaemonWarnings(socket) : [],
     inSwarm,
     inDockerSwarm,
     configuration,

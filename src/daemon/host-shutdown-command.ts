@@ -1,10 +1,14 @@
 /**
  * Implements `shoald --host-shutdown`. It asks the daemon to stop all containers, and stops them
- * directly if the daemon does not.
+ * directly if the daemon does not. `shoald --remove-http-proxy` takes only the step for the proxy.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { ProxyFiles } from "../http/node/adapters/proxy-files.ts";
+import { removeProxy } from "../http/node/adapters/remove-proxy.ts";
+import { stopTimeoutMs } from "../http/node/limits.ts";
 import { readChecked, writeCheckedUnsynced } from "../io/files/checked-json.ts";
+import { lockDirectory } from "../io/files/directory-lock.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { connectNative, type NativeClient } from "../io/native/client.ts";
 import { spawnCore } from "../io/native/core-supervisor.ts";
@@ -18,6 +22,7 @@ import { pollUntil } from "../worker/poll.ts";
 import { requestShutdown } from "./adapters/init-system/shutdown-socket.ts";
 import type { Config } from "./config/config.ts";
 import { shutdownGraceMs } from "./host-shutdown.ts";
+import { getProxyContainerId } from "./open-http-proxy.ts";
 
 /** The timeout for a response from the native core, and for a container to exit after SIGKILL. */
 const replyTimeoutMs = 20_000;
@@ -35,16 +40,16 @@ export async function saveDaemonPaths(config: DaemonPaths): Promise<void> {
 export async function shutDownHost(configured: DaemonPaths, log: Log): Promise<void> {
   const { execRoot } = configured;
   const reason = await requestShutdown(execRoot);
-  const socketPath = join(execRoot, "core.sock");
-  // If this socket does not exist, the native core has not run since boot.
-  if (reason === null || !existsSync(socketPath)) return;
+  if (reason === null || !hasRunCore(execRoot)) return;
   log.info({ reason }, "stopping any running containers without the daemon");
-  const saved = await readChecked(join(execRoot, "paths.json")).catch(() => null);
-  const { dataRoot, coreBinary, cgroupParent } = { ...configured, ...(saved as DaemonPaths) };
-  const core = spawnCore({ binary: coreBinary, execRoot, socketPath, cgroupParent, log });
-  await withTimeout(core, replyTimeoutMs);
-  const native = connectNative({ socketPath, log });
-  await withTimeout(native.ready(), replyTimeoutMs);
+  const paths = await readDaemonPaths(configured);
+  const { dataRoot } = paths;
+  const native = await connectCore(paths, log);
+  const problems: string[] = [];
+  // The proxy goes first, so that its requests end while their tasks still run.
+  await removeNodeProxy(paths, native).catch((error: unknown) => {
+    problems.push(`the HTTP proxy could not be removed: ${errorMessage(error)}`);
+  });
 
   const exited = new Set<string>();
   native.onEvent(({ event, containerId }) => {
@@ -64,13 +69,58 @@ export async function shutDownHost(configured: DaemonPaths, log: Log): Promise<v
       if (!(await exitsWithin(replyTimeoutMs))) throw new Error("it did not exit after SIGKILL");
     }),
   );
-  const problems = results.flatMap((result, index) =>
-    result.status === "rejected"
-      ? `container ${running[index]?.containerId} did not stop: ${errorMessage(result.reason)}`
-      : [],
-  );
+  for (const [index, result] of results.entries()) {
+    if (result.status === "fulfilled") continue;
+    const { containerId } = running[index] ?? {};
+    problems.push(`container ${containerId} did not stop: ${errorMessage(result.reason)}`);
+  }
   if (problems.length > 0) throw failure("internal", problems.join("\n"));
   log.info({ stopped: running.length }, "no container is running; the host can shut down");
+}
+
+/** Removes the proxy that a stopped daemon has left running. Containers are not affected. */
+export async function removeHttpProxy(configured: DaemonPaths, log: Log): Promise<void> {
+  const { execRoot } = configured;
+  if (!hasRunCore(execRoot) || !existsSync(new ProxyFiles(execRoot).directories.config)) return;
+  const paths = await readDaemonPaths(configured);
+  // A running daemon would start the proxy again.
+  const unlock = await lockDirectory(paths.dataRoot).catch((error: unknown) => {
+    const message = `removing the HTTP proxy needs a stopped daemon: ${errorMessage(error)}`;
+    throw failure("conflict", message, error);
+  });
+  await removeNodeProxy(paths, await connectCore(paths, log)).finally(unlock);
+}
+
+function hasRunCore(execRoot: string): boolean {
+  return existsSync(join(execRoot, "core.sock"));
+}
+
+async function readDaemonPaths(configured: DaemonPaths): Promise<DaemonPaths> {
+  const saved = await readChecked(join(configured.execRoot, "paths.json")).catch(() => null);
+  return { ...configured, ...(saved as DaemonPaths) };
+}
+
+async function connectCore(paths: DaemonPaths, log: Log): Promise<NativeClient> {
+  const { execRoot, coreBinary, cgroupParent } = paths;
+  const socketPath = join(execRoot, "core.sock");
+  const core = spawnCore({ binary: coreBinary, execRoot, socketPath, cgroupParent, log });
+  await withTimeout(core, replyTimeoutMs);
+  const native = connectNative({ socketPath, log });
+  await withTimeout(native.ready(), replyTimeoutMs);
+  return native;
+}
+
+async function removeNodeProxy(paths: DaemonPaths, native: NativeClient): Promise<void> {
+  const files = new ProxyFiles(paths.execRoot);
+  if (!existsSync(files.directories.config)) return;
+  const remove = async () => {
+    const engine = (await readChecked(join(paths.dataRoot, "engine-id.json"))) as {
+      id: string;
+    } | null;
+    const id = getProxyContainerId(engine?.id ?? "");
+    await removeProxy({ id, native, files, clock: systemClock });
+  };
+  await withTimeout(remove(), stopTimeoutMs + replyTimeoutMs);
 }
 
 async function readStopSettings(

@@ -5,14 +5,19 @@ import { errorMessage, ShoalError } from "../lib/errors.ts";
 import { shoalVersion } from "../lib/version.ts";
 import { checkDefaultLogPatterns } from "../patterns/log-patterns.ts";
 import { takeReadyNotifier } from "./adapters/init-system/systemd-notify.ts";
-import { hostShutdownConfig, parseConfig, usage } from "./config/config.ts";
+import { cleanupConfig, parseConfig, usage } from "./config/config.ts";
 import { startDaemon } from "./daemon.ts";
-import { shutDownHost } from "./host-shutdown-command.ts";
+import { removeHttpProxy, shutDownHost } from "./host-shutdown-command.ts";
 
 async function main(): Promise<void> {
-  const shutdownConfig = hostShutdownConfig(process.argv.slice(2));
+  const shutdownConfig = cleanupConfig(process.argv.slice(2), "hostShutdown");
   if (shutdownConfig !== null) {
     await shutDownHost(shutdownConfig, createLog(shutdownConfig.logLevel));
+    process.exit(0);
+  }
+  const removalConfig = cleanupConfig(process.argv.slice(2), "removesHttpProxy");
+  if (removalConfig !== null) {
+    await removeHttpProxy(removalConfig, createLog(removalConfig.logLevel));
     process.exit(0);
   }
   const config = parseConfig(process.argv.slice(2));

@@ -45,6 +45,12 @@ export function listProxyWarnings({ proxy, address }: NodeProxy): readonly strin
   );
 }
 
+/** Resolves when the host has neither the proxy nor the shared address. */
+export async function shutDownProxy({ proxy, address }: NodeProxy): Promise<void> {
+  await proxy.shutDown();
+  await address.update();
+}
+
 export function getProxyContainerId(engineId: string): string {
   return createHash("sha256").update(`http-proxy/${engineId}`).digest("hex");
 }

@@ -67,6 +67,7 @@ const healthy: HostFacts = {
   isRoot: true,
   daemonPid: null,
   isDaemonResponsive: null,
+  daemonWarnings: [],
   inSwarm: false,
   inDockerSwarm: false,
   configuration: { error: null },
@@ -84,6 +85,7 @@ const healthy: HostFacts = {
   programs: {
     rsync: "rsync version 3.2.7",
     restic: "restic 0.14.0",
+    haproxy: "HAProxy version 2.6.12",
     iptables: "iptables v1.8.9",
     mount: "util-linux 2.38",
   },

@@ -3,6 +3,7 @@ import { addressFindings } from "./addresses.ts";
 import { distributionFinding } from "./distribution.ts";
 import { dockerSwarmFindings } from "./docker-swarm.ts";
 import { firewallFindings } from "./firewall.ts";
+import { httpProxyFindings } from "./http-proxy.ts";
 import { kernelFindings } from "./kernel.ts";
 import { programFindings } from "./programs.ts";
 import { socketFindings } from "./sockets.ts";
@@ -31,6 +32,7 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
     mtuFinding(facts),
     ...addressFindings(facts),
     ...programFindings(facts.programs),
+    ...httpProxyFindings(facts.daemonWarnings),
   ];
 }
 

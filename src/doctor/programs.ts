@@ -20,6 +20,14 @@ const requirements = [
       "Install restic 0.14 or later. The Red Hat family has it in EPEL. If your distribution has no such version, put the program from https://restic.net in /usr/local/bin.",
   },
   {
+    program: "haproxy",
+    name: "HAProxy",
+    minimum: "2.6",
+    effect: "This node cannot serve the routes of the label shoal.http.",
+    advice:
+      "Install the package haproxy in version 2.6 or later. Shoal runs the program itself, and does not use its service.",
+  },
+  {
     program: "iptables",
     name: "iptables",
     minimum: "1.8",

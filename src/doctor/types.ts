@@ -101,7 +101,7 @@ export interface Settings {
 
 /** What each program prints as its version, or null if it is not installed or fails. */
 export type ProgramFacts = Readonly<
-  Record<"rsync" | "restic" | "iptables" | "mount", string | null>
+  Record<"rsync" | "restic" | "haproxy" | "iptables" | "mount", string | null>
 >;
 
 export interface HostFacts {
@@ -112,6 +112,8 @@ export interface HostFacts {
   readonly daemonPid: number | null;
   /** Whether shoald answers on its Unix socket, or null if it could not be asked. */
   readonly isDaemonResponsive: boolean | null;
+  /** The warnings of `docker info`. It is empty if the daemon could not be asked. */
+  readonly daemonWarnings: readonly string[];
   /** Null if the node's swarm state is unreadable. */
   readonly inSwarm: boolean | null;
   /** Whether dockerd on this host is a member of a swarm. */

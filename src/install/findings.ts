@@ -29,7 +29,9 @@ export function judgeFindings(
   const severity = (finding: FindingJson): string => {
     // The installation chooses a pool. Only a swarm with nodes of 0.1.0 needs rsync.
     if (finding.Check === "swarm address pool" || finding.Check === "rsync") return "ok";
-    // The Debian package depends on restic.
+    // Both packages depend on HAProxy, and the Debian package on restic.
+    if (finding.Message.startsWith("haproxy is not installed") && facts.format !== null)
+      return "ok";
     if (finding.Message.startsWith("restic is not installed") && facts.format === "deb")
       return "ok";
     if (finding.Check !== "firewall input" || finding.Status !== "warning") return finding.Status;

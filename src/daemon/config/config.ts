@@ -164,12 +164,15 @@ export function parseConfig(args: readonly string[]): Config | "help" | "version
 }
 
 /**
- * Returns the settings for `--host-shutdown`, or null without that flag. An invalid setting does
- * not prevent the shutdown.
+ * Returns the settings for `--host-shutdown` or `--remove-http-proxy`, or null without that flag. An
+ * invalid setting prevents neither.
  */
-export function hostShutdownConfig(args: readonly string[]): Config | null {
+export function cleanupConfig(
+  args: readonly string[],
+  flag: "hostShutdown" | "removesHttpProxy",
+): Config | null {
   const parsedArgs = readArguments(args);
-  if (!parsedArgs.hostShutdown || parsedArgs.help || parsedArgs.version) return null;
+  if (!parsedArgs[flag] || parsedArgs.help || parsedArgs.version) return null;
   try {
     return buildConfig(mergeWithConfigFile(parsedArgs));
   } catch {

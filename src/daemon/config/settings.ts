@@ -242,6 +242,7 @@ export interface Arguments {
   readonly configFile: string | null;
   readonly help: boolean;
   readonly hostShutdown: boolean;
+  readonly removesHttpProxy: boolean;
   readonly version: boolean;
 }
 
@@ -251,6 +252,7 @@ export function readArguments(args: readonly string[]): Arguments {
     "config-file": { type: "string" },
     help: { type: "boolean" },
     "host-shutdown": { type: "boolean" },
+    "remove-http-proxy": { type: "boolean" },
     version: { type: "boolean", short: "v" },
   } as const;
   const { tokens } = parseArgs({
@@ -312,6 +314,7 @@ export function readArguments(args: readonly string[]): Arguments {
     configFile,
     help: enabledOptions.has("help"),
     hostShutdown: enabledOptions.has("host-shutdown"),
+    removesHttpProxy: enabledOptions.has("remove-http-proxy"),
     version: enabledOptions.has("version"),
   };
 }
@@ -487,6 +490,12 @@ export function flagHelp(): string {
       short: undefined,
       word: "",
       help: "Move this node's tasks to other nodes, stop all containers and quit; run it before the host shuts down",
+    },
+    {
+      flag: "remove-http-proxy",
+      short: undefined,
+      word: "",
+      help: "Remove the HTTP proxy that a stopped daemon has left running, with its ports and keys, and quit",
     },
     { flag: "version", short: "v", word: "", help: "Print the version and quit" },
   ].sort((a, b) => (a.flag < b.flag ? -1 : 1));

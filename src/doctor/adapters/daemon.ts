@@ -1,5 +1,7 @@
-/** Checks that the running daemon answers requests. */
-import { get } from "node:http";
+/** Checks that the running daemon answers requests, and reads its warnings. */
+import { once } from "node:events";
+import { get, type IncomingMessage } from "node:http";
+import { json } from "node:stream/consumers";
 
 const pingTimeoutMs = 20_000;
 
@@ -16,4 +18,18 @@ export function pingDaemon(
     });
     request.on("error", () => resolve(signal.aborted ? false : null));
   });
+}
+
+/** Returns the warnings of `docker info`, or none if the daemon does not send them in time. */
+export async function readDaemonWarnings(socketPath: string): Promise<readonly string[]> {
+  const signal = AbortSignal.timeout(pingTimeoutMs);
+  const request = get({ socketPath, path: "/info", agent: false, signal });
+  // An error after the headers also fails the reading of the body.
+  request.on("error", () => {});
+  try {
+    const [response] = (await once(request, "response")) as [IncomingMessage];
+    return ((await json(response)) as { Warnings?: string[] | null }).Warnings ?? [];
+  } catch {
+    return [];
+  }
 }

@@ -80,11 +80,12 @@ export async function readClock(): Promise<HostFacts["clock"]> {
 }
 
 export async function readPrograms(): Promise<ProgramFacts> {
-  const [rsync, restic, iptables, mount] = await Promise.all([
+  const [rsync, restic, haproxy, iptables, mount] = await Promise.all([
     toolOutput("rsync", "--version"),
     toolOutput("restic", "version"),
+    toolOutput("haproxy", "-v"),
     toolOutput("iptables", "--version"),
     toolOutput("mount", "--version"),
   ]);
-  return { rsync, restic, iptables, mount };
+  return { rsync, restic, haproxy, iptables, mount };
 }

@@ -6,7 +6,7 @@ import { after, type InstantMs } from "../../lib/clock.ts";
 import { contains, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import { type Controller, noChange } from "../../manager/common/controller.ts";
 import { isDeepEqual } from "../../manager/common/dirty.ts";
-import { isShuttingDown, type Node } from "../../model/node.ts";
+import { isShuttingDown, type Node, type SharedAddressStatus } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
 import type { AddressHolder } from "../model/settings.ts";
 import { isServingEntry } from "./entry-nodes.ts";
@@ -37,8 +37,33 @@ export const addressHolderController: Controller = {
   },
 };
 
+/** Returns what the node reports about the address, if it is the chosen holder. */
+export function findAddressStatus(view: View, node: Node): SharedAddressStatus | undefined {
+  const { addressHolder } = getHttpState(view);
+  const status = node.description?.httpProxy?.address;
+  return addressHolder?.nodeId === node.id && status?.ip === addressHolder.ip ? status : undefined;
+}
+
+/** Returns why a node that serves does not hold the address although it should, or null. */
+export function findAddressProblem(view: View, node: Node): string | null {
+  const { settings, addressHolder } = getHttpState(view);
+  const ip = settings.address;
+  if (ip === null) return null;
+  const holder = view.table("nodes").get(addressHolder?.nodeId ?? "");
+  const isUnassigned = holder === undefined || !canServe(view, holder, ip);
+  const problem =
+    isUnassigned && listSubnetsOf(node, ip).length === 0
+      ? "it is in no subnet of this node, and no other node holds it; choose a free address of the nodes' LAN with `shoal swarm update --http-address`"
+      : findAddressStatus(view, node)?.problem;
+  return problem ? `shared address ${ip}: ${problem}` : null;
+}
+
+function canServe(view: View, node: Node, ip: string): boolean {
+  return isServingEntry(view, node) && listSubnetsOf(node, ip).length > 0;
+}
+
 /** Returns the node's routes that contain the address. */
-export function listSubnetsOf({ description }: Node, ip: string): readonly string[] {
+function listSubnetsOf({ description }: Node, ip: string): readonly string[] {
   return (description?.routes ?? []).filter((subnet) => isInSubnet(ip, subnet));
 }
 
@@ -51,13 +76,11 @@ function chooseHolder(view: View, now: InstantMs): AddressHolder | null {
   // Until a node has held the address, it may be another host's, so each new holder must probe.
   const reported = node?.description?.httpProxy?.address;
   const isTakeover = current?.isTakeover === true || (reported?.ip === ip && reported.isHeld);
-  const canServe = (entry: Node) =>
-    isServingEntry(view, entry) && listSubnetsOf(entry, ip).length > 0;
-  if (node !== undefined && canServe(node) && !isShuttingDown(node)) {
+  if (node !== undefined && canServe(view, node, ip) && !isShuttingDown(node)) {
     if (!hasStoppedTooLong(node, now)) return { ip, nodeId: node.id, isTakeover };
   }
   const [successor] = [...view.table("nodes").all()]
-    .filter((entry) => entry.state === "ready" && canServe(entry))
+    .filter((entry) => entry.state === "ready" && canServe(view, entry, ip))
     .sort((a, b) => rank(a, ip) - rank(b, ip) || (a.id < b.id ? -1 : 1));
   const nodeId = successor?.id ?? current?.nodeId;
   return nodeId === undefined ? null : { ip, nodeId, isTakeover };

@@ -19,9 +19,10 @@ import {
   type RecentTraffic,
   type TrafficCounts,
 } from "../model/traffic.ts";
+import { findAddressProblem, findAddressStatus } from "./address-holder.ts";
 import { findObstacle, isServingEntry, listSelectedNodes } from "./entry-nodes.ts";
 import { decideClaim, getOwner } from "./hosts.ts";
-import { findHost, findPasswords, getHttpSettings, getHttpState, isProxyNeeded } from "./lookup.ts";
+import { findHost, findPasswords, getHttpSettings, isProxyNeeded } from "./lookup.ts";
 import { type ResolvedRoute, resolveRoutes } from "./routes.ts";
 
 export interface StatusOptions {
@@ -37,7 +38,6 @@ interface Problem extends RouteProblem {
 }
 
 export function describeEntryNodes(view: View): readonly EntryNodeStatus[] {
-  const { settings, addressHolder } = getHttpState(view);
   const isNeeded = isProxyNeeded(view);
   return listSelectedNodes(view)
     .map((node) => ({
@@ -45,7 +45,7 @@ export function describeEntryNodes(view: View): readonly EntryNodeStatus[] {
       Hostname: node.description?.hostname ?? "",
       Addr: node.address,
       ...judgeNode(view, node, isNeeded),
-      HoldsAddress: settings.address !== null && addressHolder?.nodeId === node.id,
+      HoldsAddress: node.state !== "down" && findAddressStatus(view, node)?.isHeld === true,
     }))
     .sort((a, b) => (a.Hostname < b.Hostname ? -1 : 1));
 }
@@ -60,7 +60,10 @@ function judgeNode(
   if (obstacle !== null) return { State: "unsupported", Problem: obstacle };
   if (!isNeeded) return { State: "idle", Problem: "" };
   const problem = node.description?.httpProxy?.problem ?? "";
-  if (isServingEntry(view, node)) return { State: "serving", Problem: problem };
+  if (isServingEntry(view, node)) {
+    const problems = [problem, findAddressProblem(view, node)];
+    return { State: "serving", Problem: problems.filter(Boolean).join("; ") };
+  }
   return { State: problem === "" ? "starting" : "failed", Problem: problem };
 }
 

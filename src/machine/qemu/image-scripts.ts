@@ -16,7 +16,7 @@ export const debianSuite = "trixie";
 
 const packages = [
   ...["iproute2", "nftables", "kmod", "busybox-static", "dropbear-bin", "openssh-sftp-server"],
-  ...["ca-certificates", "mount", "procps", "restic", "rsync"],
+  ...["ca-certificates", "mount", "procps", "restic", "rsync", "haproxy", "iputils-arping"],
 ];
 /** Paths below /usr/share that are excluded, because every file slows down building the image. */
 const excludedPaths = ["doc/*", "man/*", "locale/*", "info/*", "lintian/*"];

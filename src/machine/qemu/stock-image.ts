@@ -31,7 +31,7 @@ const packages = [
   // Guests cannot download packages, so the image includes the firewalls. All of them are disabled.
   ...["nftables", "ufw"],
   // The dependencies of Shoal's package.
-  ...["restic", "rsync"],
+  ...["restic", "rsync", "haproxy", "iputils-arping"],
 ];
 
 /**

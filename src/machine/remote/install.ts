@@ -16,8 +16,9 @@ const packagePath = "/var/cache/shoal-machine/shoal.deb";
 const installScript = `set -e
 command -v dpkg > /dev/null || { echo "this is not a Debian system: dpkg is missing" >&2; exit 1; }
 missing=
-for name in $(dpkg-deb --field ${packagePath} Depends | tr , '\\n' | awk '{ print $1 }'); do
-  dpkg-query --show --showformat '\${db:Status-Status}\\n' "$name" 2> /dev/null | grep -qx installed || missing="$missing $name"
+for names in $(dpkg-deb --field ${packagePath} Depends | sed 's/([^)]*)//g; s/ //g' | tr , ' '); do
+  dpkg-query --show --showformat '\${db:Status-Status}\\n' $(echo "$names" | tr '|' ' ') 2> /dev/null |
+    grep -qx installed || missing="$missing \${names%%|*}"
 done
 if dpkg-deb --field ${packagePath} Recommends | grep -qw nodejs; then
   command -v node > /dev/null || missing="$missing nodejs"

@@ -107,17 +107,8 @@ export class ProxyContainer {
     await this.#options.native.call("start", { containerId: this.#options.id });
   }
 
-  /** Lets the open requests finish for at most `timeoutMs`, and deletes the container. */
-  async remove(timeoutMs = 0): Promise<void> {
-    const { native, id: containerId } = this.#options;
-    const clock = monotonic(this.#options.clock);
-    const deadline = clock.now() + timeoutMs;
-    if (timeoutMs > 0) {
-      // The call fails if the proxy has exited. The deletion kills it in any other case.
-      await native.call("kill", { containerId, signal: "SIGUSR1", all: false }).catch(() => {});
-      while (clock.now() < deadline && (await this.isRunning())) await sleep(clock, stopPollMs);
-    }
-    await native.call("delete", { containerId, force: true }).catch(ignoreMissing);
+  remove(timeoutMs = 0): Promise<void> {
+    return removeProxyContainer(this.#options, timeoutMs);
   }
 
   async #buildSpec({ path }: Program): Promise<OciSpec> {
@@ -173,6 +164,24 @@ export class ProxyContainer {
       },
     };
   }
+}
+
+/** Lets the open requests finish for at most `timeoutMs`, and deletes the container. */
+export async function removeProxyContainer(
+  options: Pick<ProxyContainerOptions, "id" | "native" | "clock">,
+  timeoutMs: number,
+): Promise<void> {
+  const { native, id: containerId } = options;
+  const clock = monotonic(options.clock);
+  const deadline = clock.now() + timeoutMs;
+  const isRunning = async () =>
+    (await native.call("state", { containerId }).catch(ignoreMissing))?.status === "running";
+  if (timeoutMs > 0) {
+    // The call fails if the proxy has exited. The deletion kills it in any other case.
+    await native.call("kill", { containerId, signal: "SIGUSR1", all: false }).catch(() => {});
+    while (clock.now() < deadline && (await isRunning())) await sleep(clock, stopPollMs);
+  }
+  await native.call("delete", { containerId, force: true }).catch(ignoreMissing);
 }
 
 function ignoreMissing(error: unknown): null {

@@ -40,10 +40,10 @@ export const hostLan: Lan = {
 /** The exit code depends on the responses and on the release, so the summary shows that it has run. */
 async function runArping(args: readonly string[]): Promise<string> {
   const options = { timeoutMs: arpingTimeoutMs, env: toolEnvironment() };
-  const { outcome, stdout, problem } = await execute("arping", args, options);
+  const { exitCode, stdout, problem } = await execute("arping", args, options);
   if (/^Sent [1-9]\d* probes/m.test(stdout)) return stdout;
-  const isOtherProgram = outcome === "missing" || !/^(ARPING|Interface|$)/.test(stdout);
-  const advice = isOtherProgram ? "; install the package iputils-arping or iputils" : "";
+  // The package arping has another program of this name. That of iputils reports errors with 2.
+  const advice = exitCode === 2 ? "" : "; install the package iputils-arping or iputils";
   const reason = problem?.split("\n", 1)[0] ?? "it sent nothing";
   throw failure("unavailable", `\`arping ${args.join(" ")}\` failed: ${reason}${advice}`);
 }
