@@ -2,6 +2,8 @@
  * Verifies that `shoal doctor` finds real host problems and that its suggested commands fix them.
  * Runs on one node, before and after its daemon starts.
  */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -15,6 +17,7 @@ interface Check {
   readonly Commands: readonly string[];
 }
 
+const sharedAddress = "10.199.0.200";
 let node: LoneNode;
 const shoal = join(programs, "shoal");
 
@@ -83,7 +86,8 @@ test.skipIf(!isLong)(
 
 test("warns about an old restic, and accepts the host's own programs", async () => {
   const installed = await doctor();
-  for (const name of ["rsync", "restic", "util-linux"]) expect(installed(name)?.Status).toBe("ok");
+  for (const name of ["rsync", "restic", "HAProxy", "util-linux"])
+    expect(installed(name)?.Status).toBe("ok");
   const script = "#!/bin/sh\necho restic 0.12.1 compiled with go1.18.1\n";
   await writeFile(join(node.folder, "restic"), script, { mode: 0o755 });
   const path = `PATH=${node.folder}:${process.env["PATH"]}`;
@@ -99,3 +103,55 @@ test.each([
   expect(code).toBe(1);
   expect(err).toContain(message);
 });
+
+/** Returns what the HTTP proxy has on the host. */
+async function listProxyTraces(): Promise<readonly string[]> {
+  const checks = {
+    process: "pgrep -u 60800 haproxy",
+    port: "ss -Hltn 'sport = :443' | grep -q .",
+    rule: "nft list ruleset | grep -qE 'tcp \\. 443\\b'",
+    key: `grep -rqs 'PRIVATE KEY' ${node.execRoot}/secrets`,
+    address: `ip address | grep -q ${sharedAddress}`,
+  };
+  const script = Object.entries(checks).map(
+    ([name, check]) => `${check} > /dev/null && echo ${name}`,
+  );
+  return (await node.tryInside("sh", "-c", script.join("\n"))).out.split("\n").filter(Boolean);
+}
+
+const untilProxyRuns = () =>
+  expect
+    .poll(listProxyTraces, { timeout: 30_000 })
+    .toEqual(["process", "port", "rule", "key", "address"]);
+const shoald = (flag: string) => node.tryInside(node.program, "--exec-root", node.execRoot, flag);
+
+test("reports a taken port of the HTTP proxy, which can be removed without the daemon", async () => {
+  const listen = `require("net").createServer().listen(443, () => console.log("up")); process.stdin.resume().on("end", process.exit)`;
+  const rival = spawn("nsenter", node.enter(process.execPath, "-e", listen));
+  await once(rival.stdout, "data");
+  const settings = ["--http-dashboard", "dashboard.test", "--http-address", sharedAddress];
+  await node.inside(shoal, "-H", `unix://${node.socket}`, "swarm", "update", ...settings);
+  await expect
+    .poll(async () => (await doctor())("http proxy")?.Message, { timeout: 30_000 })
+    .toContain("port 443 cannot be opened: another program listens on it");
+  rival.stdin.end();
+  await untilProxyRuns();
+
+  expect((await shoald("--remove-http-proxy")).err).toContain("needs a stopped daemon");
+  await node.stop();
+  await untilProxyRuns();
+  expect(await shoald("--remove-http-proxy")).toMatchObject({ code: 0 });
+  expect(await listProxyTraces()).toEqual([]);
+}, 90_000);
+
+test.skipIf(!isLong)(
+  "the next daemon starts the proxy again, and a host shutdown without a daemon removes it",
+  async () => {
+    await node.start();
+    await untilProxyRuns();
+    await node.stop("KILL");
+    expect(await shoald("--host-shutdown")).toMatchObject({ code: 0 });
+    expect(await listProxyTraces()).toEqual([]);
+  },
+  90_000,
+);

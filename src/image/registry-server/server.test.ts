@@ -19,8 +19,9 @@ import type { ImageStore } from "../format/image-store.ts";
 import type { EndpointTls } from "../registry-client/endpoints.ts";
 import { Transport } from "../registry-client/http/transport.ts";
 import { openImageStore } from "../store/store.ts";
+import type { RegistryError } from "./errors.ts";
 import { HubCopies } from "./hub-copies.ts";
-import { retentionMs } from "./limits.ts";
+import { pendingPasswordsMax, retentionMs } from "./limits.ts";
 import { Passwords } from "./passwords.ts";
 import { HostedRegistry, type SwarmRegistries, type Upstream } from "./registry.ts";
 import { Repositories } from "./repositories.ts";
@@ -257,6 +258,21 @@ test("admits only users in the password file, and applies changes to it immediat
   ]);
   await writeFile(path, "# nobody\n");
   expect(await as("shoal:sesame")).toBe(401);
+});
+
+test("accepts a route only with passwords, and limits the requests that wait for a hash", async () => {
+  expect(server.serveConnection).toBeNull();
+  await server.close();
+  const path = join(dataRoot, "htpasswd");
+  await writeFile(path, "shoal:$2b$05$abcdefghijklmnopqrstuuKcS.CYWVYVaLiiCKrrc0A5s3mGesJ9O\n");
+  const passwords = new Passwords(path);
+  await open({ passwords });
+  expect(server.serveConnection).not.toBeNull();
+  const check = (user: string) =>
+    passwords.authenticate(`Basic ${btoa(user)}`).catch(({ code }: RegistryError) => code);
+  const guesses = Array.from({ length: 4 * pendingPasswordsMax }, (_, n) => check(`shoal:${n}`));
+  expect(new Set(await Promise.all(guesses))).toEqual(new Set([false, "TOOMANYREQUESTS"]));
+  expect(await check("shoal:sesame")).toBe(true);
 });
 
 test("serves the current certificate on each connection, and closes connections while there is none", async () => {
