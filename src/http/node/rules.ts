@@ -178,7 +178,7 @@ function chooseTasks(): string[] {
       has("sticky"),
       `{ req.cook(${stickyCookie}) -m found }`,
     ),
-    set("task", "var(txn.cookie),bytes(1,64)", has("cookie")),
+    set("task", "var(txn.cookie),bytes(1)", has("cookie")),
     set("share", field("share"), has("counted"), routeHas("canary")),
     set("header", field("header"), has("share"), routeHas("header")),
     set("group", "str(c)", has("header"), "{ req.fhdr(X-Canary),strcmp(txn.header) eq 0 }"),
