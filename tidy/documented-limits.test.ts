@@ -13,6 +13,10 @@ const constants: Readonly<Record<string, string>> = {
     "access/api/task-gateway.ts#taskRequestsPerSecondMax",
   "Connections to the registry": "io/connections/connection-limit.ts#registryConnectionsMax",
   "Connections to the dashboard": "io/connections/connection-limit.ts#dashboardConnectionsMax",
+  "Connections of one entry node to the dashboard or the registry":
+    "http/node/built-in/limits.ts#builtInConnectionsMax",
+  "Registry requests that wait for a password check":
+    "image/registry-server/limits.ts#pendingPasswordsMax",
   "Connections to the metrics endpoint": "io/connections/connection-limit.ts#metricsConnectionsMax",
   "Time without a request": "io/connections/connection-limit.ts#idleMsDefault",
   "Session messages that wait for one node": "wire/limits.ts#channelBufferedBytesMax",

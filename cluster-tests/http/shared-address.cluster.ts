@@ -8,7 +8,8 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { addressLifetimeMs } from "../../src/http/node/address/limits.ts";
-import { isLong, must, programs, until } from "../lib/command.ts";
+import { shellQuote } from "../../src/machine/shell-quote.ts";
+import { checkout, isLong, must, programs, until } from "../lib/command.ts";
 import { pidsOf } from "../lib/kill.ts";
 import { Services } from "../lib/services.ts";
 import { webCommand } from "../lib/swarm.ts";
@@ -17,8 +18,6 @@ import { testSwarm } from "../lib/test-swarm.ts";
 /** A request to a host without power gets no answer, so this limits the precision of a gap. */
 const requestTimeoutMs = 1_000;
 const pauseMs = 20;
-const blockManagers =
-  "table ip hold { chain out { type filter hook output priority 0; tcp dport 2377 drop; }; }";
 
 describe.runIf(isLong)("the shared address", { timeout: 180_000 }, () => {
   const swarm = testSwarm("vip", 2, 2);
@@ -83,9 +82,11 @@ describe.runIf(isLong)("the shared address", { timeout: 180_000 }, () => {
   }
 
   /** Returns a function that lets the machine reach the managers again. */
-  async function block(machine: string): Promise<() => Promise<unknown>> {
-    await inside(machine, "nft", blockManagers);
-    const unblock = () => inside(machine, "nft", "add table ip hold; delete table ip hold");
+  async function block(machine: string, match = ""): Promise<() => Promise<unknown>> {
+    const chain = `type filter hook output priority 0; tcp dport 2377 ${match} drop;`;
+    await inside(machine, "nft", shellQuote(`table ip hold { chain out { ${chain} }; }`));
+    const unblock = () =>
+      inside(machine, "nft", shellQuote("add table ip hold; delete table ip hold"));
     onTestFinished(async () => void (await unblock()));
     return unblock;
   }
@@ -114,11 +115,14 @@ describe.runIf(isLong)("the shared address", { timeout: 180_000 }, () => {
     const holder = await settled();
     await until("an answer", request);
     expect(await shoal("http", "nodes")).toContain(`${ip}, held by ${holder}`);
+    expect(await inside(holder, "ip", "-4", "a")).toMatch(/valid_lft (2\d|30)sec/);
     const own = await swarm.machine("ip", holder);
     const path = await inside(holder, "ip", "route", "get", await swarm.machine("ip", m1));
     expect(path).toContain(`src ${own} `);
-    const script = `import("${programs}/../dist/src/io/host/info.js").then(async (host) => console.log((await host.ipv4Interfaces()).flatMap((one) => one.addresses).join()))`;
-    const advertisable = (await inside(holder, process.execPath, "-e", script)).split(",");
+    const script = `import("${checkout}/dist/src/io/host/info.js").then(async (host) => console.log((await host.ipv4Interfaces()).flatMap((one) => one.addresses).join()))`;
+    const advertisable = (await inside(holder, process.execPath, "-e", shellQuote(script))).split(
+      ",",
+    );
     expect([advertisable.includes(own), advertisable.includes(ip)]).toEqual([true, false]);
   });
 
@@ -167,6 +171,19 @@ describe.runIf(isLong)("the shared address", { timeout: 180_000 }, () => {
     });
     expect(gapMs).toBeLessThan(10_000);
     expect(await settled()).toBe(other(holder));
+  });
+
+  test("moves when its holder's daemon does not return", async () => {
+    const holder = await settled();
+    const { gapMs } = await measure("stopped daemon", async () => {
+      // The machine restarts its daemon at once, so only new connections are blocked.
+      const unblock = await block(holder, "tcp flags == syn");
+      await stopDaemon(holder);
+      await until("the takeover", async () => (await has(other(holder))) || null);
+      await unblock();
+      expect(await settled()).toBe(other(holder));
+    });
+    expect(gapMs).toBeLessThan(5_000);
   });
 
   test("has one holder again after a partition", async () => {

@@ -1,6 +1,6 @@
 /** The list of controllers. The leader and every rehearsal run it. */
 
-import { addressHolderController } from "../http/control/address-holder.ts";
+import { createAddressHolderController } from "../http/control/address-holder.ts";
 import { httpHostController } from "../http/control/hosts.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { PeerId } from "../raft/types.ts";
@@ -33,7 +33,7 @@ export function createControllers(
     ...orchestratorControllers,
     httpHostController,
     httpProxyController,
-    addressHolderController,
+    createAddressHolderController(clock),
     allocatorController,
     nodeAddressController,
     networkRemovalController,

@@ -5,7 +5,7 @@ import { aDescription, aNode, aTask, instant } from "../../model/testing/rows.ts
 import { insertRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import { type AddressHolder, defaultHttpSettings, type HttpSettings } from "../model/settings.ts";
-import { addressHolderController, stoppedHolderMsMax } from "./address-holder.ts";
+import { createAddressHolderController, stoppedHolderMsMax } from "./address-holder.ts";
 import { getHttpState, writeHttpState } from "./lookup.ts";
 import { describeEntryNodes } from "./status.ts";
 
@@ -25,6 +25,7 @@ interface World {
   readonly holder?: AddressHolder;
   readonly settings?: Partial<HttpSettings>;
   readonly elapsedMs?: number;
+  readonly hasNewLeader?: boolean;
 }
 
 function listRows(id: string, entry: Entry) {
@@ -40,7 +41,7 @@ function listRows(id: string, entry: Entry) {
 }
 
 /** Applies the controller's decisions, and checks that it then rests. */
-function settle({ nodes, holder, settings, elapsedMs = 0 }: World) {
+function settle({ nodes, holder, settings, elapsedMs = 0, hasNewLeader }: World) {
   const store = createStore();
   const state = writeHttpState(store.view(), {
     settings: { ...defaultHttpSettings, mode: "on", address: ip, ...settings },
@@ -48,10 +49,14 @@ function settle({ nodes, holder, settings, elapsedMs = 0 }: World) {
   });
   const rows = Object.entries(nodes).flatMap(([id, entry]) => listRows(id, entry));
   store.apply(1, { proposalId: "1", at: instant(writtenAt), groups: [[state, ...rows]] });
-  const now = instant(writtenAt + elapsedMs);
-  const decide = () =>
-    addressHolderController.reconcile("address", store.view(), now, null as never);
-  for (const index of [2, 3]) store.apply(index, { proposalId: "", at: now, groups: decide().groups });
+  let now = instant(writtenAt);
+  const controller = createAddressHolderController({ now: () => now, wakeAt: () => () => {} });
+  const decide = () => controller.reconcile("address", store.view(), now, null as never);
+  decide();
+  now = instant(writtenAt + elapsedMs);
+  if (hasNewLeader) controller.keysAtStart(store.view());
+  for (const index of [2, 3])
+    store.apply(index, { proposalId: "", at: now, groups: decide().groups });
   const { groups, requeueAt } = decide();
   expect(groups).toEqual([]);
   return { holder: getHttpState(store.view()).addressHolder, requeueAt, view: store.view() };
@@ -119,6 +124,12 @@ test.each<[string, World, AddressHolder | null]>([
   ],
 ])("%s", (_, world, expected) => {
   expect(settle(world).holder).toEqual(expected);
+});
+
+test("a new leader gives a stopped daemon time to reconnect", () => {
+  const world = { nodes: { a: {}, b: { state: "disconnected" } }, holder: heldBy("b") } as const;
+  const elapsedMs = 2 * stoppedHolderMsMax;
+  expect(settle({ ...world, elapsedMs, hasNewLeader: true }).holder).toEqual(heldBy("b"));
 });
 
 test("a stopped daemon is looked at again before its address expires", () => {

@@ -2,9 +2,9 @@
  * Chooses the entry node that holds the swarm's shared address. A move breaks the connections to the
  * address, so it stays on its node for as long as that node can serve it.
  */
-import { after, type InstantMs } from "../../lib/clock.ts";
+import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { contains, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
-import { type Controller, noChange } from "../../manager/common/controller.ts";
+import type { Controller } from "../../manager/common/controller.ts";
 import { isDeepEqual } from "../../manager/common/dirty.ts";
 import { isShuttingDown, type Node, type SharedAddressStatus } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
@@ -16,26 +16,38 @@ import { getHttpState, isProxyNeeded, isProxyTask, writeHttpState } from "./look
 export const stoppedHolderMsMax = 20_000;
 const controllerKey = "address";
 
-export const addressHolderController: Controller = {
-  name: "http-address",
-  keysForChange({ table, before, after: row }, view) {
-    if (table === "http") return [controllerKey];
-    if (getHttpState(view).settings.address === null) return [];
-    const isRelevant = table === "nodes" || (table === "tasks" && isProxyTask(row ?? before ?? {}));
-    return isRelevant ? [controllerKey] : [];
-  },
-  keysAtStart: () => [controllerKey],
-  reconcile(_key, view, now) {
-    const holder = chooseHolder(view, now);
-    if (!isDeepEqual(holder, getHttpState(view).addressHolder)) {
-      return { groups: [[writeHttpState(view, { addressHolder: holder })]], requeueAt: null };
-    }
-    const node = view.table("nodes").get(holder?.nodeId ?? "");
-    return node?.state === "disconnected" && !hasStoppedTooLong(node, now)
-      ? { groups: [], requeueAt: after(node.meta.updatedAt, stoppedHolderMsMax) }
-      : noChange;
-  },
-};
+export function createAddressHolderController(wallClock: Clock): Controller {
+  const clock = monotonic(wallClock);
+  /** A new leader starts this wait over, because the daemon may be running and about to reconnect. */
+  let stopped: { readonly nodeId: string; readonly since: InstantMs } | null = null;
+  return {
+    name: "http-address",
+    keysForChange({ table, before, after: row }, view) {
+      if (table === "http") return [controllerKey];
+      if (getHttpState(view).settings.address === null) return [];
+      const isRelevant =
+        table === "nodes" || (table === "tasks" && isProxyTask(row ?? before ?? {}));
+      return isRelevant ? [controllerKey] : [];
+    },
+    keysAtStart() {
+      stopped = null;
+      return [controllerKey];
+    },
+    reconcile(_key, view, now) {
+      const { addressHolder } = getHttpState(view);
+      const node = view.table("nodes").get(addressHolder?.nodeId ?? "");
+      if (node?.state !== "disconnected") stopped = null;
+      else if (stopped?.nodeId !== node.id) stopped = { nodeId: node.id, since: clock.now() };
+      const leftMs = stopped && stopped.since + stoppedHolderMsMax - clock.now();
+      const holder = chooseHolder(view, leftMs !== null && leftMs <= 0);
+      const isSame = isDeepEqual(holder, addressHolder);
+      return {
+        groups: isSame ? [] : [[writeHttpState(view, { addressHolder: holder })]],
+        requeueAt: leftMs !== null && leftMs > 0 ? after(now, leftMs) : null,
+      };
+    },
+  };
+}
 
 /** Returns what the node reports about the address, if it is the chosen holder. */
 export function findAddressStatus(view: View, node: Node): SharedAddressStatus | undefined {
@@ -67,7 +79,7 @@ function listSubnetsOf({ description }: Node, ip: string): readonly string[] {
   return (description?.routes ?? []).filter((subnet) => isInSubnet(ip, subnet));
 }
 
-function chooseHolder(view: View, now: InstantMs): AddressHolder | null {
+function chooseHolder(view: View, hasStoppedTooLong: boolean): AddressHolder | null {
   const { settings, addressHolder } = getHttpState(view);
   const ip = settings.address;
   if (ip === null || !isProxyNeeded(view)) return null;
@@ -76,19 +88,19 @@ function chooseHolder(view: View, now: InstantMs): AddressHolder | null {
   // Until a node has held the address, it may be another host's, so each new holder must probe.
   const reported = node?.description?.httpProxy?.address;
   const isTakeover = current?.isTakeover === true || (reported?.ip === ip && reported.isHeld);
-  if (node !== undefined && canServe(view, node, ip) && !isShuttingDown(node)) {
-    if (!hasStoppedTooLong(node, now)) return { ip, nodeId: node.id, isTakeover };
+  if (
+    node !== undefined &&
+    canServe(view, node, ip) &&
+    !isShuttingDown(node) &&
+    !hasStoppedTooLong
+  ) {
+    return { ip, nodeId: node.id, isTakeover };
   }
   const [successor] = [...view.table("nodes").all()]
     .filter((entry) => entry.state === "ready" && canServe(view, entry, ip))
     .sort((a, b) => rank(a, ip) - rank(b, ip) || (a.id < b.id ? -1 : 1));
   const nodeId = successor?.id ?? current?.nodeId;
   return nodeId === undefined ? null : { ip, nodeId, isTakeover };
-}
-
-/** The difference is negative if the row was written by a leader whose clock is ahead. */
-function hasStoppedTooLong({ state, meta }: Node, now: InstantMs): boolean {
-  return state === "disconnected" && Math.abs(now - meta.updatedAt) >= stoppedHolderMsMax;
 }
 
 /**
