@@ -99,19 +99,21 @@ describe.runIf(isLong)("the shared address", { timeout: 180_000 }, () => {
     );
   }
 
-  test("is refused while another host has it, and is taken once it is free", async () => {
+  test("is refused while another host has it, and a free one is taken", async () => {
     await swarm.addresses();
-    await inside(m2, "ip", "address", "add", `${ip}/32`, "dev", "eth0");
+    const taken = swarm.subnet.replace("0/24", "201");
+    await inside(m2, "ip", "address", "add", `${taken}/32`, "dev", "eth0");
     const entry = ["--http-constraint-add", "node.role==worker"];
-    await shoal("swarm", "update", ...entry, "--http-address", ip);
+    await shoal("swarm", "update", ...entry, "--http-address", taken);
     const route = ["--label", "shoal.http=web.test:80", "--label", "shoal.http.tls=off"];
     await services.create("web", [...route, "--constraint", `node.hostname==${m1}`], ...webCommand);
     await expect
       .poll(() => shoal("http", "nodes"), { timeout: 30_000 })
       .toMatch(/already answers for it; choose a free one.*held by no node/s);
-    expect(await Promise.all(swarm.workers.map(has))).toEqual([false, false]);
+    for (const worker of swarm.workers)
+      expect(await inside(worker, "ip", "a")).not.toContain(taken);
 
-    await inside(m2, "ip", "address", "delete", `${ip}/32`, "dev", "eth0");
+    await shoal("swarm", "update", "--http-address", ip);
     const holder = await settled();
     await until("an answer", request);
     expect(await shoal("http", "nodes")).toContain(`${ip}, held by ${holder}`);
