@@ -2,6 +2,7 @@
 
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
+import { isRouted } from "../../model/http-routes.ts";
 import type { Service } from "../../model/service.ts";
 import type { DataLocation, PastFailure, Task, TaskStatus } from "../../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../../model/task-state.ts";
@@ -49,6 +50,7 @@ export interface NewTask {
  * created as pending, which saves a write on every manager.
  */
 function needsAllocator({ spec }: Service): boolean {
+  if (isRouted(spec.labels)) return true;
   return spec.task.networks.length > 0 || spec.ports.length > 0;
 }
 
@@ -78,7 +80,7 @@ export function createTask(
     serviceLabels: service.spec.labels,
     slot,
     nodeId,
-    spec: service.spec.task,
+    spec: withRunVariables(service),
     specVersion: service.specVersion,
     ...(service.job === undefined ? {} : { jobIteration: service.job.iteration }),
     desired,
@@ -130,4 +132,12 @@ export function setDesiredState(
     appliedAt: now,
   };
   return updateRow("tasks", task, { ...changed, status });
+}
+
+function withRunVariables({ spec: { task }, job }: Service): Task["spec"] {
+  if (job?.variables === undefined || job.variables.iteration !== job.iteration) return task;
+  const added = job.variables.env;
+  const names = new Set(added.map((entry) => entry.split("=")[0]));
+  const kept = task.container.env.filter((entry) => !names.has(entry.split("=")[0]));
+  return { ...task, container: { ...task.container, env: [...kept, ...added] } };
 }
