@@ -13,6 +13,10 @@ const constants: Readonly<Record<string, string>> = {
     "access/api/task-gateway.ts#taskRequestsPerSecondMax",
   "Connections to the registry": "io/connections/connection-limit.ts#registryConnectionsMax",
   "Connections to the dashboard": "io/connections/connection-limit.ts#dashboardConnectionsMax",
+  "Connections of one entry node to the dashboard or the registry":
+    "http/node/built-in/limits.ts#builtInConnectionsMax",
+  "Registry requests that wait for a password check":
+    "image/registry-server/limits.ts#pendingPasswordsMax",
   "Connections to the metrics endpoint": "io/connections/connection-limit.ts#metricsConnectionsMax",
   "Time without a request": "io/connections/connection-limit.ts#idleMsDefault",
   "Session messages that wait for one node": "wire/limits.ts#channelBufferedBytesMax",
@@ -113,6 +117,13 @@ const constants: Readonly<Record<string, string>> = {
   "Pushed blob": "image/registry-server/limits.ts#blobBytesMax",
   "Open uploads": "image/registry-server/limits.ts#uploadsMax",
   "Names in one page of a list": "image/registry-server/limits.ts#pageSizeMax",
+
+  "Key and chain of a site's certificate": "http/issuer/limits.ts#pemBytesMax",
+  "Orders with HTTP challenges at a time": "http/issuer/limits.ts#ordersMax",
+  "Failed validations of a name in an hour": "http/issuer/limits.ts#failedValidationsPerHourMax",
+  "Request to an ACME server": "http/issuer/limits.ts#requestMs",
+  "Wait for a validation or a certificate": "http/issuer/limits.ts#orderStepMs",
+  "Run of a DNS job": "http/issuer/limits.ts#jobRunMs",
 
   "Live views": "dashboard/limits.ts#viewersMax",
   "Events on the events page": "dashboard/limits.ts#eventRowsMax",

@@ -52,6 +52,7 @@ import { serveRegistryLogins } from "./backend/registry-logins.ts";
 import { createSwarmEvents } from "./backend/swarm-events.ts";
 import { systemInfo } from "./backend/system-info.ts";
 import { createTaskContainerLocator } from "./backend/task-container-locator.ts";
+import { BuiltInRoutes } from "./built-in-routes.ts";
 import { createLocalNetworks } from "./common/local-networks.ts";
 import { openConditions } from "./conditions/open-conditions.ts";
 import type { Config } from "./config/config.ts";
@@ -64,6 +65,7 @@ import { withNames } from "./named-log.ts";
 import { NodeDashboard } from "./node-dashboard.ts";
 import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
+import { shutDownProxy } from "./open-http-proxy.ts";
 import { followWithIssuer } from "./open-issuer.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
@@ -116,6 +118,7 @@ export async function startDaemon(
   await swarm.resume();
   nodeEngine.networks.start();
   if (swarm.local().state === "inactive") await nodeEngine.http.proxy.leave();
+  nodeEngine.http.address.start(node.worker);
   node.housekeeping.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
@@ -123,7 +126,7 @@ export async function startDaemon(
   await node.userListener.start(api, tcpLimit);
   await dashboard.open(config, backend, api);
   await metrics?.open(backend, node.audit);
-  const closeRegistry = await openRegistry({
+  const registry = await openRegistry({
     config,
     repositories: nodeEngine.repositories,
     images: nodeEngine.images,
@@ -131,6 +134,10 @@ export async function startDaemon(
     swarm,
     clock,
     log,
+  });
+  await node.builtInRoutes.open({
+    dashboard: (connection) => dashboard.serveConnection(connection),
+    registry: registry.serveConnection,
   });
   const removePidFile = await writePidFile(config.pidFile);
   log.info({ hosts: config.hosts, version: shoalVersion }, "API listening");
@@ -142,12 +149,14 @@ export async function startDaemon(
       node.housekeeping.stop();
       closeShutdownSocket();
       await removeSocketLink();
-      await closeRegistry();
+      await node.builtInRoutes.close();
+      await registry.close();
       await dashboard.close();
       await metrics?.close();
       await node.userListener.close();
       await api.close();
       node.audit.close();
+      nodeEngine.http.address.close();
       nodeEngine.http.proxy.close();
       await swarm.stop();
       await node.taskSockets.close();
@@ -235,6 +244,7 @@ async function openNode(
     engine: (connection, { nodeId }) => serveApi(connection, { kind: "manager", nodeId }),
     taskApi: (connection, { nodeId }, taskId) =>
       serveApi(connection, { kind: "task", credential: { kind: "task", nodeId, taskId } }),
+    builtIn: (query) => builtInRoutes.findServer(query),
     volumeCopy: (connection, peer) => worker.serveVolumeCopy(connection, peer.nodeId),
     networkCheck: (body) => networks.check(body as NetworkCheckRequest, acceptsTls),
     registryLogins: (body, { nodeId }) => serveRegistryLogins(swarm, body, nodeId),
@@ -246,6 +256,7 @@ async function openNode(
     onFatal,
   });
   openedSwarm = swarm;
+  const builtInRoutes: BuiltInRoutes = new BuiltInRoutes(swarm, nodeEngine.http, clock, log);
   nodeEngine.plugins.onChange(worker.refreshDescription);
   nodeEngine.http.proxy.onStatus(worker.refreshDescription);
   swarm.onManager(createSwarmEvents(engine.events).follow);
@@ -255,11 +266,13 @@ async function openNode(
   swarm.onManager(followWithIssuer({ proxies: config.proxies, clock, log }));
   const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
-  const shutdown = new NodeShutdown({ engine, swarm, proxy: nodeEngine.http.proxy, clock, log });
+  const proxy = { shutDown: () => shutDownProxy(nodeEngine.http) };
+  const shutdown = new NodeShutdown({ engine, swarm, proxy, clock, log });
   const dashboard = new NodeDashboard(swarm, clock, log);
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
+    builtInRoutes,
     conditions,
     housekeeping,
     taskSockets,

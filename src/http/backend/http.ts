@@ -1,14 +1,11 @@
 /** The backend operations for HTTP routes. They apply the rights of the store's user themselves. */
 import { X509Certificate } from "node:crypto";
-import { redactText } from "../../access/control/redact.ts";
-import type { UserSpec } from "../../access/model/user.ts";
 import type { HttpBackend } from "../../backend/http.ts";
 import { getFromLeader } from "../../daemon/common/leader-request.ts";
 import type { StoreAccess } from "../../daemon/common/store-access.ts";
 import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import { mapInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -17,18 +14,14 @@ import { getHttpSettings, getHttpState } from "../control/lookup.ts";
 import { renewalsPerChangeMax, requestRenewals, selectRenewals } from "../control/renewal.ts";
 import { describeSettings, splitCertificates, updateHttpSettings } from "../control/settings.ts";
 import { describeEntryNodes, describeRoutes } from "../control/status.ts";
-import {
-  httpApiPath,
-  type RenewalRequest,
-  type RouteList,
-  type RouteStatus,
-} from "../model/status.ts";
+import { httpApiPath, type RenewalRequest, type RouteList } from "../model/status.ts";
 import type { RecentTraffic } from "../model/traffic.ts";
 import { MergedAccessLogs, type NodeLogReader } from "./access-logs.ts";
 import { selectLogs } from "./log-selection.ts";
 
 /** The lists wait this long for the leader, because they are needed most during an outage. */
 const leaderWaitMs = 2_000;
+const staleWarning = "This manager cannot reach a leader, so the list may be outdated.";
 
 export interface HttpBackendOptions {
   readonly swarm: Pick<SwarmNode, "manager" | "identity" | "state">;
@@ -56,7 +49,11 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
     },
     authority: async () => getHttpState(await readLatest()).authority?.certificatePem ?? "",
     routes: () => listRoutes(options),
-    nodes: async () => describeEntryNodes(await readLatest()),
+    async nodes() {
+      const state = await waitBriefly(clock, store.linearizedState());
+      const Nodes = describeEntryNodes(swarm.manager().store.view());
+      return { Nodes, Warnings: state === null ? [staleWarning] : [] };
+    },
     async traffic() {
       const traffic = swarm.manager().dispatcher()?.httpTraffic();
       if (traffic !== undefined) return traffic;
@@ -104,31 +101,14 @@ async function listRoutes({ swarm, store, clock }: HttpBackendOptions): Promise<
   const { view, release } = manager.store.pin();
   try {
     const routes = await runInSlices(describeRoutes(view, { now: clock.now(), traffic, user }));
-    const warning =
-      state === null
-        ? "This manager cannot reach a leader, so the list may be outdated."
-        : "The leader did not report the traffic.";
+    const warning = state === null ? staleWarning : "The leader did not report the traffic.";
     return {
-      Routes:
-        user === null
-          ? routes
-          : await runInSlices(mapInSteps(routes, (route) => redactRoute(route, user, view))),
+      Routes: routes,
       Warnings: state === null || (traffic === null && routes.length > 0) ? [warning] : [],
     };
   } finally {
     release();
   }
-}
-
-/** The reason why a certificate is missing can name the swarm's DNS job. */
-function redactRoute(route: RouteStatus, user: UserSpec, view: View): RouteStatus {
-  if (route.Issuance === null) return route;
-  const redact = (text: string) => redactText(text, user, view);
-  return {
-    ...route,
-    Issuance: { ...route.Issuance, Reason: redact(route.Issuance.Reason) },
-    Problems: route.Problems.map((problem) => ({ ...problem, Message: redact(problem.Message) })),
-  };
 }
 
 /** Returns null if the operation fails or takes too long. The caller reports what is missing. */

@@ -19,9 +19,10 @@ import {
   type RecentTraffic,
   type TrafficCounts,
 } from "../model/traffic.ts";
+import { findAddressProblem, findAddressStatus } from "./address-holder.ts";
 import { findObstacle, isServingEntry, listSelectedNodes } from "./entry-nodes.ts";
 import { decideClaim, getOwner } from "./hosts.ts";
-import { findHost, findPasswords, getHttpSettings, getHttpState, isProxyNeeded } from "./lookup.ts";
+import { findHost, findPasswords, getHttpSettings, isProxyNeeded } from "./lookup.ts";
 import { type ResolvedRoute, resolveRoutes } from "./routes.ts";
 
 export interface StatusOptions {
@@ -38,7 +39,6 @@ interface Problem extends Omit<RouteProblem, "NeedsAction"> {
 }
 
 export function describeEntryNodes(view: View): readonly EntryNodeStatus[] {
-  const { settings, addressHolder } = getHttpState(view);
   const isNeeded = isProxyNeeded(view);
   return listSelectedNodes(view)
     .map((node) => ({
@@ -46,7 +46,7 @@ export function describeEntryNodes(view: View): readonly EntryNodeStatus[] {
       Hostname: node.description?.hostname ?? "",
       Addr: node.address,
       ...judgeNode(view, node, isNeeded),
-      HoldsAddress: settings.address !== null && addressHolder?.nodeId === node.id,
+      HoldsAddress: node.state !== "down" && findAddressStatus(view, node)?.isHeld === true,
     }))
     .sort((a, b) => (a.Hostname < b.Hostname ? -1 : 1));
 }
@@ -61,7 +61,10 @@ function judgeNode(
   if (obstacle !== null) return { State: "unsupported", Problem: obstacle };
   if (!isNeeded) return { State: "idle", Problem: "" };
   const problem = node.description?.httpProxy?.problem ?? "";
-  if (isServingEntry(view, node)) return { State: "serving", Problem: problem };
+  if (isServingEntry(view, node)) {
+    const problems = [problem, findAddressProblem(view, node)];
+    return { State: "serving", Problem: problems.filter(Boolean).join("; ") };
+  }
   return { State: problem === "" ? "starting" : "failed", Problem: problem };
 }
 
@@ -93,7 +96,7 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
       const serviceId = target.kind === "service" ? target.serviceId : "";
       // The certificate and the traffic of a contested name belong to the route that is served.
       const tls = conflict === null ? source : "";
-      const host = tls === "" || tls === "off" ? undefined : findHost(view, name);
+      const host = tls === "" || tls === "off" ? undefined : findVisibleHost(view, name, user);
       const Tasks = tasks.get(serviceId) ?? null;
       const problems = [
         conflict === null ? proxyProblem : describeConflict(conflict),
@@ -113,6 +116,20 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
     yield;
   }
   return routes.sort((a, b) => (a.Route === b.Route ? 0 : a.Route < b.Route ? -1 : 1));
+}
+
+/** The errors of the swarm's DNS job are those of an admin's service, which users may not read. */
+function findVisibleHost(view: View, name: string, user: UserSpec | null): HttpHost | undefined {
+  const host = findHost(view, name);
+  if (user === null || host?.source.kind !== "acme-dns" || host.issuance === null) return host;
+  const [job] = host.source.names.flatMap((jobName) => [
+    ...view.table("services").by("name", jobName),
+  ]);
+  const { issuance } = host;
+  if (job === undefined || ownsStack(user, getOwner(job))) return host;
+  if (issuance.reason?.includes(job.spec.name) !== true) return host;
+  const reason = "the swarm's DNS job has not created the record; an admin can see why";
+  return { ...host, issuance: { ...issuance, reason } };
 }
 
 function describeTarget(route: ResolvedRoute, settings: HttpSettings, isHttps: boolean) {
@@ -226,10 +243,10 @@ export function findCertificateProblem(host: HttpHost | undefined, now: InstantM
     const Message = `the certificate expires at ${expiry}${cause}`;
     return { isFatal: false, Summary: "certificate expiring", Message };
   }
-  if (reason === "") return null;
+  // A renewal that is under way is no problem until it fails.
+  if (reason === "" || (!isFailing && issuance?.order !== undefined)) return null;
   return {
     isFatal: false,
-    isTransient: !isFailing,
     Summary: isFailing ? "renewal failing" : "renewal pending",
     Message: `the certificate is valid until ${expiry}, and has not been replaced yet${reason}`,
   };
