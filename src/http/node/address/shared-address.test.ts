@@ -80,7 +80,13 @@ test.each<[string, Partial<typeof defaults>, string | null, RegExp | null]>([
     null,
     /already configured on this node's eth0/,
   ],
-  ["a tunnel", { addresses: [{ ...own, usesArp: false }] }, null, /no Ethernet interface/],
+  ["a tunnel", { addresses: [{ ...own, usesArp: false }] }, null, /not a host address/],
+  [
+    "a network's own address",
+    { addresses: [{ ...own, ip: "192.0.2.101", prefixLength: 30 }] },
+    null,
+    /not a host address/,
+  ],
   [
     "nested subnets",
     { addresses: [own, { ...own, device: "eth1", ip: "192.0.2.97", prefixLength: 28 }] },

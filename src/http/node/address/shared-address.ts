@@ -6,7 +6,7 @@ import type { HostAddress } from "../../../io/host/shared-address.ts";
 import { after, type Clock, type InstantMs, monotonic } from "../../../lib/clock.ts";
 import { CoalescedJob } from "../../../lib/coalesced-job.ts";
 import { errorMessage, failure } from "../../../lib/errors.ts";
-import { contains, parseCidr, parseIpv4 } from "../../../lib/ipv4.ts";
+import { lastAddress, parseCidr, parseIpv4 } from "../../../lib/ipv4.ts";
 import type { Log } from "../../../lib/log.ts";
 import type { SharedAddressStatus } from "../../../model/node.ts";
 import type { ProxySettings } from "../../../wire/http.ts";
@@ -161,9 +161,14 @@ function chooseDevice(ip: string, addresses: readonly HostAddress[]): string {
   const [connected] = addresses
     .filter((address) => {
       const block = parseCidr(`${address.ip}/${address.prefixLength}`)?.block;
-      return address.usesArp && block !== undefined && wanted !== null && contains(block, wanted);
+      if (!address.usesArp || block === undefined || wanted === null) return false;
+      // The first and the last address of a subnet name the network and its broadcasts.
+      return wanted > block.base && wanted < lastAddress(block);
     })
     .sort((a, b) => b.prefixLength - a.prefixLength);
   if (connected !== undefined) return connected.device;
-  throw failure("unavailable", `no Ethernet interface of this node is in its subnet; ${advice}`);
+  throw failure(
+    "unavailable",
+    `it is not a host address in the subnet of any Ethernet interface of this node; ${advice}`,
+  );
 }
