@@ -60,6 +60,7 @@ test("merges the nodes by time, and escapes the text of clients", async () => {
 `,
   });
   expect(await listUris("")).toEqual(["/1", '/2\\u001b[2J\\n"\\u202e', "/3"]);
+  expect(await swarm.shoal("http logs --since 5m")).toEqual({ code: 0, out: "", err: "" });
   const { out } = await swarm.shoal("http logs --format json --since 2023-11-14T22:13:22.5Z");
   expect(JSON.parse(out)).toMatchObject({ Node: "w1", URI: "/3", Status: 200, Task: "t.80" });
 });

@@ -87,6 +87,14 @@ describe("a route states why it does not serve, and its advice works:", () => {
     expect(await swarm.follow(Reason)).toMatch(/w1 .* serving\nw2 .* down/);
   });
 
+  test("the last node that met the constraints is gone", async () => {
+    await serveShop();
+    await swarm.shoal("swarm update --http-constraint-add node.hostname==w1");
+    commit(removeRow("nodes", lookUp(view(), "nodes", "w1")));
+    expect(await swarm.follow((await readRoute()).Reason)).toContain("node.hostname==w1");
+    expect(listHttpWarnings(view(), now())).toEqual([expect.stringContaining("No node meets")]);
+  });
+
   test("no task is ready", async () => {
     await serveShop();
     const task = lookUp(view(), "tasks", "shop_web1");
