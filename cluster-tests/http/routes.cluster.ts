@@ -97,10 +97,10 @@ test("a bad label and another stack's name are refused, and only the proxy reach
   const outcome = await swarm.dockerRun(first, [
     "exec",
     chat,
-    "wget",
-    "-qT",
+    "timeout",
     "3",
-    "-O-",
+    "wget",
+    "-qO-",
     `http://${target}:8000`,
   ]);
   expect(outcome.err).toContain("Connection refused");
@@ -377,6 +377,25 @@ test.skipIf(!isLong)(
       60_000,
     );
     await sites.served("web.test");
+  },
+  90_000,
+);
+
+test.skipIf(!isLong)(
+  "a node whose daemon is frozen and declared down still reaches the tasks",
+  async () => {
+    const pids = await pidsOf(swarm.storage, third, "shoald");
+    for (const pid of pids) process.kill(pid, "SIGSTOP");
+    try {
+      await swarm.nodeIs(first, third, "down");
+      const { failures } = await sites.underLoad("chat.test", async () => {
+        await sites.get(address(2), "chat.test/wait/3000");
+      });
+      expect(failures).toEqual([]);
+    } finally {
+      for (const pid of pids) process.kill(pid, "SIGCONT");
+    }
+    await swarm.allReady(first);
   },
   90_000,
 );

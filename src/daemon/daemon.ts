@@ -266,8 +266,8 @@ async function openNode(
   swarm.onManager(followWithIssuer({ proxies: config.proxies, clock, log }));
   const autoJoin =
     config.autoJoin && new AutoJoin({ ...config.autoJoin, dataRoot, swarm, clock, log });
-  const proxy = { shutDown: () => shutDownProxy(nodeEngine.http) };
-  const shutdown = new NodeShutdown({ engine, swarm, proxy, clock, log });
+  const shutDown = () => shutDownProxy(nodeEngine.http);
+  const shutdown = new NodeShutdown({ engine, swarm, proxy: { shutDown }, clock, log });
   const dashboard = new NodeDashboard(swarm, clock, log);
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });

@@ -103,7 +103,7 @@ export async function openHttpProxy(options: {
   });
   await proxy.open();
   native.onEvent((event) => {
-    if (event.event === "exit" && event.containerId === id) proxy.check();
+    if (event.event === "exit" && event.containerId === id) proxy.handleExit();
   });
   const address = new SharedAddress({ proxy, lan: hostLan, clock, log: options.log });
   proxy.onStatus(() => void address.update());

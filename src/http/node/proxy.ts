@@ -48,6 +48,7 @@ export interface ProxyPlace {
 /** A container that was started. It is saved, so that the next daemon can take it over. */
 interface ProxyRun extends ProxyConnection {
   readonly hasIpv6: boolean;
+  readonly program: Program;
 }
 
 export class HttpProxy {
@@ -68,7 +69,6 @@ export class HttpProxy {
   #isPollDue = false;
   #isShutDown = false;
   #isClosed = false;
-  #programStamp = "";
   /** The ports that are known to be open, as JSON. */
   #openPorts = "";
   #answeredAt: InstantMs;
@@ -136,6 +136,8 @@ export class HttpProxy {
     this.#routes.restore(records);
     this.#slots = (records.get("slots") as Slots | undefined) ?? noSlots;
     this.#run = (records.get("run") as ProxyRun | undefined) ?? null;
+    // A daemon that was killed during a start leaves a container without a record.
+    if (this.#run === null && records.size > 0) await container.remove();
     if (this.#run === null || !(await container.isRunning())) return;
     networks.adopt(id, this.#run);
     this.#status = { isServing: this.#run.hostPorts.length > 1, problem: null };
@@ -157,10 +159,9 @@ export class HttpProxy {
     return this.#isStale ? this.#job.run() : this.#job.idle();
   }
 
-  /** Restarts the proxy if its container has exited. */
-  check(): void {
-    this.#isPollDue = true;
-    void this.#job.run();
+  /** Restarts the proxy at once, unless it exited during its start. */
+  handleExit(): void {
+    if (this.#run !== null) void this.#job.run();
   }
 
   /** Stops the proxy and forgets its routes, because the node is not in a swarm. */
@@ -203,7 +204,8 @@ export class HttpProxy {
   #schedulePoll(): void {
     this.#cancelPoll ??= this.#clock.wakeAt(after(this.#clock.now(), pollMs), () => {
       this.#cancelPoll = null;
-      this.check();
+      this.#isPollDue = true;
+      void this.#job.run();
     });
   }
 
@@ -222,12 +224,16 @@ export class HttpProxy {
     const isPoll = this.#isPollDue;
     this.#isPollDue = false;
     if (this.#run !== null) await this.#stopIfUnusable(this.#run, place);
-    const program = await this.#options.findProgram();
+    // A proxy whose package was removed must still follow the tasks.
+    const program = await this.#options.findProgram().catch((error: unknown) => {
+      if (this.#run === null) throw error;
+      return this.#run.program;
+    });
     const table = this.#routes.table;
     if (table === null) {
       throw failure("unavailable", "waiting for a manager to send the routes and their keys");
     }
-    const hasChanged = this.#expireTaskWaits() || program.stamp !== this.#programStamp;
+    const hasChanged = this.#expireTaskWaits() || program.stamp !== this.#run?.program.stamp;
     if (wasStale || hasChanged || this.#run === null || this.#status?.problem != null) {
       await this.#applyTable(table, place, program);
     }
@@ -267,7 +273,7 @@ export class HttpProxy {
       await this.#startContainer(program, place, hasIpv6);
     }
     const refusal = await this.#command(() => haproxy.apply(fixedPart, plan));
-    this.#programStamp = program.stamp;
+    if (this.#run?.program.stamp !== program.stamp) this.#run &&= { ...this.#run, program };
     const problem = (await this.#publish(table.settings)) ?? refusal;
     this.#setStatus({ isServing: (this.#run?.hostPorts.length ?? 0) > 1, problem });
   }
@@ -295,7 +301,7 @@ export class HttpProxy {
 
   async #startContainer(program: Program, place: ProxyPlace, hasIpv6: boolean): Promise<void> {
     const { id, container, networks, haproxy, readAlert, log } = this.#options;
-    // A daemon that was killed during a start leaves a container without a record.
+    // The cleanup after an earlier attempt may have failed.
     await this.#stopContainer(0);
     try {
       await container.create(program);
@@ -309,7 +315,7 @@ export class HttpProxy {
             [errorMessage(error), await readAlert()].filter(Boolean).join(": "),
           );
         });
-      this.#run = { ...connection, hasIpv6 };
+      this.#run = { ...connection, hasIpv6, program };
     } catch (error) {
       await this.#stopContainer(0);
       throw error;

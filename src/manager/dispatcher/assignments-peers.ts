@@ -1,7 +1,7 @@
 /** Builds the network peers and service endpoints that are sent to nodes. */
 
 import { getStack } from "../../access/model/user.ts";
-import { findHttpNetwork } from "../../http/control/lookup.ts";
+import { findHttpNetwork, isProxyTask } from "../../http/control/lookup.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { clientAddressMode } from "../../model/client-address.ts";
@@ -44,7 +44,8 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
   if (isBefore(task.status.state, "assigned") || isTerminal(task.status.state)) return [];
   const node = view.table("nodes").get(task.nodeId);
   // Omit peers on a node that is down, so that clients get an immediate error instead of a timeout.
-  if (node === undefined || node.state === "down") return [];
+  // Its HTTP proxy stays, because that serves even if only the daemon has failed.
+  if (node === undefined || (node.state === "down" && !isProxyTask(task))) return [];
   const cached = peerCache.get(task);
   const labels = getTaskLabels(view, task);
   if (cached?.node === node && cached.labels === labels) return cached.peers;

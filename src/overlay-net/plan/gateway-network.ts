@@ -85,7 +85,7 @@ export interface GatewayRequirement {
 /**
  * Returns the gateway network if a container with the given attachments needs it. It is needed if
  * the default route would be on an overlay network, or if the container has only the ingress
- * network. Also returns null if the node has no usable gateway network, in which case the container
+ * network or that of the HTTP proxies. Also returns null if the node has no usable gateway network, in which case the container
  * uses the overlay's own uplink.
  */
 export function findGatewayRequirement(
@@ -101,9 +101,8 @@ export function findGatewayRequirement(
   const isOverlay = (networkId: string | undefined) => overlays.some(({ id }) => id === networkId);
   const egress = findEgress({ attachments }, egressGateways(overlays, localNetworks));
   const isImplied = (overlay: Network) => overlay.spec.ingress || isHttpNetwork(overlay);
-  const hasOnlyIngress =
-    ids.size === overlays.filter(isImplied).length && overlays.some(({ spec }) => spec.ingress);
-  if (!hasOnlyIngress && !isOverlay(egress?.attachment.networkId)) return null;
+  const hasOnlyImplied = ids.size > 0 && ids.size === overlays.filter(isImplied).length;
+  if (!hasOnlyImplied && !isOverlay(egress?.attachment.networkId)) return null;
   const ipv6Egress = findIpv6Egress({ attachments }, ipv6EgressGateways(overlays, localNetworks));
   return { network, hasIpv6: isOverlay(ipv6Egress?.attachment.networkId) };
 }

@@ -1,0 +1,204 @@
+import { expect, test } from "vitest";
+import { failure } from "../../lib/errors.ts";
+import { silentLog } from "../../lib/log.ts";
+import type { NetworkPeer } from "../../wire/session.ts";
+import { FakeClock } from "../../worker/testing/fake-clock.ts";
+import { pollMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
+import type { ProxyPlan } from "./plan.ts";
+import { HttpProxy } from "./proxy.ts";
+import { LoopbackProxy } from "./testing/loopback-proxy.ts";
+
+const attachment = { networkId: "n", address: "10.0.0.2", prefixLength: 19, mac: "", aliases: [] };
+const peer = (taskId: string) =>
+  ({
+    taskId,
+    serviceId: "web",
+    address: "10.0.0.9",
+    named: true,
+    routedPorts: [0],
+  }) as unknown as NetworkPeer;
+
+/** A node whose container, files and networks outlive each daemon. */
+class FakeNode {
+  readonly clock = new FakeClock();
+  records: ReadonlyMap<string, unknown> = new Map();
+  isRunning = false;
+  isInstalled = true;
+  canStart = true;
+  isHung = false;
+  startCount = 0;
+  plan: ProxyPlan | null = null;
+  onApply: () => void = () => {};
+  #daemon: HttpProxy | null = null;
+
+  get servers(): readonly string[] {
+    return [
+      ...new Set([...(this.plan?.servers.keys() ?? [])].map((key) => key.split("/")[1] ?? "")),
+    ];
+  }
+
+  async startDaemon(): Promise<HttpProxy> {
+    this.#daemon?.close();
+    const answer = () => {
+      if (this.isHung || !this.isRunning) throw failure("unavailable", "no answer");
+    };
+    const proxy: HttpProxy = new HttpProxy({
+      id: "proxy",
+      container: {
+        isRunning: async () => this.isRunning,
+        create: async () => {},
+        start: async () => {
+          this.startCount++;
+          [this.isRunning, this.isHung] = [this.canStart, false];
+          if (!this.canStart) proxy.handleExit();
+        },
+        remove: async () => {
+          this.isRunning = false;
+        },
+      },
+      networks: {
+        adopt: () => {},
+        connect: async (_id, overlay) => ({ attachments: [overlay], hostPorts: [] }),
+        publish: async (_id, open) => ({ open, problem: null }),
+        release: async () => {},
+      },
+      haproxy: {
+        prepareStart: async () => {},
+        waitUntilStarted: async () => answer(),
+        apply: async (_fixedPart, plan) => {
+          answer();
+          this.plan = plan;
+          this.onApply();
+          return null;
+        },
+        readTraffic: async () => {
+          answer();
+          return [];
+        },
+      },
+      files: {
+        prepare: async () => {},
+        load: async () => this.records,
+        save: async (records) => {
+          this.records = records;
+        },
+        removeConfig: async () => {},
+      },
+      findProgram: async () => {
+        if (!this.isInstalled) throw failure("unavailable", "HAProxy is not installed");
+        return { path: "", stamp: "" };
+      },
+      readAlert: async () => "out of memory",
+      hasIpv6: () => false,
+      capacity: { threads: 1, connectionsMax: 1 },
+      clock: this.clock,
+      log: silentLog,
+    });
+    this.#daemon = proxy;
+    await proxy.open();
+    return proxy;
+  }
+
+  /** Starts a daemon, and gives it one route with one task. */
+  async serve(): Promise<HttpProxy> {
+    const proxy = await this.startDaemon();
+    const table = new LoopbackProxy();
+    table.route("web", "web.test");
+    const [hosts, services] = [[...table.hosts.values()], [...table.services.values()]];
+    proxy.receive({
+      isComplete: true,
+      settings: table.settings,
+      hosts,
+      services,
+      removedHosts: [],
+      removedServices: [],
+    });
+    await assign(proxy, "a");
+    return proxy;
+  }
+}
+
+async function assign(proxy: HttpProxy, ...taskIds: string[]): Promise<void> {
+  proxy.setPlace({ attachment, peers: taskIds.map(peer) });
+  await proxy.apply();
+}
+
+const serving = { isServing: true, problem: null };
+
+test("a new daemon takes over the proxy, and follows the tasks without a manager", async () => {
+  const node = new FakeNode();
+  await node.serve();
+  const proxy = await node.startDaemon();
+  expect(proxy.status).toEqual(serving);
+  await assign(proxy, "b");
+  expect([node.startCount, node.servers]).toEqual([1, ["b.0"]]);
+});
+
+test("after a reboot, the proxy says that it waits for a manager", async () => {
+  const proxy = await new FakeNode().startDaemon();
+  await assign(proxy, "a");
+  expect(proxy.status).toEqual({
+    isServing: false,
+    problem: expect.stringContaining("waiting for a manager"),
+  });
+});
+
+test("a change that arrives during a pass is applied by the next one", async () => {
+  const node = new FakeNode();
+  const proxy = await node.serve();
+  node.onApply = () => {
+    node.onApply = () => {};
+    proxy.setPlace({ attachment, peers: [peer("c")] });
+  };
+  await assign(proxy, "b");
+  await proxy.apply();
+  expect(node.servers).toEqual(["c.0"]);
+});
+
+test("requests wait for a limited time after a service has lost its last task", async () => {
+  const node = new FakeNode();
+  await assign(await node.serve());
+  expect(node.servers).toEqual(["waiting"]);
+  await node.clock.advance(taskWaitMs + pollMs);
+  expect(node.servers).toEqual([]);
+});
+
+test("a proxy that cannot start gives the reason, and is tried again at a steady pace", async () => {
+  const node = new FakeNode();
+  node.canStart = false;
+  const proxy = await node.serve();
+  await node.clock.advance(pollMs);
+  expect([node.startCount, proxy.status?.problem]).toEqual([2, "no answer: out of memory"]);
+  node.canStart = true;
+  await node.clock.advance(pollMs);
+  expect(proxy.status).toEqual(serving);
+});
+
+test("a missing HAProxy prevents a start, but a running one still gets changes", async () => {
+  const node = new FakeNode();
+  node.isInstalled = false;
+  const proxy = await node.serve();
+  expect(proxy.status).toEqual({ isServing: false, problem: "HAProxy is not installed" });
+  node.isInstalled = true;
+  await node.clock.advance(pollMs);
+  node.isInstalled = false;
+  await assign(proxy, "b");
+  expect([proxy.status, node.servers]).toEqual([serving, ["b.0"]]);
+});
+
+test("a proxy that hangs is reported, and replaced only after the limit", async () => {
+  const node = new FakeNode();
+  const proxy = await node.serve();
+  node.isHung = true;
+  await node.clock.advance(unresponsiveMsMax);
+  expect([node.startCount, proxy.status?.isServing]).toEqual([1, false]);
+  await node.clock.advance(2 * pollMs);
+  expect([node.startCount, proxy.status]).toEqual([2, serving]);
+});
+
+test("a node that leaves the swarm stops its proxy and keeps no record", async () => {
+  const node = new FakeNode();
+  const proxy = await node.serve();
+  await proxy.leave();
+  expect([node.isRunning, node.records.size, proxy.status]).toEqual([false, 0, undefined]);
+});
