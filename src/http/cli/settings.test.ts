@@ -142,10 +142,12 @@ test("turning the proxy off warns about the routes", async () => {
 
 test("the holder is kept until the address changes", async () => {
   await update("--http-address 192.0.2.50");
-  const addressHolder = { nodeId: "w1", isTakeover: false };
+  const addressHolder = { ip: "192.0.2.50", nodeId: "w1", isTakeover: false };
   swarm.access.proposer.commit([writeHttpState(view(), { addressHolder })]);
   await update("--http-address 192.0.2.50 --http-port 81");
-  expect((await swarm.shoal("http nodes")).out).toMatch(/w1 +192.0.2.1 +idle +192.0.2.50/);
+  expect(getHttpState(view()).addressHolder).toEqual(addressHolder);
+  // The node has not reported that it has the address.
+  expect((await swarm.shoal("http nodes")).out).toContain("192.0.2.50, held by no node");
   await update("--http-address 192.0.2.51");
   expect(getHttpState(view()).addressHolder).toBeNull();
 });
