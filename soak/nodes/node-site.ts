@@ -17,6 +17,8 @@ import { listHoldings } from "./holdings.ts";
 
 const requestMsMax = 5_000;
 const userPort = 2378;
+/** The proxy's processes and files, which must go even if the first service has left them. */
+const proxyHoldings = /process haproxy|\/secrets\/http\/\w+\//;
 const allFaults: readonly Fault[] = [
   ...[
     "kill",
@@ -84,7 +86,9 @@ export class NodeSite implements Site {
     await must("tar", ["-C", swarm.storage, "-rf", await busyboxTar(swarm.storage), "server"]);
     await this.loadImages([images.server, images.job]);
     await this.#warmUp();
-    this.#baseline = new Set(await this.#listHoldings());
+    this.#baseline = new Set(
+      (await this.#listHoldings()).filter((item) => !proxyHoldings.test(item)),
+    );
   }
 
   close(): Promise<void> {
@@ -92,10 +96,11 @@ export class NodeSite implements Site {
     return this.swarm.destroy();
   }
 
-  /** A node creates some of its links and rules for its first task, and keeps them. */
+  /** A node creates some of its links and rules for its first task and its first proxy, and keeps them. */
   async #warmUp(): Promise<void> {
     const [manager = ""] = this.managers;
     const flags = ["-d", "--no-resolve-image", "--mode", "global", "--publish", "8099:80"];
+    if (!this.isEarlierBuild) flags.push("--label", "shoal.http=first.test:80");
     await this.swarm.docker(
       manager,
       "service",
@@ -108,7 +113,17 @@ export class NodeSite implements Site {
       "web",
     );
     await this.swarm.converged(manager, "first", this.swarm.machines.length, { timeoutMs: 90_000 });
+    for (const node of this.isEarlierBuild ? [] : this.swarm.machines) {
+      await until(`the proxy of ${node}`, () =>
+        this.visit(node, { host: "first.test", path: "/" }),
+      );
+    }
     await this.swarm.docker(manager, "service", "rm", "first");
+    if (!this.isEarlierBuild) {
+      await until("the proxies to be gone", () =>
+        this.swarm.docker(manager, "network", "rm", "shoal-http"),
+      );
+    }
     await until("the first service to be gone", async () => {
       const lists = await Promise.all(
         this.swarm.machines.map((node) => this.get<unknown[]>(node, "/containers/json?all=1")),

@@ -16,9 +16,13 @@ import { serviceLabelWarnings } from "./label-warnings.ts";
 
 const candidates = [
   ...["30s", "5", "5%", "discover", "tcp://:80", "A=b", "7d", "one", "web"],
-  ...["keep", "binpack", "start-first", "replace", "gpu:1", "skip", "live", "follow"],
+  ...["keep", "binpack", "start-first", "replace", "gpu:1", "skip", "live", "follow", "::1"],
 ];
-const switchValues: Labels = { "shoal.sticky": "true", "shoal.rebalance": "auto" };
+const switchValues: Labels = {
+  "shoal.sticky": "true",
+  "shoal.rebalance": "auto",
+  "shoal.http.sticky": "true",
+};
 
 /** Returns the label with a valid value other than its default. */
 function sample({ key, parser, fallback }: LabelDefinition): Labels {
