@@ -17,8 +17,10 @@ import { listHoldings } from "./holdings.ts";
 
 const requestMsMax = 5_000;
 const userPort = 2378;
+/** The swarm's HTTP settings outlast the routes, and so does each node's record of them. */
+const settingsRecord = createHash("sha256").update("settings").digest("hex");
 /** The proxy's processes and files, which must go even if the first service has left them. */
-const proxyHoldings = /process haproxy|\/secrets\/http\/\w+\//;
+const proxyHoldings = RegExp(`process haproxy|/secrets/http/\\w+/(?!${settingsRecord})`);
 const allFaults: readonly Fault[] = [
   ...[
     "kill",
