@@ -72,9 +72,10 @@ export class ProxyFiles {
     }
   }
 
-  /** Removes the keys and the configuration of a proxy that has stopped. */
+  /** Removes the keys, the configuration and the sockets of a proxy that has stopped. */
   async removeConfig(): Promise<void> {
-    const { config } = this.directories;
+    const { config, sockets } = this.directories;
+    for (const name of await listDirectory(sockets)) await rm(join(sockets, name), { force: true });
     for (const name of await listDirectory(config)) {
       if (!name.endsWith(".sock")) await rm(join(config, name), { recursive: true, force: true });
     }
