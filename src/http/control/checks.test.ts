@@ -94,3 +94,17 @@ test("a route uses the passwords of its stack, and admits nobody once they are g
   swarm.commit(secret === undefined ? [] : [removeRow("secrets", secret)]);
   expect(listUsers()).toEqual([]);
 });
+
+test("the outputs of the advised htpasswd and cat commands are accepted", async () => {
+  const swarm = new RouteFixture();
+  // This is what htpasswd 2.4 has printed for `htpasswd -nB ana`.
+  swarm.addSecret("users", "ana:$2y$05$IxQgCjQqELS.ghhSEn3IB.lnWknM/osrEJGUQ.UaizpnzJPu23d7a\n\n");
+  const pem = (kind: string) => `-----BEGIN ${kind}-----\nAAAA\n-----END ${kind}-----\n`;
+  swarm.addSecret("site", pem("CERTIFICATE") + pem("CERTIFICATE") + pem("EC PRIVATE KEY"));
+  await swarm.put(
+    routedSpec("web", "a.test:80", { "shoal.http.auth": "users", "shoal.http.tls": "site" }),
+  );
+  expect(toProxyService(swarm.view, swarm.service("web").id)?.passwords).toMatchObject([
+    { user: "ana" },
+  ]);
+});
