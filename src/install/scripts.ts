@@ -73,7 +73,8 @@ printf '%s\\n' ${lines.map(shellQuote).join(" ")} > ${source}`;
 /** Prints a problem unless a packet gets to the address and back. A closed port is an answer too. */
 export function reachScript(address: string, port: number): string {
   const connect = shellQuote(`: < /dev/tcp/${address}/${port}`);
-  return `if output=$(timeout ${connectSeconds} bash -c ${connect} 2>&1); then exit 0; fi
+  // Under SSH, bash would read .bashrc, which can take longer than the timeout.
+  return `if output=$(timeout ${connectSeconds} bash --norc -c ${connect} 2>&1); then exit 0; fi
 case $output in *refused*) ;; "") echo "shoal-problem no answer" ;; *) echo "shoal-problem \${output##*: }" ;; esac`;
 }
 

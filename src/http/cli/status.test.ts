@@ -206,6 +206,26 @@ describe("traffic", () => {
     },
   });
 
+  test.each([
+    [0, "serving"],
+    [29, "serving"],
+    [30, "degraded"],
+  ])(
+    "with %i of 300 requests that reached no task makes the route %s",
+    async (unreached, state) => {
+      await serveShop();
+      const sample = traffic(false, unreached);
+      const routes = [{ ...sample, counts: { ...sample.counts, unreached } }];
+      const [route] = runToCompletion(
+        describeRoutes(view(), { now: now(), traffic: { windowMs: 60_000, routes }, user: null }),
+      );
+      expect(route?.State).toBe(state);
+      expect(route?.Problems.map(({ Message }) => Message.includes("port 8000; check"))).toEqual(
+        state === "serving" ? [] : [true],
+      );
+    },
+  );
+
   test("of both versions is added up for the route", async () => {
     await serveShop();
     const recent = { windowMs: 60_000, routes: [traffic(false, 0), traffic(true, 15)] };

@@ -98,12 +98,13 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
       const tls = conflict === null ? source : "";
       const host = tls === "" || tls === "off" ? undefined : findVisibleHost(view, name, user);
       const Tasks = tasks.get(serviceId) ?? null;
+      const served = conflict === null ? counts.get(`${serviceId}/${formatRoute(route)}`) : null;
       const problems = [
         conflict === null ? proxyProblem : describeConflict(conflict),
         service !== null && Tasks !== null ? findServiceProblem(view, service, Tasks.Ready) : null,
+        Tasks?.Ready ? findConnectionProblem(route, served ?? noTraffic) : null,
         tls === "" || tls === "off" ? null : findCertificateProblem(host, now),
       ].filter((problem) => problem !== null);
-      const served = conflict === null ? counts.get(`${serviceId}/${formatRoute(route)}`) : null;
       routes.push({
         ...describeTarget(route, settings, tls !== "off"),
         Tasks,
@@ -216,6 +217,18 @@ function findServiceProblem(view: View, { spec }: Service, readyCount: number): 
   if (readyCount > 0) return null;
   const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
   return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
+}
+
+/** The most common mistakes with a route leave its tasks running and ready. */
+function findConnectionProblem(
+  { target, service }: ResolvedRoute,
+  counts: TrafficCounts,
+): Problem | null {
+  const { unreached = 0 } = counts;
+  const total = countResponses(counts);
+  if (target.kind !== "service" || unreached === 0 || unreached < total / 10) return null;
+  const Message = `in the last minute, ${unreached} of ${total} requests found no task of service ${service?.spec.name} that accepts connections on port ${target.port}; check that port in the label shoal.http, and that the application listens on 0.0.0.0 instead of localhost or its host name`;
+  return { isFatal: false, isTransient: true, Summary: "tasks unreachable", Message };
 }
 
 /** Returns true in the last sixth of the lifetime, which is half of the time for a renewal. */

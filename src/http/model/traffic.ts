@@ -13,6 +13,8 @@ export interface TrafficCounts {
   readonly latencies: readonly number[];
   /** The sum of those times. */
   readonly totalMs: number;
+  /** The requests that failed because no task accepted the connection. Absent means none. */
+  readonly unreached?: number;
 }
 
 export interface RouteTraffic {
@@ -41,10 +43,12 @@ export function trafficKey({ route, serviceId, isCanary }: Omit<RouteTraffic, "c
 }
 
 export function addCounts(a: TrafficCounts, b: TrafficCounts): TrafficCounts {
+  const unreached = (a.unreached ?? 0) + (b.unreached ?? 0);
   return {
     statuses: a.statuses.map((count, index) => count + (b.statuses[index] ?? 0)),
     latencies: a.latencies.map((count, index) => count + (b.latencies[index] ?? 0)),
     totalMs: a.totalMs + b.totalMs,
+    ...(unreached > 0 && { unreached }),
   };
 }
 

@@ -1,6 +1,6 @@
 /** Writes HAProxy's configuration. It is valid for HAProxy 2.6 and later. */
 import { builtInTargets } from "../model/settings.ts";
-import { noTraffic } from "../model/traffic.ts";
+import { unreachedIndex } from "./counters.ts";
 import * as limits from "./limits.ts";
 import type { RouteTable } from "./plan.ts";
 import { buildRules } from "./rules.ts";
@@ -53,7 +53,6 @@ export function renderFixedPart(
   const bind = (address: string, scheme: string) =>
     `bind ${address} name ${scheme}${address.startsWith("[") ? " v6only" : ""}`;
   const relaySocket = (scheme: string) => `abns@shoal-${scheme}-${options.relayName}`;
-  const counterCount = noTraffic.statuses.length + noTraffic.latencies.length;
   return [
     `# Shoal writes this file for ${options.programStamp}.\n`,
     section("global", [
@@ -101,7 +100,7 @@ export function renderFixedPart(
         withUsers.map(({ id }) => id),
       ),
     ]),
-    table("traffic", `string len 416 size 20k expire 1m store gpc(${counterCount}),gpt(1)`),
+    table("traffic", `string len 416 size 20k expire 1m store gpc(${unreachedIndex + 1}),gpt(1)`),
     table("turns", "string len 16 size 20k expire 1d store gpc0"),
     table("passwords", `binary len 32 size 20k expire ${limits.passwordCacheMs} store gpt0`),
     table("failures", "ipv6 size 100k expire 1m store gpc0,gpc0_rate(1m)"),

@@ -4,6 +4,9 @@ import { noTraffic, type RouteTraffic } from "../model/traffic.ts";
 /** The sum of the latencies, followed by the counters, by the key of each entry. */
 export type Counters = ReadonlyMap<string, readonly number[]>;
 
+/** The counters are the status classes, the latency buckets, and the requests that reached no task. */
+export const unreachedIndex: number = noTraffic.statuses.length + noTraffic.latencies.length;
+
 /** Parses the output of `show table`. */
 export function parseCounters(output: string): Counters {
   const counters = new Map<string, readonly number[]>();
@@ -26,13 +29,19 @@ export function diffCounters(before: Counters, after: Counters): readonly RouteT
     const [, group, serviceId = "", route = ""] = /^([sc])(\w*)\/(.+?)\/?$/.exec(key) ?? [];
     if (group === undefined || counts.every((count) => count === 0)) continue;
     const { length } = noTraffic.statuses;
-    const [statuses, latencies] = [counts.slice(0, length), counts.slice(length)];
+    const [statuses, latencies] = [counts.slice(0, length), counts.slice(length, unreachedIndex)];
+    const unreached = counts[unreachedIndex] ?? 0;
     traffic.push({
       route,
       serviceId,
       isCanary: group === "c",
       // Two threads can overwrite each other's sum, which then appears to fall.
-      counts: { statuses, latencies, totalMs: totalMs < 2 ** 31 ? totalMs : 0 },
+      counts: {
+        statuses,
+        latencies,
+        totalMs: totalMs < 2 ** 31 ? totalMs : 0,
+        ...(unreached > 0 && { unreached }),
+      },
     });
   }
   return traffic;

@@ -5,6 +5,7 @@
 import type { ProxySettings } from "../../wire/http.ts";
 import { challengePathPrefix, healthPath } from "../model/proxy.ts";
 import { latencyBoundsMs, statusClasses } from "../model/traffic.ts";
+import { unreachedIndex } from "./counters.ts";
 import { wrongPasswordsMax } from "./limits.ts";
 import { portSuffix, type RouteField, routeFields } from "./plan.ts";
 import { grpcSuffix } from "./slots.ts";
@@ -248,7 +249,7 @@ function setStickyCookie(): string[] {
   ];
 }
 
-/** The counters of the table `traffic` are the status classes, followed by the latency buckets. */
+/** Increments the counters of the table `traffic`. */
 function countResponses(): string[] {
   const count = (index: number, condition: string) =>
     when(`http-after-response set-var(txn.count) sc_inc_gpc(${index},0)`, condition);
@@ -257,6 +258,7 @@ function countResponses(): string[] {
     "http-response set-var(txn.ms) date(0,ms),sub(txn.start)",
     "http-response sc-set-gpt(0,0) sc_get_gpt(0,0),add(txn.ms)",
     // Unlike the rules above, these also apply to the proxy's own responses.
+    count(unreachedIndex, `{ status 503 } !${has("ms")} { srv_name -m sub . }`),
     "http-after-response set-var(txn.ms) date(0,ms),sub(txn.start)",
     ...statusClasses.map((_, index) => count(index, `{ status ${index + 1}00:${index + 1}99 }`)),
     ...lowerBounds.map((lower, index) =>

@@ -140,6 +140,7 @@ function isSample(value: unknown): value is TrafficSample {
     Array.isArray(taskIds) &&
     isList(counts?.statuses, noTraffic.statuses) &&
     isList(counts?.latencies, noTraffic.latencies) &&
-    isCount(counts?.totalMs)
+    isCount(counts?.totalMs) &&
+    isCount(counts?.unreached ?? 0)
   );
 }

@@ -290,6 +290,25 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
     });
   });
 
+  test("requests that no task accepts are counted apart from other errors", async () => {
+    proxy.route("deaf", "deaf.test");
+    for (const id of ["d1", "d2"]) (await proxy.addTask("deaf", id)).close();
+    proxy.route("busy", "busy.test");
+    await proxy.addTask("busy", "busy", {
+      server: http.createServer((_, response) => response.writeHead(503).end()),
+    });
+    proxy.route("empty", "empty.test");
+    await apply();
+    await proxy.haproxy.readTraffic();
+    for (const name of ["deaf", "busy", "empty"]) expect(await status(`${name}.test`)).toBe(503);
+    const traffic = await proxy.haproxy.readTraffic();
+    expect(
+      Object.fromEntries(
+        traffic.map(({ serviceId, counts }) => [serviceId, counts.unreached ?? 0]),
+      ),
+    ).toEqual({ deaf: 1, busy: 0, empty: 0 });
+  });
+
   test("headers that exceed the buffer are refused", async () => {
     expect(await status("a.test", { headers: { cookie: "x".repeat(15_000) } })).toBe(200);
     const large = await status("a.test", { headers: { cookie: "x".repeat(33_000) } });
