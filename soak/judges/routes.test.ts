@@ -112,8 +112,11 @@ test("a failing canary must be aborted, and must not replace a task before", () 
   const stateOf = (release: number, ...running: number[]) => {
     const { Spec } = aService("site", "site.test");
     const tasks = running.map((one) => ({
-      ...{ ID: "t", ServiceID: "site", Spec: toTask(one) },
-      ...{ DesiredState: "running", Status: { State: "running" } },
+      ID: "t",
+      ServiceID: "site",
+      Spec: toTask(one),
+      DesiredState: "running",
+      Status: { State: "running" },
     }));
     const services = [{ ID: "site", Spec: { ...Spec, TaskTemplate: toTask(release) } }];
     return new SwarmState({ services, tasks, nodes: [], volumes: [] });

@@ -25,8 +25,13 @@ function plan(serviceLabels: Labels, peers: readonly NetworkPeer[], allowFrom?: 
     aliases: [],
   }));
   const input = {
-    ...{ nodeId: "n1", localAddress: "192.0.2.1", dataPathPort: 4789 },
-    ...{ networks: [own, http], peers, endpoints: [], locals: [] },
+    nodeId: "n1",
+    localAddress: "192.0.2.1",
+    dataPathPort: 4789,
+    networks: [own, http],
+    peers,
+    endpoints: [],
+    locals: [],
     users: [{ id: "t1", containerId: "c1", attachments, hostPorts: [] }],
   };
   const policy = allowFrom === undefined ? {} : { allowFrom };
