@@ -1,5 +1,8 @@
 import { expect, test } from "vitest";
-import { removeFile } from "../../manager/control/secrets.ts";
+import { systemRandom } from "../../io/host/system-random.ts";
+import type { InstantMs } from "../../lib/clock.ts";
+import { lookUp } from "../../manager/common/lookup.ts";
+import { removeFile, updateFile } from "../../manager/control/secrets.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { removeRow } from "../../store/actions.ts";
 import { findSecret } from "./lookup.ts";
@@ -107,4 +110,28 @@ test("the outputs of the advised htpasswd and cat commands are accepted", async 
   expect(toProxyService(swarm.view, swarm.service("web").id)?.passwords).toMatchObject([
     { user: "ana" },
   ]);
+});
+
+test.each([
+  ["auth", passwordLine, "is not a valid password file: line 1"],
+  ["tls", "-----BEGIN CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----", "must contain both"],
+])("a secret in shoal.http.%s is renewed only with usable content", async (key, good, words) => {
+  const swarm = new RouteFixture();
+  swarm.addSecret("shop_file", good);
+  await swarm.put(withOption(key, "file"));
+  const { id, meta, spec } = lookUp(swarm.view, "secrets", "shop_file");
+  const renew = (text: string) => {
+    const renewed = { ...spec, labels: { "shoal.renew": "auto" }, data: btoa(text) };
+    return updateFile(
+      swarm.view,
+      "secrets",
+      id,
+      meta.version,
+      renewed,
+      systemRandom,
+      0 as InstantMs,
+    );
+  };
+  expect(() => renew("bob:plain")).toThrow(`the new content ${words}`);
+  expect(renew(`${good}\n`).group).not.toEqual([]);
 });

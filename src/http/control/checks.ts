@@ -6,10 +6,11 @@ import { formatRoute, isHttpNetwork, isRouted, readRouting } from "../../model/h
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
-import type { Secret } from "../../model/secret.ts";
+import type { Secret, SecretSpec } from "../../model/secret.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 import { hostsMax } from "../model/host.ts";
+import { parsePasswords } from "../model/passwords.ts";
 import { listHttpSecrets } from "../model/secrets.ts";
 import type { HttpSettings } from "../model/settings.ts";
 import { chooseSource, getOwner, listClaimants } from "./hosts.ts";
@@ -169,12 +170,37 @@ function checkCertificate(view: View, spec: ServiceSpec): void {
       `label shoal.http.tls: secret ${choice.name} does not exist; create it first, or use auto, off, internal or dns`,
     );
   }
-  const text = decodeSecret(secret);
-  if (text.includes("-----BEGIN CERTIFICATE-----") && text.includes("PRIVATE KEY-----")) return;
-  throw refuse(
-    spec,
-    `label shoal.http.tls: secret ${secret.spec.name} must contain both a certificate and its private key in PEM format, such as the output of \`cat fullchain.pem privkey.pem\``,
-  );
+  if (isCertificateFile(decodeSecret(secret))) return;
+  throw refuse(spec, `label shoal.http.tls: secret ${secret.spec.name} ${certificateAdvice}`);
+}
+
+const certificateAdvice =
+  "must contain both a certificate and its private key in PEM format, such as the output of `cat fullchain.pem privkey.pem`";
+
+function isCertificateFile(text: string): boolean {
+  return text.includes("-----BEGIN CERTIFICATE-----") && text.includes("PRIVATE KEY-----");
+}
+
+/** Refuses new content for a secret that a route could not use. */
+export function checkSecretRenewal(view: View, secret: Secret, spec: SecretSpec): void {
+  const text = decodeSecret({ ...secret, spec });
+  for (const { spec: user } of listSecretUsers(view, secret)) {
+    const isNamed = (name: string | null) =>
+      name !== null && findSecret(view, listCandidateNames(name, user.labels)) === secret;
+    const reject = (label: string, reason: string) =>
+      failure(
+        "invalid",
+        `secret ${spec.name} keeps its content, because service ${user.name} names it in ${label}: ${reason}`,
+      );
+    const passwords = isNamed(readLabel(shoalLabels.httpAuth, user.labels)) && parsePasswords(text);
+    if (typeof passwords === "string") {
+      throw reject("shoal.http.auth", `the new content is not a valid password file: ${passwords}`);
+    }
+    const tls = readLabel(shoalLabels.httpTls, user.labels);
+    if (tls?.kind === "secret" && isNamed(tls.name) && !isCertificateFile(text)) {
+      throw reject("shoal.http.tls", `the new content ${certificateAdvice}`);
+    }
+  }
 }
 
 /** Returns the services whose HTTP labels name the secret. */

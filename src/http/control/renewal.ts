@@ -41,7 +41,7 @@ export function selectRenewals(
 function findObstacle({ source }: HttpHost): string | null {
   if (source.kind === "off") return "it has none, because shoal.http.tls is off";
   return source.kind === "secret"
-    ? "it comes from a secret; create a secret with the new certificate, and name it in shoal.http.tls"
+    ? "it comes from a secret; replace its content if it has shoal.renew=auto, or name a new secret in shoal.http.tls"
     : null;
 }
 

@@ -152,6 +152,7 @@ export function serverOptions(backend: string): string {
 }
 
 const errorPages = [
+  [401, "This site needs a user name and a password."],
   [502, "The service sent no valid response."],
   [503, "The service has no task that accepts requests."],
   [504, "The service did not respond in time."],

@@ -1,6 +1,6 @@
 /** Creates, updates and removes secrets and configs. */
 
-import { listSecretUsers } from "../../http/control/checks.ts";
+import { checkSecretRenewal, listSecretUsers } from "../../http/control/checks.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -57,6 +57,7 @@ export function updateFile(
   const hasNewContent = spec.data !== "" && spec.data !== data;
   if (spec.name === name && hasNewContent && readLabel(shoalLabels.renew, spec.labels) === "auto") {
     validateFileSpec(nouns[table], spec);
+    if (table === "secrets") checkSecretRenewal(view, row, spec);
     return { group: renewFile(view, table, row, spec, random, now) };
   }
   if (
