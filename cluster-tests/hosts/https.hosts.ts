@@ -48,7 +48,7 @@ test("https: a labelled service is served through ufw, a restart and a reboot, u
   const firewall = await guest.sh("ufw status");
   expect(firewall).toContain("Status: active");
   expect(firewall).not.toMatch(/^(80|443)\b/m);
-  expect(await guest.sh("shoal doctor || true")).toMatch(/HAProxy [\d.]+ is installed/);
+  expect(await guest.sh("shoal doctor --verbose || true")).toMatch(/HAProxy [\d.]+ is installed/);
 
   const proxy = await guest.sh("pgrep -o -u 60800 haproxy");
   const answers = new Set<string>();

@@ -95,6 +95,13 @@ export function usesCanaryLabels(labels: Labels): boolean {
 
 /** Throws ShoalError("invalid") if a service with a canary label cannot run additional tasks. */
 export function validateCanary(spec: ServiceSpec): void {
+  const { canaryRequests } = shoalLabels;
+  const requests = labelText(canaryRequests, spec.labels);
+  if (requests !== undefined && readCanaryPolicy(spec)?.promoteAfterMs === null) {
+    const reason =
+      "it applies only to an automatic promotion; set shoal.canary.promote to a duration, or remove it";
+    throw invalidLabel(canaryRequests.key, requests, reason);
+  }
   const label = findCanaryLabel(spec.labels);
   const conflict = label === undefined ? null : findConflict(spec);
   if (label === undefined || conflict === null) return;

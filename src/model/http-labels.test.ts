@@ -147,6 +147,10 @@ test.each<[string, Partial<ServiceSpec>]>([
   ["requires shoal.http", { labels: { "shoal.http.auth": "users" } }],
   ["requires shoal.http", { labels: { "shoal.canary": "1", "shoal.canary.header": "beta" } }],
   ["shoal.canary", { labels: { ...http, "shoal.canary.requests": "5" } }],
+  [
+    "automatic promotion",
+    { labels: { ...http, "shoal.canary": "1", "shoal.canary.requests": "5" } },
+  ],
   ["a job cannot serve", { labels: http, mode: job }],
   [
     "host network",

@@ -73,6 +73,8 @@ export function listTrustedAuthorities(authority: UserAuthority): readonly Autho
   return authority.next === undefined ? [authority] : [authority, authority.next];
 }
 
+/** The port on which managers accept users, unless their daemon sets another. */
+export const defaultUserPort = 2378;
 export const certificateLifetimeMsDefault: number = 12 * 3_600_000;
 export const certificateLifetimeMsMax: number = 90 * 24 * 3_600_000;
 /** The maximum number of unexpired certificates of one user. */

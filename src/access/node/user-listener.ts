@@ -13,10 +13,8 @@ import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { findCluster } from "../../manager/dispatcher/node-rows.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import { listTrustedAuthorities } from "../model/user.ts";
+import { defaultUserPort, listTrustedAuthorities } from "../model/user.ts";
 import { issueServerCertificate, readClientCredential } from "./adapters/user-certificates.ts";
-
-export const defaultUserPort = 2378;
 
 interface Address {
   readonly host: string;

@@ -71,6 +71,7 @@ test.for([
   ["--http-port 443", "cannot both use port 443"],
   ["--https-port 8001", "service shop_a publishes port 8001"],
   ["--https-port 2377", "the nodes use port 2377"],
+  ["--https-port 2378", "the managers accept users on port 2378"],
   ["--http-constraint-add node.role", "invalid constraint"],
   ["--http-constraint-add node.role==a\nb", "expected one line"],
   ["--http-constraint-add node.labels.edge==yes", "no node meets the constraints"],

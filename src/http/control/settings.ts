@@ -1,4 +1,5 @@
 /** Validates changes to the HTTP settings. Their values become part of the proxy's configuration. */
+import { defaultUserPort } from "../../access/model/user.ts";
 import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { isDeepEqual } from "../../manager/common/dirty.ts";
@@ -223,6 +224,9 @@ function checkPorts(view: View, before: HttpSettings, settings: HttpSettings): v
     throw refuse(
       `service ${conflict.service.spec.name} publishes port ${conflict.port}, which the proxy would use; remove that port, or choose others with --http-port and --https-port`,
     );
+  }
+  if (ports.includes(defaultUserPort)) {
+    throw refuse(`the managers accept users on port ${defaultUserPort}; choose another one`);
   }
   for (const { clusterAddress } of view.table("nodes").all()) {
     const port = Number(clusterAddress.split(":").at(-1));

@@ -26,6 +26,7 @@ class FakeNode {
   isInstalled = true;
   canStart = true;
   isHung = false;
+  takenPort = 0;
   startCount = 0;
   plan: ProxyPlan | null = null;
   onApply: () => void = () => {};
@@ -59,7 +60,10 @@ class FakeNode {
       networks: {
         adopt: () => {},
         connect: async (_id, overlay) => ({ attachments: [overlay], hostPorts: [] }),
-        publish: async (_id, open) => ({ open, problem: null }),
+        publish: async (_id, wanted) => ({
+          open: wanted.filter(({ published }) => published !== this.takenPort),
+          problem: this.takenPort === 0 ? null : "taken",
+        }),
         release: async () => {},
       },
       haproxy: {
@@ -201,4 +205,15 @@ test("a node that leaves the swarm stops its proxy and keeps no record", async (
   const proxy = await node.serve();
   await proxy.leave();
   expect([node.isRunning, node.records.size, proxy.status]).toEqual([false, 0, undefined]);
+});
+
+test("the health path fails for as long as a port is taken", async () => {
+  const node = new FakeNode();
+  const isHealthy = () => !node.plan?.maps["flags.map"].has("draining");
+  node.takenPort = 443;
+  const proxy = await node.serve();
+  expect([isHealthy(), proxy.status]).toEqual([false, { isServing: false, problem: "taken" }]);
+  node.takenPort = 0;
+  await node.clock.advance(pollMs);
+  expect([isHealthy(), proxy.status]).toEqual([true, serving]);
 });

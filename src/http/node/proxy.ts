@@ -140,7 +140,7 @@ export class HttpProxy {
     if (this.#run === null && records.size > 0) await container.remove();
     if (this.#run === null || !(await container.isRunning())) return;
     networks.adopt(id, this.#run);
-    this.#status = { isServing: this.#run.hostPorts.length > 1, problem: null };
+    this.#status = { isServing: this.#hasPorts(), problem: null };
   }
 
   receive(assignment: HttpAssignment): void {
@@ -256,7 +256,10 @@ export class HttpProxy {
 
   async #applyTable(table: RouteTable, place: ProxyPlace, program: Program): Promise<void> {
     const { haproxy, capacity } = this.#options;
-    const plan = this.#plan(table, place);
+    // A load balancer must not send clients to a node that has only one of its ports.
+    const hadPorts = this.#hasPorts();
+    const settings = { ...table.settings, isDraining: table.settings.isDraining || !hadPorts };
+    const plan = this.#plan({ ...table, settings }, place);
     const hasIpv6 = this.#run?.hasIpv6 ?? this.#options.hasIpv6();
     const listen = (port: number) => [`0.0.0.0:${port}`, ...(hasIpv6 ? [`[::]:${port}`] : [])];
     const fixedPart = renderFixedPart(table, {
@@ -275,7 +278,12 @@ export class HttpProxy {
     const refusal = await this.#command(() => haproxy.apply(fixedPart, plan));
     if (this.#run?.program.stamp !== program.stamp) this.#run &&= { ...this.#run, program };
     const problem = (await this.#publish(table.settings)) ?? refusal;
-    this.#setStatus({ isServing: (this.#run?.hostPorts.length ?? 0) > 1, problem });
+    if (this.#hasPorts() !== hadPorts) return await this.#applyTable(table, place, program);
+    this.#setStatus({ isServing: hadPorts, problem });
+  }
+
+  #hasPorts(): boolean {
+    return new Set(this.#run?.hostPorts.map(({ target }) => target)).size > 1;
   }
 
   #plan(table: RouteTable, { peers }: ProxyPlace): ProxyPlan {

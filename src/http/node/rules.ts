@@ -81,7 +81,7 @@ function findRoute(): string[] {
     when("http-request set-log-level silent", isHealthCheck),
     reply(
       503,
-      "This node is drained.",
+      "This node is drained, or cannot serve.",
       isHealthCheck,
       "{ str(draining),map_str(flags.map) -m found }",
     ),
