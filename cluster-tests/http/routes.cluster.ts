@@ -99,11 +99,16 @@ test("a bad label and another stack's name are refused, and only the proxy reach
     chat,
     "timeout",
     "3",
+    "/bin/busybox",
     "wget",
     "-qO-",
     `http://${target}:8000`,
   ]);
-  expect(outcome.err).toContain("Connection refused");
+  expect(outcome).toMatchObject({
+    out: "",
+    code: 1,
+    err: expect.stringContaining("Connection refused"),
+  });
 });
 
 test("an update, a drain and a restart of the daemon fail no request", async () => {
@@ -251,7 +256,7 @@ test.skipIf(!isLong)(
         "chat",
         "--env-add",
         "PORT=8001",
-        ...label("shoal.http=chat.test:8001", "shoal.ready=tcp://:8001"),
+        ...label("shoal.http=chat.test:8001"),
       );
       await updateEnds("chat", "completed");
     });
@@ -259,6 +264,27 @@ test.skipIf(!isLong)(
   },
   120_000,
 );
+
+test("an update to a wrong port keeps the old task, and says why it waits", async () => {
+  const { failures } = await sites.underLoad("chat.test", async () => {
+    await services.update(
+      "chat",
+      "--update-order",
+      "start-first",
+      ...label("shoal.http=chat.test:81"),
+    );
+    await services.until("chat", "the reason", (rows) =>
+      rows.some(({ Status }) => /not listen on port 81 .*, but on 800/.test(Status.Err ?? ""))
+        ? true
+        : null,
+    );
+    await services.docker("service", "rollback", "-d", "chat");
+    await services.until("chat", "the new task to stop", (rows) =>
+      rows.some(({ Status }) => Status.State === "starting") ? null : true,
+    );
+  });
+  expect(failures).toEqual([]);
+}, 60_000);
 
 test("a gRPC client streams in both directions", async () => {
   const session = sites.connectHttp2(address(1), "web.test");

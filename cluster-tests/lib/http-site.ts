@@ -41,12 +41,12 @@ export class HttpSites {
     const mounts = [...new Set([...paths, realpathSync(join(checkout, "node_modules"))])]
       .filter((path) => existsSync(path))
       .flatMap((path) => ["--mount", `type=bind,src=${path},dst=${path},readonly`]);
-    const route = ["--label", `shoal.http=${name}.test:8000`, "--label", "shoal.ready=tcp://:8000"];
-    const timing = ["--label", "shoal.ready.interval=200ms", "--stop-signal", "TERM"];
+    const route = ["--label", `shoal.http=${name}.test:8000`];
+    const stop = ["--stop-signal", "TERM"];
     const app = join(checkout, "dist/cluster-tests/http/app.js");
     await this.services.create(
       name,
-      [...mounts, ...route, ...timing, ...flags],
+      [...mounts, ...route, ...stop, ...flags],
       process.execPath,
       app,
     );

@@ -27,7 +27,7 @@ import { handleVolumeRequest } from "../volumes/node/adapters/volume-requests.ts
 import type { SnapshotsRequest } from "../wire/backups.ts";
 import { clusterPaths } from "../wire/session.ts";
 import type { VolumeProbe, VolumeRequest } from "../wire/volumes.ts";
-import { waitForNoClients } from "../worker/adapters/clients.ts";
+import { readListeners, waitForNoClients } from "../worker/adapters/clients.ts";
 import { watchReadiness } from "../worker/adapters/readiness.ts";
 import { openWorkerDb } from "../worker/adapters/worker-db.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
@@ -121,6 +121,7 @@ export function createWorkerOpener(dependencies: {
           clock,
           corePath: dependencies.corePath,
           runReadinessProbe: (...args) => watchReadiness(dependencies.corePath, ...args),
+          readListeners,
           waitForDrain: (...args) => waitForNoClients(clock, ...args),
         }),
         networks: withProxy(dependencies.networks.createTaskNetworks(), httpProxy, clock),

@@ -32,6 +32,11 @@ export function isRouted(labels: Labels): boolean {
   return readRouting(labels).routes.length > 0;
 }
 
+/** Returns true if the service's routes are not redirected to HTTPS. */
+export function isPlainHttp(labels: Labels): boolean {
+  return readLabel(shoalLabels.httpTls, labels)?.kind === "off";
+}
+
 /** Returns true for the network between the proxies and the tasks that have routes. */
 export function isHttpNetwork({ spec }: { readonly spec: Pick<NetworkSpec, "labels"> }): boolean {
   return readLabel(shoalLabels.policy, spec.labels) === "http";

@@ -38,6 +38,8 @@ export interface ProxyService {
   readonly canaryShare: number | null;
   /** The value of the header `X-Canary` that selects the canaries. */
   readonly canaryHeader: string | null;
+  /** If true, its routes are not redirected to HTTPS, even if their host has other routes that are. */
+  readonly isPlainHttp?: true;
   readonly isSticky: boolean;
   readonly timeoutMs: number;
   readonly allowedSubnets: readonly string[] | null;

@@ -6,10 +6,11 @@ import type { ContainerRequest } from "../engine/containers/request.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
-import { type Clock, monotonic } from "../lib/clock.ts";
+import { type Clock, monotonic, sleep } from "../lib/clock.ts";
 import { listAssignedDevices } from "../model/device-reservations.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { genericResourceEnvironment } from "../model/generic-resources.ts";
+import { readRouting } from "../model/http-routes.ts";
 import { listImagePulls } from "../model/image-mounts.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
 import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/probes.ts";
@@ -19,8 +20,9 @@ import { resolveTaskDevices } from "../model/task-devices.ts";
 import { type Networking, noNetworking } from "../overlay-net/node/networks.ts";
 import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
-import { drainMsMax } from "./limits.ts";
+import { drainMsMax, listenNoticeMs, listenPollMsMax, listenPollMsMin } from "./limits.ts";
 import { oomScore } from "./out-of-memory.ts";
+import { findListenProblem, type Listener } from "./routed-ports.ts";
 
 const taskIdLabel = "com.docker.swarm.task.id";
 
@@ -45,6 +47,8 @@ export interface EngineExecutorOptions {
    * With `address`, only the connections to that address of the container count.
    */
   readonly waitForDrain: (pid: number, timeoutMs: number, address?: string) => Promise<void>;
+  /** Lists the listening sockets of the container with this init PID. If absent, no task waits for one. */
+  readonly readListeners?: (pid: number) => Promise<readonly Listener[]>;
   /** The path of the core's executable, which makes health and readiness checks. */
   readonly corePath: string;
   /** Runs the core with `args` until `signal` aborts, and passes on each result that it prints. */
@@ -92,6 +96,30 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
     async waitUntilHealthy(taskId, signal) {
       const { health } = await engine.waitUntilHealthKnown(taskContainerId(taskId), signal);
       return health === null || health.status === "healthy";
+    },
+    async waitUntilListening({ id, spec, serviceLabels, attachments }, onWait, signal) {
+      const { ports } = readRouting(serviceLabels);
+      const address = attachments.at(-1)?.address;
+      const { readListeners } = options;
+      // A task that manages its own network can redirect a port without listening on it.
+      const canRedirect = spec.container.capabilityAdd.some((name) =>
+        /NET_ADMIN|^ALL$/i.test(name),
+      );
+      if (ports.length === 0 || address === undefined || !readListeners || canRedirect) return true;
+      for (let waitedMs = 0; ; ) {
+        const { state, pid, sandboxed } = await engine.get(taskContainerId(id));
+        if (state !== "running") return false;
+        // The host does not see the sockets of a sandbox.
+        const reason = sandboxed
+          ? null
+          : findListenProblem(await readListeners(pid), ports, address);
+        if (reason === null) return true;
+        if (waitedMs >= listenNoticeMs) onWait(reason);
+        const delayMs = Math.min(listenPollMsMax, listenPollMsMin + waitedMs / 10);
+        await sleep(monotonic(clock), delayMs);
+        waitedMs += delayMs;
+        signal.throwIfAborted();
+      }
     },
     async wait(taskId, signal) {
       const id = taskContainerId(taskId);

@@ -75,6 +75,15 @@ export interface Executor {
    */
   waitUntilHealthy(taskId: string, signal: AbortSignal): Promise<boolean>;
   /**
+   * Waits until a started task listens on the ports of its routes. `onWait` receives the reason if
+   * that takes a while. Resolves to false if the task has exited.
+   */
+  waitUntilListening?(
+    task: AssignedTask,
+    onWait: (reason: string) => void,
+    signal: AbortSignal,
+  ): Promise<boolean>;
+  /**
    * Resolves when the container has exited. An unhealthy container is stopped. Rejects with
    * "not-found" if there is no container.
    */

@@ -204,7 +204,7 @@ export class TaskRunner {
           this.#runAbortable((signal) => this.#startContainer(signal, setDeadline)),
         );
         this.#report("starting", "starting", {});
-        if (!(await this.#runAbortable((signal) => executor.waitUntilHealthy(id, signal)))) {
+        if (!(await this.#runAbortable((signal) => this.#waitUntilUsable(signal)))) {
           return this.#reportExit(await this.#runAbortable((signal) => executor.wait(id, signal)));
         }
         const exit = await this.#waitUntilReady();
@@ -234,6 +234,15 @@ export class TaskRunner {
       default:
         return step satisfies never;
     }
+  }
+
+  /** Returns false if the task is unhealthy or has exited. */
+  async #waitUntilUsable(signal: AbortSignal): Promise<boolean> {
+    const { executor } = this.#options;
+    if (!(await executor.waitUntilHealthy(this.#task.id, signal))) return false;
+    const onWait = (reason: string) =>
+      this.#report("starting", "starting", { error: notReadyPrefix + reason });
+    return (await executor.waitUntilListening?.(this.#task, onWait, signal)) ?? true;
   }
 
   /** Returns null when the task is ready, or its exit if it ends first. */

@@ -5,6 +5,7 @@ import { lookUp } from "../../manager/common/lookup.ts";
 import { removeFile, updateFile } from "../../manager/control/secrets.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { removeRow } from "../../store/actions.ts";
+import { decideClaim } from "./hosts.ts";
 import { findSecret } from "./lookup.ts";
 import { toProxyHost, toProxyService } from "./routes.ts";
 import { passwordLine, RouteFixture, routedSpec } from "./testing/route-fixture.ts";
@@ -30,7 +31,7 @@ test.each([
   ],
   ["shop_web already has the route a.test;", routedSpec("shop_api", "a.test/:81")],
   ["shop_web already has the route www.a.test;", withOption("redirect", "www.a.test")],
-  ["another value of shoal.http.tls", withOption("tls", "off", "a.test/api:80")],
+  ["another value of shoal.http.tls", withOption("tls", "dns", "a.test/api:80")],
   ["the name of the swarm's dashboard", routedSpec("solo", "board.test:80")],
   ["secret missing does not exist", withOption("auth", "missing")],
   ["secret missing does not exist", withOption("tls", "missing")],
@@ -51,12 +52,12 @@ test.each([
 test("the services of a stack share a name, and one of them chooses its certificate", async () => {
   const swarm = new RouteFixture();
   await swarm.put(routedSpec("shop_web", "a.test:80", { "shoal.http.redirect": "www.a.test" }));
-  await swarm.put(withOption("tls", "off", "a.test/api:81"));
+  await swarm.put(withOption("tls", "dns", "a.test/api:81"));
   expect(swarm.listServed("a.test")).toEqual(["/ shop_web", "/api shop_api"]);
-  expect(toProxyHost(swarm.view, "a.test")?.isHttps).toBe(false);
+  expect(decideClaim(swarm.view, "a.test")?.source.kind).toBe("acme-dns");
   expect(toProxyHost(swarm.view, "www.a.test")).toMatchObject({
     isHttps: true,
-    routes: [{ target: { kind: "redirect", host: "a.test", isHttps: false } }],
+    routes: [{ target: { kind: "redirect", host: "a.test", isHttps: true } }],
   });
 });
 
@@ -134,4 +135,15 @@ test.each([
   };
   expect(() => renew("bob:plain")).toThrow(`the new content ${words}`);
   expect(renew(`${good}\n`).group).not.toEqual([]);
+});
+
+test("a route without TLS leaves the certificate to the other routes of its name", async () => {
+  const swarm = new RouteFixture();
+  await swarm.put(withOption("tls", "off", "a.test/api:80"));
+  expect(toProxyHost(swarm.view, "a.test")?.isHttps).toBe(false);
+  await swarm.put(routedSpec("shop_web", "a.test:80"));
+  expect(toProxyHost(swarm.view, "a.test")?.isHttps).toBe(true);
+  const isPlain = (name: string) =>
+    toProxyService(swarm.view, lookUp(swarm.view, "services", name).id)?.isPlainHttp;
+  expect(["shop_api", "shop_web"].map(isPlain)).toEqual([true, undefined]);
 });

@@ -2,7 +2,13 @@
 import { failure, type ShoalError } from "../../lib/errors.ts";
 import { isDeepEqual } from "../../manager/common/dirty.ts";
 import { listCandidateNames } from "../../model/depends-on.ts";
-import { formatRoute, isHttpNetwork, isRouted, readRouting } from "../../model/http-routes.ts";
+import {
+  formatRoute,
+  isHttpNetwork,
+  isPlainHttp,
+  isRouted,
+  readRouting,
+} from "../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
@@ -145,7 +151,9 @@ function checkNeighbor(
     );
   }
   const specs = [spec, other];
-  if (specs.some(({ labels }) => readLabel(shoalLabels.httpTls, labels) === null)) return;
+  const hasNoChoice = ({ labels }: ServiceSpec) =>
+    readLabel(shoalLabels.httpTls, labels) === null || isPlainHttp(labels);
+  if (specs.some(hasNoChoice)) return;
   const [mine, theirs] = specs.map(({ labels }) => chooseSource(host, labels, acme));
   if (isDeepEqual(mine, theirs)) return;
   throw refuse(

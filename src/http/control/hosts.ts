@@ -10,7 +10,7 @@ import { managersHaveLevel } from "../../manager/common/feature-levels.ts";
 import { listCandidateNames } from "../../model/depends-on.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { isWildcard } from "../../model/http-labels.ts";
-import { readRouting } from "../../model/http-routes.ts";
+import { isPlainHttp, readRouting } from "../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Service } from "../../model/service.ts";
 import { compareCreation, type Labels } from "../../model/stored.ts";
@@ -81,10 +81,13 @@ export function decideClaim(
   const first = claimants.find((service) => getOwner(service) === current) ?? claimants[0];
   if (first === undefined) return null;
   const stack = getOwner(first);
-  const choosing = claimants.find(
-    (service) => getOwner(service) === stack && readLabel(shoalLabels.httpTls, service.spec.labels),
+  // The name has a certificate while any of its routes uses HTTPS.
+  const secure = claimants.filter(
+    (service) => getOwner(service) === stack && !isPlainHttp(service.spec.labels),
   );
-  return { stack, source: chooseSource(name, choosing?.spec.labels ?? {}, settings.acme) };
+  const choosing =
+    secure.find(({ spec }) => readLabel(shoalLabels.httpTls, spec.labels)) ?? secure[0] ?? first;
+  return { stack, source: chooseSource(name, choosing.spec.labels, settings.acme) };
 }
 
 export function chooseSource(name: string, labels: Labels, acme: AcmeSettings): CertificateSource {

@@ -1,6 +1,6 @@
 /** Resolves the routes of a host name, and converts them to what the proxies receive. */
 import { canaryShare } from "../../model/canary.ts";
-import { readRouting } from "../../model/http-routes.ts";
+import { isPlainHttp, readRouting } from "../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
@@ -41,7 +41,7 @@ export function resolveRoutes(view: View, host: string): readonly ResolvedRoute[
   const served = new Set<string>();
   for (const service of listClaimants(view, host)) {
     const isOwner = name === undefined && getOwner(service) === owner;
-    for (const { path, target } of listTargets(view, service, host)) {
+    for (const { path, target } of listTargets(service, host)) {
       const duplicate = served.has(path) ? "an older service of its stack has this route" : null;
       const conflict = isOwner ? duplicate : `${host} belongs to another stack`;
       if (conflict === null) served.add(path);
@@ -51,11 +51,11 @@ export function resolveRoutes(view: View, host: string): readonly ResolvedRoute[
   return routes;
 }
 
-function listTargets(view: View, { id, spec }: Service, host: string): ProxyHost["routes"] {
+function listTargets({ id, spec }: Service, host: string): ProxyHost["routes"] {
   const { routes, redirects } = readRouting(spec.labels);
   const [first] = routes;
   if (first !== undefined && redirects.includes(host)) {
-    const isHttps = decideClaim(view, first.host)?.source.kind !== "off";
+    const isHttps = !isPlainHttp(spec.labels);
     return [{ path: "", target: { kind: "redirect", host: first.host, isHttps } }];
   }
   return routes
@@ -92,6 +92,7 @@ export function toProxyService(view: View, id: string): ProxyService | null {
     ports,
     canaryShare: canaryShare(service),
     canaryHeader: readLabel(shoalLabels.canaryHeader, labels),
+    ...(isPlainHttp(labels) && { isPlainHttp: true }),
     isSticky: readLabel(shoalLabels.httpSticky, labels),
     timeoutMs: Math.ceil(readLabel(shoalLabels.httpTimeout, labels)),
     allowedSubnets: readLabel(shoalLabels.httpAllow, labels),

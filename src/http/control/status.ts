@@ -2,7 +2,7 @@
 import { ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
-import { formatRoute, readRouting } from "../../model/http-routes.ts";
+import { formatRoute, isPlainHttp, readRouting } from "../../model/http-routes.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -95,7 +95,8 @@ export function* describeRoutes(view: View, options: StatusOptions): Steps<reado
       const { target, service, conflict } = route;
       const serviceId = target.kind === "service" ? target.serviceId : "";
       // The certificate and the traffic of a contested name belong to the route that is served.
-      const tls = conflict === null ? source : "";
+      const isPlain = service !== null && isPlainHttp(service.spec.labels);
+      const tls = conflict !== null ? "" : isPlain ? "off" : source;
       const host = tls === "" || tls === "off" ? undefined : findVisibleHost(view, name, user);
       const Tasks = tasks.get(serviceId) ?? null;
       const served = conflict === null ? counts.get(`${serviceId}/${formatRoute(route)}`) : null;
@@ -219,7 +220,7 @@ function findServiceProblem(view: View, { spec }: Service, readyCount: number): 
   return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
 }
 
-/** The most common mistakes with a route leave its tasks running and ready. */
+/** A task can stop listening, or become unreachable, while it is running and ready. */
 function findConnectionProblem(
   { target, service }: ResolvedRoute,
   counts: TrafficCounts,
@@ -227,7 +228,7 @@ function findConnectionProblem(
   const { unreached = 0 } = counts;
   const total = countResponses(counts);
   if (target.kind !== "service" || unreached === 0 || unreached < total / 10) return null;
-  const Message = `in the last minute, ${unreached} of ${total} requests found no task of service ${service?.spec.name} that accepts connections on port ${target.port}; check that port in the label shoal.http, and that the application listens on 0.0.0.0 instead of localhost or its host name`;
+  const Message = `in the last minute, ${unreached} of ${total} requests found no task of service ${service?.spec.name} that accepts connections on port ${target.port}; check that its tasks still listen there, and test the network with \`shoal network doctor\``;
   return { isFatal: false, isTransient: true, Summary: "tasks unreachable", Message };
 }
 

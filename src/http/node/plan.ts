@@ -31,6 +31,7 @@ export const routeFields = [
   "timeout",
   "auth",
   "allow",
+  "plain",
 ] as const;
 export type RouteField = (typeof routeFields)[number];
 type RouteValue = { readonly [F in RouteField]?: string | number | null };
@@ -85,7 +86,15 @@ export function planProxy(input: PlanInput): ProxyPlan {
   const certificates = new Map<string, ProxyHost>();
   for (const host of input.hosts.values()) {
     const { name, isHttps, answersChallenges } = host;
-    hosts.set(name, [name, isHttps ? "https" : "-", answersChallenges ? "acme" : "-"].join("|"));
+    hosts.set(
+      name,
+      [
+        name,
+        isHttps ? "https" : "-",
+        answersChallenges ? "acme" : "-",
+        host.routes.length > 1 ? "paths" : "-",
+      ].join("|"),
+    );
     if (host.pem !== null) certificates.set(certificateFile(host), host);
     for (const { path, target } of host.routes) {
       const value = planRoute(target, groups, slots, input.settings);
@@ -166,6 +175,7 @@ function planRoute(
     header: service.canaryHeader,
     sticky: service.isSticky ? "sticky" : null,
     timeout: service.timeoutMs,
+    plain: service.isPlainHttp ? "plain" : null,
     auth: service.passwords === null ? null : "auth",
     allow: service.allowedSubnets === null ? null : "allow",
   };

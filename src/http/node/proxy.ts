@@ -275,7 +275,9 @@ export class HttpProxy {
       await haproxy.prepareStart(fixedPart, plan);
       await this.#startContainer(program, place, hasIpv6);
     }
-    const refusal = await this.#command(() => haproxy.apply(fixedPart, plan));
+    const refusal = await this.#command(() =>
+      haproxy.apply(fixedPart, plan, () => this.#options.container.isRunning()),
+    );
     if (this.#run?.program.stamp !== program.stamp) this.#run &&= { ...this.#run, program };
     const problem = (await this.#publish(table.settings)) ?? refusal;
     if (this.#hasPorts() !== hadPorts) return await this.#applyTable(table, place, program);

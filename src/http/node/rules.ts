@@ -44,7 +44,8 @@ function reply(status: number, text: string, ...conditions: string[]): string {
 const has = (name: string) => `{ var(txn.${name}) -m found }`;
 const is = (name: string, value: string) => `{ var(txn.${name}) -m str ${value} }`;
 const field = (name: RouteField) => `var(txn.route),field(${routeFields.indexOf(name) + 1},|)`;
-const routeHas = (name: RouteField) => `!{ ${field(name)} -m str -- - }`;
+const routeLacks = (name: RouteField) => `{ ${field(name)} -m str -- - }`;
+const routeHas = (name: RouteField) => `!${routeLacks(name)}`;
 
 /**
  * A process that a reload has replaced cannot learn of new tasks, so it passes the last request of
@@ -76,6 +77,7 @@ function identifyClient({ trustedProxies, usesProxyProtocol }: ProxySettings): s
 }
 
 function findRoute(): string[] {
+  const hasPaths = "{ var(txn.site),field(4,|) -m str paths }";
   const isHealthCheck = `{ path ${healthPath} }`;
   return [
     when("http-request set-log-level silent", isHealthCheck),
@@ -99,6 +101,15 @@ function findRoute(): string[] {
       `{ path_reg '^${challengePathPrefix}[A-Za-z0-9_-]{1,128}$' }`,
       "{ var(txn.site),field(3,|) -m str acme }",
       "{ str(thumbprint),map_str(flags.map) -m found }",
+    ),
+    // Tasks read other spellings as the same path, so those must not lead to another route.
+    set("path", "var(txn.path),url_dec", hasPaths),
+    set("path", "var(txn.path),regsub(//+,/,g)", hasPaths),
+    reply(
+      400,
+      "The path must not contain . or .. as a segment.",
+      hasPaths,
+      "{ var(txn.path) -m reg '/[.][.]?(/|$)' }",
     ),
     set("route", "var(txn.domain),concat(,txn.path,/),map_beg(routes.map)"),
     reply(404, "No route has this host name and path.", `!${has("route")}`),
@@ -129,6 +140,7 @@ function admitClient(protectedIds: readonly string[]): string[] {
       is("scheme", "http"),
       isOpen,
       "{ var(txn.site),field(2,|) -m str https }",
+      routeLacks("plain"),
     ),
     set(
       "credentials",

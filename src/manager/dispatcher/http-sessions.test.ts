@@ -90,8 +90,9 @@ test("a node that was away while the routes and their network were removed forge
 
 test("a redirect follows when its target stops using HTTPS", async () => {
   const { swarm, leader } = await setUp();
-  await swarm.put(routedSpec("shop_web", "b.test:80", { "shoal.http.redirect": "www.b.test" }));
-  await swarm.put(routedSpec("shop_api", "b.test/api:80", { "shoal.http.tls": "off" }));
+  const redirect = { "shoal.http.redirect": "www.b.test" };
+  await swarm.put(routedSpec("shop_web", "b.test:80", redirect));
+  await swarm.put(routedSpec("shop_web", "b.test:80", { ...redirect, "shoal.http.tls": "off" }));
   const hosts = take(leader, "n1").flatMap((message) => message.hosts);
   expect(hosts.findLast(({ name }) => name === "www.b.test")?.routes).toMatchObject([
     { target: { isHttps: false } },

@@ -108,16 +108,9 @@ export class HttpSessions {
         for (const host of [...(was ?? []), ...(is ?? [])]) this.#hosts.stale.add(host);
         return true;
       }
-      case "httpHosts": {
-        const name = (after ?? before)?.name ?? "";
-        this.#hosts.stale.add(name);
-        if (before?.source.kind === after?.source.kind) return true;
-        // The names that redirect here depend on whether this one uses HTTPS.
-        for (const { spec } of view.table("services").by("http-host", name)) {
-          for (const host of readRouting(spec.labels).redirects) this.#hosts.stale.add(host);
-        }
+      case "httpHosts":
+        this.#hosts.stale.add((after ?? before)?.name ?? "");
         return true;
-      }
       case "secrets":
         for (const name of [before, after].flatMap((row) => row?.spec.name.toLowerCase() ?? [])) {
           for (const { id } of view.table("services").by("http-secret", name)) {

@@ -63,6 +63,10 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
       "a.test/api?x=/v2": "api",
       "a.test/api/v2x": "api",
       "a.test/api/v2/x": "deep",
+      "a.test//api/": "api",
+      "a.test/%61pi/a+b%2Fc": "api",
+      "a.test/api/%zz": "api",
+      "y.a.test/x/../y": "wild",
       "y.a.test/api": "wild",
       "x.a.test/only": "exact",
     };
@@ -71,6 +75,8 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
     for (const target of ["x.a.test", "z.y.a.test", "b.test", "a.test.evil.test"]) {
       expect(await status(target), target).toBe(404);
     }
+    for (const target of ["a.test/x/../api", "a.test/%2e/api"])
+      expect(await status(target)).toBe(400);
     expect(await reloadCount()).toBe(0);
   });
 
@@ -140,6 +146,15 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
         headers: { location: "https://shop.test:8443/cart?a=%20b" },
       });
     }
+    proxy.route(
+      "open",
+      "shop.test/open",
+      { isPlainHttp: true },
+      { isHttps: true, answersChallenges: true },
+    );
+    await proxy.addTask("open", "open");
+    await apply();
+    expect([await status("shop.test"), await body("shop.test/open")]).toEqual([308, "open"]);
     const challenge = "/.well-known/acme-challenge/";
     expect(await body(`shop.test${challenge}to-ken_1`)).toBe("to-ken_1.print_-1");
     expect(await status(`shop.test${challenge}%3Cscript%3E`)).toBe(308);

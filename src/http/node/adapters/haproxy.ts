@@ -23,6 +23,9 @@ const startPollMs = 20;
 /** A copy of the fixed part of the configuration that the current process has loaded. */
 const loadedFile = "loaded.cfg";
 
+/** Resolves to false if the master process has exited. */
+type IsAlive = () => Promise<boolean>;
+
 export interface HaproxyOptions {
   /** HAProxy's working directory, which it only reads. */
   readonly directory: string;
@@ -69,16 +72,16 @@ export class Haproxy {
     await this.#setLoaded(fixedPart);
   }
 
-  /** Resolves when a worker answers. `isAlive` returns false if the master has exited. */
-  async waitUntilStarted(isAlive: () => Promise<boolean>): Promise<void> {
+  /** Resolves when a worker answers. */
+  async waitUntilStarted(isAlive: IsAlive): Promise<void> {
     await this.#waitFor("start", async ({ current }) => current !== null, isAlive);
   }
 
   /** Applies the plan. Returns what could not be applied, while the rest is served. */
-  async apply(fixedPart: string, plan: ProxyPlan): Promise<string | null> {
+  async apply(fixedPart: string, plan: ProxyPlan, isAlive: IsAlive): Promise<string | null> {
     let processes = await this.#listProcesses();
     if (await this.#needsReload(processes.current, fixedPart, plan)) {
-      await this.#reload(processes, fixedPart, plan);
+      await this.#reload(processes, fixedPart, plan, isAlive);
       processes = await this.#listProcesses();
     }
     await this.#applyTo(processes.current, plan);
@@ -118,7 +121,12 @@ export class Haproxy {
   }
 
   /** If the new process cannot start, the master keeps the current one. */
-  async #reload(before: api.Processes & { current: number }, fixedPart: string, plan: ProxyPlan) {
+  async #reload(
+    before: api.Processes & { current: number },
+    fixedPart: string,
+    plan: ProxyPlan,
+    isAlive: IsAlive,
+  ) {
     await this.#applyCertificates(before.current, plan);
     await this.#writeFiles(fixedPart, plan, await this.#getCertificates(before.current));
     this.#unreported = await this.readTraffic();
@@ -127,6 +135,7 @@ export class Haproxy {
     const { current } = await this.#waitFor(
       "reload",
       async (now) => now.reloadCount > before.reloadCount,
+      isAlive,
     );
     if (current === before.current) {
       this.#failedConfig = fixedPart + plan.slots.count;
@@ -139,7 +148,7 @@ export class Haproxy {
   async #waitFor(
     action: string,
     isDone: (processes: api.Processes) => Promise<boolean>,
-    isAlive: () => Promise<boolean> = async () => true,
+    isAlive: IsAlive,
   ): Promise<api.Processes> {
     const clock = monotonic(this.#options.clock);
     const deadline = clock.now() + startTimeoutMs;

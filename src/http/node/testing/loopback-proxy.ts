@@ -86,7 +86,7 @@ export class LoopbackProxy {
   }
 
   apply(): Promise<string | null> {
-    return this.haproxy.apply(...this.#plan());
+    return this.haproxy.apply(...this.#plan(), async () => this.#process?.exitCode === null);
   }
 
   /** Adds or replaces a service and its route, which is `HOST` or `HOST/PATH`. */

@@ -1,0 +1,28 @@
+import { expect, test } from "vitest";
+import { findListenProblem } from "./routed-ports.ts";
+
+const at = (host: string, port = 80) => ({ host, port });
+const [any, any6, own, loopback] = ["00000000", "0".repeat(32), "0200000A", "0100007F"];
+
+test.each([
+  ["all IPv4 addresses", [at(any)], null],
+  ["all IPv6 addresses", [at(any6)], null],
+  ["the routed address", [at(own)], null],
+  ["nothing", [at(loopback, 53)], "it does not listen on port 80 of the label shoal.http"],
+  [
+    "another port",
+    [at(any, 8080), at(any6, 8080)],
+    "it does not listen on port 80 of the label shoal.http, but on 8080",
+  ],
+  [
+    "localhost",
+    [at(loopback), at(`${"0".repeat(24)}01000000`)],
+    expect.stringContaining("0.0.0.0"),
+  ],
+])("a task that listens on %s", (_, listeners, problem) => {
+  expect(findListenProblem(listeners, [80], "10.0.0.2")).toEqual(problem);
+});
+
+test("every routed port counts", () => {
+  expect(findListenProblem([at(any)], [80, 81], "10.0.0.2")).toContain("port 81");
+});

@@ -1,0 +1,33 @@
+/** Decides whether a task listens where the HTTP proxies will connect. */
+
+/** A listening socket. `host` is its address as the kernel prints it in /proc/PID/net/tcp. */
+export interface Listener {
+  readonly host: string;
+  readonly port: number;
+}
+
+const listedPortsMax = 5;
+
+/** The kernel prints the bytes in reverse order, and ends an IPv4-mapped address with them. */
+export function toKernelHex(address: string): string {
+  const bytes = address.split(".").map((part) => Number(part).toString(16).padStart(2, "0"));
+  return bytes.reverse().join("").toUpperCase();
+}
+
+/** Returns why the proxies could not connect to one of the ports at `address`, or null. */
+export function findListenProblem(
+  listeners: readonly Listener[],
+  ports: readonly number[],
+  address: string,
+): string | null {
+  const own = toKernelHex(address);
+  const reachable = listeners.filter(({ host }) => /^0+$/.test(host) || host.endsWith(own));
+  const port = ports.find((number) => !reachable.some((listener) => listener.port === number));
+  if (port === undefined) return null;
+  if (listeners.some((listener) => listener.port === port)) {
+    return `it listens on port ${port} only at one address, such as localhost or its host name; make it listen on 0.0.0.0`;
+  }
+  const others = [...new Set(reachable.map((listener) => listener.port))].sort((a, b) => a - b);
+  const hint = others.length > 0 ? `, but on ${others.slice(0, listedPortsMax).join(", ")}` : "";
+  return `it does not listen on port ${port} of the label shoal.http${hint}`;
+}
