@@ -148,7 +148,8 @@ export function renderBackends(slotCount: number, servers: ReadonlyMap<string, s
  * would close one just as the proxy sends a request.
  */
 export function serverOptions(backend: string): string {
-  return `pool-purge-delay 500ms${backend.endsWith(grpcSuffix) ? " proto h2" : ""}`;
+  // HAProxy 2.6 keeps no idle connections to a server that was added at run time, unless it is told to.
+  return `pool-max-conn -1 pool-purge-delay 500ms${backend.endsWith(grpcSuffix) ? " proto h2" : ""}`;
 }
 
 const errorPages = [

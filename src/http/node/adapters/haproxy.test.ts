@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { existsSync } from "node:fs";
 import * as http from "node:http";
 import * as http2 from "node:http2";
-import { connect } from "node:net";
+import { connect, type Socket } from "node:net";
 import * as tls from "node:tls";
 import bcrypt from "bcryptjs";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
@@ -221,6 +221,20 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
     const next = await proxy.get("sticky.test/app", { headers });
     expect(next.body).not.toBe(first.body);
     expect(next.headers["set-cookie"]?.[0]).toContain(`shoal_task=s${next.body}.`);
+  });
+
+  test("the connection to a task is reused, and closed when the task leaves", async () => {
+    proxy.route("pooled", "pooled.test");
+    const sockets: Socket[] = [];
+    (await proxy.addTask("pooled", "pooled")).on("connection", (socket) => sockets.push(socket));
+    await apply();
+    expect(await tally(50, "pooled.test")).toEqual({ pooled: 50 });
+    expect(sockets.length).toBeLessThan(10);
+    proxy.peers.delete("pooled");
+    await apply();
+    await vi.waitFor(() => expect(sockets.every(({ destroyed }) => destroyed)).toBe(true), {
+      timeout: 3_000,
+    });
   });
 
   test("a task that leaves finishes its request, and then has no connection", async () => {
