@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { createEngineExecutor, type EngineExecutorOptions } from "./engine-executor.ts";
 import { taskContainerId } from "../engine/containers/task-container-id.ts";
+import { createEngineExecutor, type EngineExecutorOptions } from "./engine-executor.ts";
 import { FakeClock } from "./testing/fake-clock.ts";
 
 /** Stops a task with a grace period of 10 s, whose clients never leave. Returns the steps. */
