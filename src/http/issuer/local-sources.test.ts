@@ -85,6 +85,19 @@ describe("a secret", () => {
   });
 
   writeFileSync(join(folder, "key.pem"), key);
+  const signedBy = (keyType: string, flags = "") => {
+    const issuer = createPem("other.test", `-CA ca.pem -newkey ${keyType}`, folder);
+    writeFileSync(join(folder, "other.pem"), issuer);
+    return createPem("a.test", `-CA other.pem${flags}`, folder) + split(issuer)[1];
+  };
+  test.each([
+    ["rsa:2048", ""],
+    ["rsa:2048", " -sigopt rsa_padding_mode:pss"],
+    ["ed25519", ""],
+  ])("may be signed by a key of the type %s%s", (keyType, flags) => {
+    expect(read(signedBy(keyType, flags))).toMatchObject({ names: ["a.test"] });
+  });
+
   const manyNames = Array.from({ length: 400 }, (_, i) => `URI:http://${"x".repeat(50)}${i}.test`);
   test.each<[string, () => string]>([
     ["no certificate", () => key],
@@ -98,6 +111,9 @@ describe("a secret", () => {
     ["has 1024 bits", () => signed(" -newkey rsa:1024")],
     ["key type ed25519", () => signed(" -newkey ed25519")],
     ["SHA-1", () => signed(" -sha1")],
+    ["SHA-1", () => signedBy("rsa:2048", " -sha1")],
+    ["MD5", () => signedBy("rsa:2048", " -md5")],
+    ["chain has a key of less than 2048 bits", () => signedBy("rsa:1024")],
     ["lacks serverAuth", () => signed(" -addext extendedKeyUsage=clientAuth")],
     ["the limit is 24000", () => signed(` -addext crlDistributionPoints=${manyNames.join(",")}`)],
   ])("is refused with the reason: %s", (reason, create) => {

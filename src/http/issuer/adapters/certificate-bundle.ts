@@ -1,6 +1,8 @@
 /** Reads a key and its chain from PEM text, and checks that a proxy can serve them. */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
+import "reflect-metadata";
+import * as x509 from "@peculiar/x509";
 import { errorMessage } from "../../../lib/errors.ts";
 import type { Certificate } from "../../model/host.ts";
 import { pemBytesMax } from "../limits.ts";
@@ -15,6 +17,7 @@ export interface Bundle {
 const rsaBitsMin = 2048;
 /** The curves that browsers support. */
 const curves = ["prime256v1", "secp384r1"];
+const md5WithRsa = "1.2.840.113549.1.1.4";
 const certificatesMax = 16;
 const blockPattern = /-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----/g;
 
@@ -68,7 +71,11 @@ function assemble(
   if (leaf.keyUsage?.includes("1.3.6.1.5.5.7.3.1") === false) {
     return "its certificate is not for servers: its extended key usage lacks serverAuth";
   }
-  return findKeyProblem(key) ?? findServingProblem(certificate) ?? { certificate, names };
+  return (
+    findKeyProblem(key) ??
+    findChainProblem([leaf, ...intermediates]) ??
+    findServingProblem(certificate) ?? { certificate, names }
+  );
 }
 
 /** Returns the chain above `leaf` in order. Clients have the root already, so it is left out. */
@@ -95,6 +102,25 @@ function findKeyProblem({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject):
     : `browsers do not support its key type ${namedCurve || asymmetricKeyType}; ${advice}`;
 }
 
+/** Applies OpenSSL's security level 2, whose rules vary with the release that Node.js contains. */
+function findChainProblem(chain: readonly X509Certificate[]): string | null {
+  if (chain.some(hasWeakSignature)) {
+    return "a certificate in it is signed with SHA-1 or MD5; get one that is signed with SHA-256";
+  }
+  const hasShortKey = ({ publicKey }: X509Certificate) =>
+    (publicKey.asymmetricKeyDetails?.modulusLength ?? rsaBitsMin) < rsaBitsMin;
+  return chain.some(hasShortKey)
+    ? `a certificate of its chain has a key of less than ${rsaBitsMin} bits`
+    : null;
+}
+
+/** The signature of a self-signed certificate proves nothing, so no client checks it. */
+function hasWeakSignature(link: X509Certificate): boolean {
+  if (link.checkIssued(link)) return false;
+  const { name, hash } = new x509.X509Certificate(link.toString()).signatureAlgorithm;
+  return name === md5WithRsa || hash?.name === "SHA-1";
+}
+
 /** A proxy's OpenSSL runs at security level 2, and a certificate that it refuses stops a reload. */
 function findServingProblem({ chainPem, keyPem }: Certificate): string | null {
   const bytes = chainPem.length + keyPem.length;
@@ -104,12 +130,6 @@ function findServingProblem({ chainPem, keyPem }: Certificate): string | null {
     createSecureContext({ ciphers: "DEFAULT:@SECLEVEL=2", cert: chainPem, key: keyPem });
     return null;
   } catch (error) {
-    const message = errorMessage(error);
-    if (message.includes("md too weak")) {
-      return "a certificate in it is signed with SHA-1 or MD5; get one that is signed with SHA-256";
-    }
-    return message.includes("key too small")
-      ? `a certificate of its chain has a key of less than ${rsaBitsMin} bits`
-      : `OpenSSL refuses it: ${message}`;
+    return `OpenSSL refuses it: ${errorMessage(error)}`;
   }
 }
