@@ -166,9 +166,10 @@ withPrometheus("finished jobs raise no alert, and a crash loop does", async () =
   await create("pay", "--restart-delay", "200ms", "busybox", "sh", "-c", "sleep 0.5; exit 3");
   const findAlerts = async () => {
     const states = await query('shoal_service_state{service_name="migrate"}', "state");
+    // This query comes first, so that the list of all alerts is not older than its result.
+    const loops = await query('ALERTS{alertname="SwarmServiceCrashLoop"}', "alertstate");
     // A pending alert would fire after its delay, so it counts as well.
     const alerts = await query('ALERTS{alertname=~"Swarm.*"}', "service_name");
-    const loops = await query('ALERTS{alertname="SwarmServiceCrashLoop"}', "alertstate");
     const isSettled = states.has("completed") && loops.has("firing") && !alerts.has("migrate");
     return isSettled ? [...alerts.keys()] : null;
   };
