@@ -108,7 +108,7 @@ describe("a route states why it does not serve, and its advice works:", () => {
     await swarm.createSecret("pw", passwordFile);
     await serveShop({ "shoal.http.auth": "pw" });
     commit(removeRow("secrets", lookUp(view(), "secrets", "pw")));
-    expect(await list()).toContain("\n\nshop.test: nobody can sign in: secret pw does not exist");
+    expect(await list()).toContain("\n\nshop.test: no user can sign in: secret pw does not exist");
   });
 
   test.for([

@@ -213,7 +213,7 @@ function describeConflict(conflict: string): Problem {
 function findServiceProblem(view: View, { spec }: Service, readyCount: number): Problem | null {
   const passwords = findPasswords(view, spec.labels);
   if (typeof passwords === "string") {
-    return { isFatal: true, Summary: "no passwords", Message: `nobody can sign in: ${passwords}` };
+    return { isFatal: true, Summary: "no passwords", Message: `no user can sign in: ${passwords}` };
   }
   if (readyCount > 0) return null;
   const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;

@@ -66,7 +66,7 @@ export interface AddressHolder {
   /** The value of `settings.address` for which the node was chosen. */
   readonly ip: string;
   readonly nodeId: string;
-  /** True once a node has held the address. A new holder then takes it, whoever still answers for it. */
+  /** True once a node has held the address. A new holder then takes it even if a host answers for it. */
   readonly isTakeover: boolean;
 }
 

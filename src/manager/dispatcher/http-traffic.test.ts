@@ -61,7 +61,7 @@ async function startCanary(labels: Labels = {}) {
   };
 }
 
-test("a canary is promoted after enough requests, which a new leader goes on counting", async () => {
+test("a canary is promoted after enough requests, which a new leader continues to count", async () => {
   const { sample, report, elect, message, outcome } = await startCanary();
   await report([sample(true, 19), sample(false, 500)]);
   expect(await outcome()).toBe("0 0 1");
