@@ -116,10 +116,11 @@ test("an update, a drain and a restart of the daemon fail no request", async () 
     await services.update("web", "--env-add", "VERSION=2");
     await updateEnds("web", "completed");
     const slow = [0, 1].map(() => sites.get(address(), "web.test/wait/3000"));
-    const drained = (await swarm.nodes(first)).filter(
-      ({ Description }) => Description.Hostname !== first,
+    const names = isLong ? [second, third] : [third];
+    const drained = (await swarm.nodes(first)).filter(({ Description }) =>
+      names.includes(Description.Hostname),
     );
-    for (const { ID } of isLong ? drained : drained.slice(1)) {
+    for (const { ID } of drained) {
       await services.docker("node", "update", "--availability", "drain", ID);
       await services.until("web", "the tasks to leave", (rows) =>
         rows.every(({ NodeID, Status }) => NodeID !== ID || Status.State !== "running")
@@ -129,7 +130,9 @@ test("an update, a drain and a restart of the daemon fail no request", async () 
       await services.settled("web", 2);
     }
     expect(await Promise.all(slow)).toMatchObject([{ status: 200 }, { status: 200 }]);
-    expect((await sites.get(address(2), `web.test${healthPath}`)).status).toBe(503);
+    await until("the health check of the drained node to fail", async () =>
+      (await sites.get(address(2), `web.test${healthPath}`)).status === 503 ? true : null,
+    );
     for (const { ID } of drained)
       await services.docker("node", "update", "--availability", "active", ID);
     const before = await proxyPids(third);
@@ -186,7 +189,11 @@ test("a canary that answers 500 is aborted without an operator", async () => {
   expect(await aborted).toMatch(
     /answered 100% of \d+ requests with a 5xx status, and the other tasks failed 0%/,
   );
-  expect(await sites.get(address(), "web.test")).toMatchObject({ status: 200, version: "2" });
+  // A canary that a proxy still knows would get all of these requests.
+  const headers = { "x-canary": "yes" };
+  const answers = sites.addresses.map((item) => sites.get(item, "web.test", { headers }));
+  for (const answer of await Promise.all(answers))
+    expect(answer).toMatchObject({ status: 200, version: "2" });
 }, 120_000);
 
 test.skipIf(!isLong)(
