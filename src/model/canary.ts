@@ -74,11 +74,14 @@ export function findCheckJob<T>(
 }
 
 /** Returns the percentage of new connections for the canaries, or null if every task gets an equal share. */
-export function canaryShare({ canary, spec }: Service): number | null {
+export function canaryShare({ canary, spec, updateStatus }: Service): number | null {
   switch (canary?.phase) {
     case "starting":
-    case "holding":
-      return readLabel(shoalLabels.canaryTraffic, spec.labels);
+    case "holding": {
+      // The labels are then those of another spec, and the leader is about to end the phase.
+      const isEnding = updateStatus?.state === "rollback_started" || !usesCanaryLabels(spec.labels);
+      return isEnding ? 0 : readLabel(shoalLabels.canaryTraffic, spec.labels);
+    }
     case "switched":
     case "adopting":
       return 100;

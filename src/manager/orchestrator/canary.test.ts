@@ -11,6 +11,7 @@ import { validateServiceSpec } from "../../model/validate.ts";
 import { testVolumeMount } from "../../volumes/control/testing/volume-fixture.ts";
 import { controlRollout } from "../control/rollouts.ts";
 import { rollBackService, updateService } from "../control/services.ts";
+import { leavingMsMax } from "../dispatcher/limits.ts";
 import { createClusterFixture, healthyPlan } from "../testing/cluster-fixture.ts";
 import { testServiceSpec, testTaskSpec } from "../testing/rows.ts";
 import { orchestratorControllers } from "./controllers.ts";
@@ -96,6 +97,40 @@ test.for(["abort", "rollback", "revert"])("%s touches no old task", async (way) 
   await clock.advance(60_000);
   expect(fixture.running("web").map(({ id }) => id)).toEqual(originalIds);
   expect([serving(), fixture.service("web").spec.task.container.image]).toEqual(["v1 v1 v1", "v1"]);
+});
+
+describe.each(["abort", "rollback", "revert"])("during %s", (way) => {
+  /** The stable spec has no canary labels, and the canaries need `stopMs` to stop. */
+  async function end(stopMs: number) {
+    const cluster = await startUpdate({}, 60_000);
+    const { clock, control, fixture, rollBack, update } = cluster;
+    update(spec("v3", blueGreen));
+    await clock.advance(2_000);
+    fixture.plan = { ...healthyPlan, stopMs: () => stopMs };
+    const shares = new Set<number | null>();
+    fixture.store.watch(() => {
+      const hasCanaries = fixture.running("web").some(({ isCanary }) => isCanary);
+      if (hasCanaries) shares.add(canaryShare(fixture.service("web")));
+    });
+    if (way === "abort") control("abort");
+    else if (way === "rollback") rollBack();
+    else update(spec("v2", {}));
+    return { ...cluster, shares };
+  }
+
+  test("the canaries get no traffic, and the update ends only after they have stopped", async () => {
+    const { clock, fixture, shares, status } = await end(500);
+    await clock.advance(400);
+    expect(status()?.state).not.toBe("rollback_completed");
+    await clock.advance(200);
+    expect([fixture.service("web").canary, [...shares]]).toEqual([null, [0]]);
+  });
+
+  test("canaries that do not stop hold the update only until no node routes to them", async () => {
+    const { clock, fixture } = await end(3_600_000);
+    await clock.advance(leavingMsMax + 100);
+    expect(fixture.service("web").canary).toBeNull();
+  });
 });
 
 test.for([

@@ -3,7 +3,7 @@
  * phase is stored in the service's row, so that a new leader continues it.
  */
 
-import { after, type InstantMs } from "../../lib/clock.ts";
+import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
 import { type CanaryPolicy, readCanaryPolicy } from "../../model/canary.ts";
 import { withTaskLabelsOf } from "../../model/label-effects.ts";
 import {
@@ -17,8 +17,9 @@ import { checkRow, updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
 import { setDesiredState } from "../common/rows.ts";
-import { isInFuture, type Slot } from "../common/slots.ts";
+import { isInFuture, type Slot, stoppingTasks } from "../common/slots.ts";
 import { hasOutdatedTasks } from "../control/rollback-target.ts";
+import { leavingMsMax } from "../dispatcher/limits.ts";
 import { decideHold, enterPhase } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
@@ -205,6 +206,11 @@ function finishAbort(
     removeSlots(context, canaries);
     return skip;
   }
+  const routedUntil = findRoutedUntil(context, canaries);
+  if (routedUntil > now) {
+    context.builder.requeueAt(routedUntil);
+    return skip;
+  }
   const status = service.updateStatus;
   // A user has changed the spec since, so it is kept.
   if (abortReason === null || status?.state !== "updating") return write(context, { canary: null });
@@ -235,6 +241,17 @@ function finishAbort(
       ? rollback
       : endUpdate(status, "rollback_completed", message + remark, now),
   });
+}
+
+/**
+ * Returns the time until which a node may still send clients to these removed tasks. A task stops
+ * only after all nodes have stopped doing so, or after a limit.
+ */
+function findRoutedUntil({ view, now }: ReconcileContext, slots: readonly Slot[]): InstantMs {
+  return slots
+    .flatMap((slot) => stoppingTasks(slot, view))
+    .filter(({ meta }) => !isInFuture(meta.updatedAt, now))
+    .reduce((until, { meta }) => laterInstant(until, after(meta.updatedAt, leavingMsMax)), now);
 }
 
 function keepOthers(
