@@ -119,13 +119,17 @@ test("a port can be published on two specific addresses, but not on both a speci
   node.stop();
 });
 
-test("a container's host ports are closed when its release resolves", async () => {
+test("a container's host ports are closed before its interface is removed", async () => {
   const { node, start, ops } = createNetworkFixture();
   start();
   await node.containers.connect(container("a", { ports: [port(80, 8080)] }));
   await node.containers.attach("a");
   await node.containers.release("a");
-  expect(ops()).toContainEqual(expect.objectContaining({ op: "port-remove", port: 8080 }));
+  // A connection that is forwarded to a removed interface would hang until it times out.
+  expect(ops().filter(({ op }) => op.endsWith("-remove"))).toMatchObject([
+    { op: "port-remove", port: 8080 },
+    { op: "host-endpoint-remove" },
+  ]);
   node.stop();
 });
 

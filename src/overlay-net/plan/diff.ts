@@ -33,6 +33,8 @@ export interface KernelState {
  * which the kernel's state does not include.
  *
  * New paths are added first, then the entries that route to them. Unused paths are removed last.
+ * Ports are closed before their interfaces are removed, because the kernel would keep sending a
+ * connection that arrives in between to the removed address.
  */
 export function diffNetworks(
   actual: KernelState,
@@ -40,7 +42,10 @@ export function diffNetworks(
   lastApplied: NetworkState | null = null,
 ): readonly NetworkOp[] {
   const encryption = encryptionSteps(actual.encryption, desired.encryption);
-  const earlyOps: NetworkOp[] = [...encryption.first];
+  const earlyOps: NetworkOp[] = [
+    ...encryption.first,
+    ...closingSteps(actual.ports, desired.published),
+  ];
   const lateOps: NetworkOp[] = [];
   const existing = new Map(actual.sandboxes.map((item) => [item.sandbox, item]));
   for (const { sandbox } of actual.sandboxes) {
@@ -272,6 +277,18 @@ function serviceSteps(desired: DesiredSandbox, actual: NativeSandbox | null): re
   return ops;
 }
 
+function closingSteps(
+  actual: readonly NativePort[],
+  desired: NetworkState["published"],
+): readonly NetworkOp[] {
+  return actual
+    .filter((item) => !desired.has(portKey(publishedPort(item))))
+    .map(({ targets: _targets, keepsClient: _keepsClient, ...port }) => ({
+      op: "port-remove",
+      ...port,
+    }));
+}
+
 function publicationSteps(
   actual: readonly NativePort[],
   desired: NetworkState["published"],
@@ -279,9 +296,6 @@ function publicationSteps(
 ): readonly NetworkOp[] {
   const ops: NetworkOp[] = [];
   const current = new Map(actual.map((item) => [portKey(publishedPort(item)), item] as const));
-  for (const [key, { targets: _targets, keepsClient: _keepsClient, ...port }] of current) {
-    if (!desired.has(key)) ops.push({ op: "port-remove", ...port });
-  }
   for (const [key, { userId: _, ...port }] of desired) {
     if (mustRewritePorts || !hasSameTargets(current.get(key), port))
       ops.push({ op: "port-put", ...port });
