@@ -10,7 +10,7 @@ import type { ActionGroup, View } from "../../store/types.ts";
 import { requireLevel } from "../common/feature-levels.ts";
 import { lookUp } from "../common/lookup.ts";
 import { isLive } from "../common/slots.ts";
-import { enterPhase, promote } from "../orchestrator/canary-hold.ts";
+import { describePromotion, enterPhase, promote } from "../orchestrator/canary-hold.ts";
 import { hasOutdatedTasks } from "./rollback-target.ts";
 
 /** `acceptsUpdates` is false while the swarm's state is restricted. */
@@ -88,7 +88,7 @@ function promoteCanaries({ service, now, refuse }: Request): Partial<Service> {
   return {
     canary: promote(canary, policy, now),
     isUpdatePaused: false,
-    updateStatus: { ...updateStatus, message: "canaries promoted" },
+    updateStatus: { ...updateStatus, message: describePromotion(service, policy) },
   };
 }
 

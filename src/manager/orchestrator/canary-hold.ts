@@ -21,6 +21,8 @@ import type { ReconcileContext } from "./context.ts";
 const checkPollMs = 500;
 /** After this wait for requests, the update is reported as held, so that commands stop waiting for it. */
 export const requestsWaitMs = 60_000;
+/** How long the old tasks stay after a blue-green switch, so that a rollback takes effect immediately. */
+export const keepOldTasksMs = 30_000;
 
 export interface HoldDecision {
   readonly state: CanaryState;
@@ -40,6 +42,11 @@ export function enterPhase(
 
 export function promote(state: CanaryState, policy: CanaryPolicy, now: InstantMs): CanaryState {
   return enterPhase(state, policy.isBlueGreen ? "switched" : "promoted", now);
+}
+
+export function describePromotion({ spec }: Service, { isBlueGreen }: CanaryPolicy): string {
+  if (!isBlueGreen) return "canaries promoted";
+  return `canaries promoted; the old tasks stay for ${formatMs(keepOldTasksMs)}, during which "shoal service abort ${spec.name}" switches back`;
 }
 
 export function decideHold(
@@ -101,7 +108,7 @@ function decidePromotion(
   const { served = 0, verdict = "good", comparison = "" } = currentTraffic(service) ?? {};
   const { requestsMin } = policy;
   if (requestsMin === 0 || (served >= requestsMin && verdict === "good")) {
-    return { state: promote(state, policy, now), message: "canaries promoted" };
+    return { state: promote(state, policy, now), message: describePromotion(service, policy) };
   }
   const reason =
     served < requestsMin

@@ -266,6 +266,16 @@ test("blue-green switches at once, and keeps the old tasks for 30 seconds", asyn
   expect(fixture.running("web").map(({ id }) => id)).toEqual(canaryIds);
 });
 
+test("a blue-green switch advises an abort, which returns to the old tasks", async () => {
+  const { clock, control, fixture, originalIds, status } = await startUpdate(blueGreen);
+  control("promote");
+  await clock.advance(29_000);
+  expect(status()?.message).toContain('30s, during which "shoal service abort web" switches back');
+  control("abort");
+  await clock.advance(1_000);
+  expect(fixture.running("web").map(({ id }) => id)).toEqual(originalIds);
+});
+
 test("a paused update replaces no further task until it is resumed", async () => {
   const { serving, clock, control, update, status } = await startUpdate({}, 30);
   control("pause");

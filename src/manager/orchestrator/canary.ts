@@ -20,16 +20,13 @@ import { setDesiredState } from "../common/rows.ts";
 import { isInFuture, type Slot, stoppingTasks } from "../common/slots.ts";
 import { hasOutdatedTasks } from "../control/rollback-target.ts";
 import { leavingMsMax } from "../dispatcher/limits.ts";
-import { decideHold, enterPhase } from "./canary-hold.ts";
+import { decideHold, enterPhase, keepOldTasksMs } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
 import { restoreSpec } from "./restored-spec.ts";
 import { freeSlotNumbers } from "./scale.ts";
 import { stepSuspended } from "./suspension.ts";
 import { replaceSlotTasks, rollbackBlocker, updateInProgress } from "./update.ts";
-
-/** How long the old tasks stay after a blue-green switch, so that a rollback takes effect immediately. */
-const keepOldTasksMs = 30_000;
 
 export interface CanarySlots {
   readonly canaries: readonly Slot[];
