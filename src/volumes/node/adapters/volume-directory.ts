@@ -48,9 +48,12 @@ export async function isEmpty(volume: Volume): Promise<boolean> {
 }
 
 export function refuseIfUsed(users: readonly Container[]): void {
-  const [container] = users;
-  if (container === undefined) return;
-  throw problem(`container ${container.name} uses the volume; stop that container`);
+  const standalone = users.find(({ host }) => host !== undefined);
+  if (standalone !== undefined) {
+    throw problem(`container ${standalone.name} uses the volume; stop that container`);
+  }
+  // The leader is usually stopping the task, and would replace a container that a user stops.
+  if (users[0] !== undefined) throw problem(`task ${users[0].name} still uses the volume`);
 }
 
 export async function refuseIfMountedInside({ mountpoint }: Volume): Promise<void> {
