@@ -7,7 +7,7 @@ import { BrokenPromise } from "../promises.ts";
 import type { Visit } from "../site.ts";
 import { images, memoryLimitBytes, teams } from "../stack-file.ts";
 import { isHeld, releaseOf, type SwarmState } from "../state.ts";
-import { atRest, pickOne, settled, type Turn, type Verb, when } from "./verb.ts";
+import { atRest, pickOne, settled, type Turn, type Verb } from "./verb.ts";
 
 export const sitePage = { host: "site.test", path: "/name" } as const;
 /** The user `guest` has the password `sesame`. */
@@ -145,6 +145,16 @@ export function findWrongShare(answers: readonly string[], percent: number): str
   return `${count(2)} of ${answers.length} requests reached the canary instead of ${percent}%: ${others}`;
 }
 
+/** An abort is complete when its command returns, so this does not wait. */
+async function requireNoCanary(operator: Operator, headers: Record<string, string>): Promise<void> {
+  const pages = await Promise.all(
+    operator.nodes.map((node) => visit(operator, node, { ...sitePage, headers })),
+  );
+  const answers = pages.map(describePage);
+  if (answers.includes("200 site 2"))
+    throw new BrokenPromise("canaries", "an aborted canary gets a request", answers.join(", "));
+}
+
 const shareRequests: Verb = {
   name: "share-requests-with-canary",
   theme: "routes",
@@ -170,6 +180,7 @@ const shareRequests: Verb = {
       const isPromoted = random.chance(500);
       const line = isPromoted ? "shoal service promote site" : "shoal service abort site";
       await outputOf(operator, "root", line);
+      if (!isPromoted) await requireNoCanary(operator, headers);
       await expectRelease(operator, isPromoted ? "2" : "1");
     });
   },
@@ -214,8 +225,9 @@ const failCanary: Verb = {
 const claimName: Verb = {
   name: "claim-other-name",
   theme: "routes",
-  weight: ({ operator }) => when(operator.isSettled, 4),
-  async run(turn) {
+  weight: (situation) => atRest(situation, 4),
+  async run(first) {
+    const turn = await settled(first);
     const { operator, random, stack, state, user } = turn;
     const used = teams
       .filter((team) => team.stack !== stack)
