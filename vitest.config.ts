@@ -33,8 +33,9 @@ export default defineConfig({
         test: {
           name: "sim",
           include: ["sim/**/*.sim.ts"],
-          testTimeout: 180_000,
-          hookTimeout: 180_000,
+          // `script/test` gives these tests only the processor time that the cluster tests leave.
+          testTimeout: 900_000,
+          hookTimeout: 900_000,
         },
       },
       {
