@@ -1,6 +1,7 @@
 /** The indexes of each table, and which of them are unique. */
 
 import { getStack } from "../access/model/user.ts";
+import { listRestorableHosts } from "../http/model/restorable-hosts.ts";
 import { listHttpSecrets } from "../http/model/secrets.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { parseDependencies } from "../model/depends-on.ts";
@@ -106,6 +107,7 @@ export const tableIndexes: TableIndexes = {
     // The only value is "yes", for services with HTTP routes.
     routed: { unique: null, indexValues: ({ spec }) => (isRouted(spec.labels) ? ["yes"] : []) },
     "http-host": { unique: null, indexValues: ({ spec }) => readRouting(spec.labels).hosts },
+    "http-restorable-host": { unique: null, indexValues: listRestorableHosts },
     // The names that the secrets in the HTTP labels can have.
     "http-secret": {
       unique: null,

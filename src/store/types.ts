@@ -98,6 +98,7 @@ export interface Indexes {
     | "rebalances"
     | "routed"
     | "http-host"
+    | "http-restorable-host"
     | "http-secret";
   tasks:
     | "service"

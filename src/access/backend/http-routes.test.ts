@@ -126,6 +126,23 @@ test("no kind of rollback restores a name that the user has no grant for", async
   );
 });
 
+test("an operator needs no grant for a rollback that keeps the routes", async () => {
+  await swarm.createSecret("pw", passwordFile);
+  await swarm.serve("shop_web", { "shoal.http": "admin.test:80", "shoal.http.auth": "pw" });
+  const constraint = "--constraint-add node.role==worker";
+  await swarm.shoal(`service update -d --no-resolve-image ${constraint} shop_web`);
+  await relabel("a=b", "root");
+  expect((await swarm.shoal("service rollback -d shop_web", "operator")).err).toBe("");
+  expect(swarm.service("shop_web").spec.labels["a"]).toBeUndefined();
+  expect((await relabel("a=c", "deployer")).err).toContain("the grant domain:admin.test");
+});
+
+test("a domain's grant is removed in any spelling that it matches", async () => {
+  await grant("*.SHOP.test");
+  await swarm.shoal("user update deployer --grant-rm domain:*.shop.test.");
+  expect(lookUp(view(), "users", "deployer").spec.grants).toEqual([]);
+});
+
 test("a route does not keep a deployer from the containers of the service", async () => {
   const task = lookUp(view(), "tasks", "shoptask");
   const serviceLabels = { ...task.serviceLabels, "shoal.http": "admin.test:80" };

@@ -103,6 +103,18 @@ test.each<[string, (spec: ServiceSpec) => ServiceSpec, string]>([
   expect(find("services", "shop_a").canary?.phase).toBe("holding");
 });
 
+test("an operator can roll a service back, but not update it", async () => {
+  await update(1, 1, {});
+  await update(1, 2, {});
+  expect((await update(1, 3, {}, "operator")).status).toBe(403);
+  const { meta, previousSpec } = find("services", "shop_a");
+  const path = `/services/shop_a/update?version=${meta.version}&rollback=previous`;
+  expect((await fixture.call("operator", "POST", path, aServiceBody("shop", "a"))).status).toBe(
+    200,
+  );
+  expect(find("services", "shop_a").spec).toEqual(previousSpec);
+});
+
 test("an operator can abort the update of a service that keeps an admin's bind mount", async () => {
   const spec = withBind(find("services", "shop_a").spec);
   changeService({ spec });

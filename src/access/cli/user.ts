@@ -9,6 +9,7 @@ import { inspectAll } from "../../cli/output/inspect.ts";
 import { type ListLayout, renderList } from "../../cli/output/list.ts";
 import { readUserFile } from "../../cli/user-file.ts";
 import { failure } from "../../lib/errors.ts";
+import { parseHostName } from "../../model/http-labels.ts";
 import { userCa } from "./user-ca.ts";
 
 type ListField = "Stacks" | "Shares" | "Ports" | "Grants";
@@ -259,14 +260,21 @@ function applyFlags(spec: UserSpecJson, flags: Flags): UserSpecJson {
   const lists = listFlags.map(({ field, name }) => {
     const current = flags.has(name) ? flags.list(name) : spec[field];
     const removed = flags.list(`${name}-rm`);
-    const missing = removed.find((entry) => !current.includes(entry));
+    const missing = removed.find((entry) => !hasEntry(current, entry));
     if (missing !== undefined) {
       throw failure("invalid", `--${name}-rm ${missing}: user ${spec.Name} has no such entry`);
     }
-    const kept = current.filter((entry) => !removed.includes(entry));
+    const kept = current.filter((entry) => !hasEntry(removed, entry));
     return [field, [...kept, ...flags.list(`${name}-add`)]];
   });
   return { ...spec, Role: flags.text("role") ?? spec.Role, ...Object.fromEntries(lists) };
+}
+
+/** The grant of a domain has several spellings, such as `domain:Example.com.`. */
+function hasEntry(list: readonly string[], entry: string): boolean {
+  const normalize = (text: string) =>
+    text.startsWith("domain:") ? `domain:${parseHostName(text.slice(7)) ?? text}` : text;
+  return list.some((other) => normalize(other) === normalize(entry));
 }
 
 const layout: ListLayout<UserJson> = {

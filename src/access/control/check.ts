@@ -5,6 +5,7 @@
 
 import { ShoalError } from "../../lib/errors.ts";
 import { isDeepEqual } from "../../manager/common/dirty.ts";
+import { withCurrentFileNames } from "../../manager/common/file-names.ts";
 import { getTaskLabels, lookUp } from "../../manager/common/lookup.ts";
 import { findChangedPaths } from "../../model/changed-paths.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
@@ -29,7 +30,12 @@ import {
   stackLabel,
   type UserSpec,
 } from "../model/user.ts";
-import { checkRenewalAction, omitRouting, qualifyHttpNames } from "./http-rules.ts";
+import {
+  checkRenewalAction,
+  omitRouting,
+  omitSameRouting,
+  qualifyHttpNames,
+} from "./http-rules.ts";
 import { qualifyCheckJob } from "./label-rules.ts";
 import {
   checkPlacement,
@@ -140,11 +146,19 @@ export function checkService(
   const context = { ...ownership, writtenFileIds };
   requireRole(user, "operator", `change service ${spec.name}`);
   if (before !== null && isOperationalChange(before.spec, spec)) return;
-  if (spec !== before?.previousSpec) {
+  const isRollback = before !== null && isPreviousSpec(view, before, spec);
+  if (!isRollback) {
     requireRole(user, "deployer", `change more than the scale of service ${spec.name}`);
   }
-  checkFields(serviceRules, spec, context);
+  // Both specs of a rollback were accepted with the routes that they share.
+  const labels = isRollback ? omitSameRouting(spec.labels, before.spec.labels) : spec.labels;
+  checkFields(serviceRules, { ...spec, labels }, context);
   checkPlacement(spec, context);
+}
+
+function isPreviousSpec(view: View, { previousSpec }: Service, spec: ServiceSpec): boolean {
+  if (previousSpec === null) return false;
+  return isDeepEqual(withCurrentFileNames(view, spec), withCurrentFileNames(view, previousSpec));
 }
 
 /**

@@ -86,8 +86,15 @@ export function qualifyHttpNames(labels: Labels, before: Labels, context: RuleCo
 
 /** Returns the labels without those that only decide how requests reach the tasks. */
 export function omitRouting(labels: Labels): Labels {
+  return omitSameRouting(labels, labels);
+}
+
+/** Returns the labels without the routing labels that have the same value in `other`. */
+export function omitSameRouting(labels: Labels, other: Labels): Labels {
   const keys: readonly string[] = [http.key, httpAuth.key, httpRedirect.key, httpTls.key];
-  return Object.fromEntries(Object.entries(labels).filter(([key]) => !keys.includes(key)));
+  return Object.fromEntries(
+    Object.entries(labels).filter(([key, text]) => !keys.includes(key) || other[key] !== text),
+  );
 }
 
 function parseReference(key: string, text: string): Reference | null {

@@ -2,7 +2,9 @@ import { expect, test } from "vitest";
 import { systemRandom } from "../../io/host/system-random.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
+import { controlRollout } from "../../manager/control/rollouts.ts";
 import { removeFile, updateFile } from "../../manager/control/secrets.ts";
+import { defaultUpdate } from "../../model/defaults.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import { removeRow } from "../../store/actions.ts";
 import { decideClaim } from "./hosts.ts";
@@ -71,6 +73,32 @@ test("a service cannot leave its stack with a name that the stack still uses", a
   await swarm.put(moved);
   expect(swarm.listServed("a.test")).toEqual(["/api shop_api"]);
 });
+
+test.for([
+  ["canaries", { "shoal.canary": "1" }, "pause", true],
+  ["an automatic rollback", {}, "rollback", true],
+  ["no automatic way back", {}, "pause", false],
+] as const)(
+  "a name that an update with %s drops is reserved until the update ends",
+  async ([, labels, failureAction, isReserved]) => {
+    const swarm = new RouteFixture();
+    const update = { ...defaultUpdate, failureAction };
+    const before = { ...routedSpec("shop_web", "a.test:80", labels), update };
+    await swarm.put(before);
+    await swarm.put({ ...routedSpec("shop_web", "b.test:81", labels), update });
+    expect(swarm.service("shop_web").updateStatus?.state).toBe("updating");
+    const claim = () => swarm.decide(routedSpec("blog_web", "a.test:80"));
+    if (isReserved) expect(claim).toThrow("a.test is reserved for another stack");
+    else expect(claim).not.toThrow();
+    expect(() => swarm.decide(routedSpec("shop_api", "a.test:80"))).not.toThrow();
+    if ("shoal.canary" in labels) {
+      const now = swarm.cluster.clock.now();
+      swarm.commit(controlRollout(swarm.view, "shop_web", "promote", now).group);
+    }
+    await swarm.cluster.clock.advance(60_000);
+    expect(claim).not.toThrow();
+  },
+);
 
 test("a service can replace its port 80 by a route, and can be scaled while the proxy is off", async () => {
   const swarm = new RouteFixture();

@@ -118,13 +118,14 @@ function checkHosts(view: View, spec: ServiceSpec, current: Service | null): voi
     if (claimants.length === 0) addedCount++;
     const others = claimants.filter(({ id }) => id !== current?.id);
     const isOwner = findHost(view, host)?.stack === getOwner({ spec });
+    if (!isOwner) checkReservation(view, spec, current, host);
     for (const other of others) {
       if (getOwner(other) === getOwner({ spec })) checkNeighbor(spec, own, host, other, settings);
       else if (!isOwner) {
         // The message does not name the owner, which a deployer may not be allowed to see.
         throw refuse(
           spec,
-          `the host name ${host} belongs to another stack, and a name can have only one; remove its routes there first, or choose another name`,
+          `the host name ${host} belongs to another stack, and a name can have only one; remove its routes there first, or choose another name (an admin can find them with \`shoal http ls\`)`,
         );
       }
     }
@@ -133,6 +134,17 @@ function checkHosts(view: View, spec: ServiceSpec, current: Service | null): voi
   const used = [...view.table("httpHosts").all()].filter(({ stack }) => stack !== null);
   if (used.length + addedCount <= hostsMax) return;
   throw refuse(spec, `a swarm can route at most ${hostsMax} host names; use a wildcard instead`);
+}
+
+function checkReservation(view: View, spec: ServiceSpec, current: Service | null, host: string) {
+  for (const other of view.table("services").by("http-restorable-host", host)) {
+    const hasName = readRouting(other.spec.labels).hosts.includes(host);
+    if (hasName || other.id === current?.id || getOwner(other) === getOwner({ spec })) continue;
+    throw refuse(
+      spec,
+      `the host name ${host} is reserved for another stack, whose update can still be aborted or rolled back; try again when that update has ended`,
+    );
+  }
 }
 
 /** Checks a service against another one of its stack that has the same host name. */

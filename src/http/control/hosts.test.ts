@@ -67,7 +67,8 @@ test("an automatic rollback does not take a name back, and a requested one is re
     end: ({ spec }) => (spec.forceUpdate === 1 ? { afterMs: 4_000, state: "failed" } : null),
   };
   await swarm.put({ ...routedSpec("shop_web", "d.test:80"), update, task });
-  await swarm.put(routedSpec("blog_web", "a.test:80, b.test:80"));
+  // The name is reserved, so only a race gets it.
+  swarm.cluster.createService("blog_web", routedSpec("blog_web", "a.test:80, b.test:80"));
   await swarm.cluster.clock.advance(60_000);
   expect(swarm.service("shop_web").spec.labels["shoal.http"]).toBe("a.test:80");
   expect(swarm.listServed("a.test")).toEqual(["/ blog_web"]);

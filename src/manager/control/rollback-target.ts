@@ -4,8 +4,8 @@ import type { Service, ServiceSpec } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";
 import type { View } from "../../store/types.ts";
 import { isDirty } from "../common/dirty.ts";
+import { withCurrentFileNames } from "../common/file-names.ts";
 import { isLive } from "../common/slots.ts";
-import { withCurrentFileNames } from "../file-names.ts";
 
 /**
  * Returns the spec that a rollback restores after `next` has replaced the current one. As in Docker,

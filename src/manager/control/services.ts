@@ -26,8 +26,8 @@ import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.t
 import type { ActionGroup, View } from "../../store/types.ts";
 import { checkVolumeDeclarations } from "../../volumes/control/volumes.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
+import { withCurrentFileNames } from "../common/file-names.ts";
 import { lookUp } from "../common/lookup.ts";
-import { withCurrentFileNames } from "../file-names.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
 import { rpcError } from "./commit.ts";
 import { checkJobLabels } from "./job-labels.ts";

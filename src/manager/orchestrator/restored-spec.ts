@@ -4,8 +4,8 @@ import { ShoalError } from "../../lib/errors.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 import { isDeepEqual } from "../common/dirty.ts";
+import { withCurrentFileNames } from "../common/file-names.ts";
 import { planEndpoint } from "../control/service-ports.ts";
-import { withCurrentFileNames } from "../file-names.ts";
 
 export const keptPortsRemark =
   "; the service keeps its new ports, because the earlier ones are not available";

@@ -4,7 +4,7 @@ import { getStack } from "../../access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { managersHaveLevel } from "../../manager/common/feature-levels.ts";
-import { withCurrentFileNames } from "../../manager/file-names.ts";
+import { withCurrentFileNames } from "../../manager/common/file-names.ts";
 import { featureLevels } from "../../model/feature-level.ts";
 import { type Service, type ServiceSpec, specVersionOfThisWrite } from "../../model/service.ts";
 import { isEquivalentSpec, withScale } from "../../model/spec-comparison.ts";

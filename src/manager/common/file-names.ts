@@ -1,6 +1,6 @@
 /** Keeps an earlier spec usable after a renewal has renamed the secrets or configs that it uses. */
-import type { ServiceSpec } from "../model/service.ts";
-import type { View } from "../store/types.ts";
+import type { ServiceSpec } from "../../model/service.ts";
+import type { View } from "../../store/types.ts";
 
 export function withCurrentFileNames(view: View, spec: ServiceSpec): ServiceSpec {
   const { task } = spec;
