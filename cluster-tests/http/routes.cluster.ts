@@ -433,6 +433,34 @@ test.skipIf(!isLong)(
   90_000,
 );
 
+test.skipIf(!isLong)(
+  "the health path of a node that is cut off from the others fails until it is back",
+  async () => {
+    for (const other of [first, second])
+      await swarm.machine("fault", "--between", `${other},${third}`, "partition");
+    const readHealth = async (index: number) =>
+      (await sites.get(address(index), `chat.test${healthPath}`)).status;
+    try {
+      await until(
+        "the health check to fail",
+        async () => {
+          await Promise.allSettled([0, 1, 2].map(() => sites.get(address(2), "chat.test")));
+          return (await readHealth(2)) === 503 ? true : null;
+        },
+        60_000,
+      );
+      expect([await readHealth(0), await readHealth(1)]).toEqual([200, 200]);
+    } finally {
+      await swarm.machine("heal");
+    }
+    await until("the health check to pass", async () =>
+      (await readHealth(2)) === 200 ? true : null,
+    );
+    await swarm.allReady(first);
+  },
+  150_000,
+);
+
 test("without a quorum, a restarted daemon restarts a proxy that was killed", async () => {
   await swarm.machine("kill", second, third);
   kill([...(await pidsOf(swarm.storage, first, "shoald")), ...(await proxyPids(first))]);

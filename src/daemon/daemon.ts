@@ -118,6 +118,7 @@ export async function startDaemon(
   await swarm.resume();
   nodeEngine.networks.start();
   if (swarm.local().state === "inactive") await nodeEngine.http.proxy.leave();
+  nodeEngine.http.proxy.watchSession(node.worker);
   nodeEngine.http.address.start(node.worker);
   node.housekeeping.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);

@@ -10,11 +10,17 @@ import { findProgram, hostHasIpv6, ProxyContainer } from "../http/node/adapters/
 import { ProxyFiles } from "../http/node/adapters/proxy-files.ts";
 import { hostLan } from "../http/node/address/adapters/host-lan.ts";
 import { SharedAddress } from "../http/node/address/shared-address.ts";
-import { bytesPerConnection, connectionsMax, threadsMax } from "../http/node/limits.ts";
+import {
+  bytesPerConnection,
+  connectionsMax,
+  isolationPingMs,
+  threadsMax,
+} from "../http/node/limits.ts";
 import { HttpProxy } from "../http/node/proxy.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { HttpProxyStatus } from "../model/node.ts";
+import { pingBytes } from "../overlay-net/node/network-check.ts";
 import type { ProxyNetworks } from "../overlay-net/node/proxy-networks.ts";
 import type { NativeCore } from "../wire/native-core.ts";
 import type { Config } from "./config/config.ts";
@@ -96,6 +102,11 @@ export async function openHttpProxy(options: {
     findProgram,
     readAlert: () => readAlert(logPath).catch(() => ""),
     hasIpv6: hostHasIpv6,
+    async ping(addresses) {
+      const targets = addresses.map((address) => ({ address, bytes: pingBytes }));
+      const probe = { sandbox: null, targets, timeoutMs: isolationPingMs };
+      return (await native.call("network-probe", probe)).answered;
+    },
     capacity: {
       threads: Math.min(threadsMax, availableParallelism()),
       connectionsMax: Math.floor(connections),

@@ -40,3 +40,10 @@ export const unresponsiveMsMax = 20_000;
 export const networksWaitMs = 500;
 /** When the host shuts down, the open requests get this long to finish. */
 export const stopTimeoutMs = 5_000;
+
+/** A node without a session tests whether it is cut off once this many requests have reached no task. */
+export const isolationFailuresMin = 3;
+/** Earlier requests lose weight beyond this many. */
+export const isolationRequestsMax = 20;
+export const isolationPeersMax = 256;
+export const isolationPingMs = 1_000;

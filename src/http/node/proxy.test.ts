@@ -3,6 +3,8 @@ import { failure } from "../../lib/errors.ts";
 import { silentLog } from "../../lib/log.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
 import { FakeClock } from "../../worker/testing/fake-clock.ts";
+import { noTraffic, type RouteTraffic } from "../model/traffic.ts";
+import { isolationProblem } from "./isolation.ts";
 import { pollMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
 import type { ProxyPlan } from "./plan.ts";
 import { HttpProxy } from "./proxy.ts";
@@ -14,6 +16,7 @@ const peer = (taskId: string) =>
     taskId,
     serviceId: "web",
     address: "10.0.0.9",
+    nodeAddress: "192.0.2.9",
     named: true,
     routedPorts: [0],
   }) as unknown as NetworkPeer;
@@ -27,6 +30,10 @@ class FakeNode {
   canStart = true;
   isHung = false;
   takenPort = 0;
+  hasSession = true;
+  reachesNodes = true;
+  /** The responses that the next poll reads. */
+  traffic: readonly RouteTraffic[] = [];
   startCount = 0;
   plan: ProxyPlan | null = null;
   onApply: () => void = () => {};
@@ -77,7 +84,9 @@ class FakeNode {
         },
         readTraffic: async () => {
           answer();
-          return [];
+          const { traffic } = this;
+          this.traffic = [];
+          return traffic;
         },
       },
       files: {
@@ -94,10 +103,12 @@ class FakeNode {
       },
       readAlert: async () => "out of memory",
       hasIpv6: () => false,
+      ping: async (addresses) => addresses.map(() => this.reachesNodes),
       capacity: { threads: 1, connectionsMax: 1 },
       clock: this.clock,
       log: silentLog,
     });
+    proxy.watchSession({ isConnected: () => this.hasSession });
     this.#daemon = proxy;
     await proxy.open();
     return proxy;
@@ -217,3 +228,40 @@ test("the health path fails for as long as a port is taken", async () => {
   await node.clock.advance(pollMs);
   expect([isHealthy(), proxy.status]).toEqual([true, serving]);
 });
+
+async function serveRequests(changes: Partial<FakeNode>, answered: number, unreached: number) {
+  const node = new FakeNode();
+  const proxy = await node.serve();
+  const counts = { ...noTraffic, statuses: [0, answered, 0, 0, unreached], unreached };
+  const traffic = [{ route: "web.test", serviceId: "web", isCanary: false, counts }];
+  Object.assign(node, changes, { traffic });
+  await node.clock.advance(pollMs);
+  return { node, proxy, isHealthy: () => !node.plan?.maps["flags.map"].has("draining") };
+}
+const cutOff = { hasSession: false, reachesNodes: false };
+
+test.for([
+  ["a node that is cut off", cutOff, 0, 3, false],
+  ["a node that is cut off and has few failures", cutOff, 0, 2, true],
+  ["the last node, which answers most requests itself", cutOff, 600, 400, true],
+  ["a lost quorum and a broken service", { hasSession: false }, 0, 100, true],
+  ["blocked pings and a broken service", { reachesNodes: false }, 0, 100, true],
+] as const)("the health path of %s", async ([, changes, answered, unreached, expected]) => {
+  const { proxy, isHealthy } = await serveRequests(changes, answered, unreached);
+  expect([isHealthy(), proxy.status?.problem]).toEqual([
+    expected,
+    expected ? null : isolationProblem,
+  ]);
+});
+
+test.for(["hasSession", "reachesNodes"] as const)(
+  "a node that is cut off stays unhealthy without requests, until %s",
+  async (key) => {
+    const { node, proxy, isHealthy } = await serveRequests(cutOff, 0, 3);
+    await node.clock.advance(100 * pollMs);
+    expect(isHealthy()).toBe(false);
+    node[key] = true;
+    await node.clock.advance(pollMs);
+    expect([isHealthy(), proxy.status]).toEqual([true, serving]);
+  },
+);

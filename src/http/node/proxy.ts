@@ -18,6 +18,7 @@ import type { Haproxy } from "./adapters/haproxy.ts";
 import type { Program, ProxyContainer } from "./adapters/proxy-container.ts";
 import type { ProxyFiles } from "./adapters/proxy-files.ts";
 import { type ProcessOptions, renderFixedPart } from "./config.ts";
+import { IsolationDetector, isolationProblem } from "./isolation.ts";
 import { pollMs, stopTimeoutMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
 import { type ProxyPlan, planProxy, type RouteTable } from "./plan.ts";
 import { RouteStore } from "./route-store.ts";
@@ -34,6 +35,8 @@ export interface HttpProxyOptions {
   /** Returns HAProxy's last alert, or an empty string. */
   readonly readAlert: () => Promise<string>;
   readonly hasIpv6: () => boolean;
+  /** Returns for each address of a node whether it answers. */
+  readonly ping: (addresses: readonly string[]) => Promise<readonly boolean[]>;
   readonly capacity: Pick<ProcessOptions, "threads" | "connectionsMax">;
   readonly clock: Clock;
   readonly log: Log;
@@ -55,6 +58,7 @@ export class HttpProxy {
   readonly #options: HttpProxyOptions;
   readonly #clock: Clock;
   readonly #routes = new RouteStore();
+  readonly #isolation: IsolationDetector;
   readonly #job = new CoalescedJob(() => this.#runPass());
   readonly #listeners = new Set<() => void>();
   readonly #assignmentListeners = new Set<() => void>();
@@ -81,12 +85,19 @@ export class HttpProxy {
   /** The canaries that may have answered since the counters were read, by task ID. */
   #canaries = new Map<string, string>();
   #sendTraffic: (samples: readonly TrafficSample[]) => void = () => {};
+  #hasSession: () => boolean = () => true;
   #cancelPoll: (() => void) | null = null;
 
   constructor(options: HttpProxyOptions) {
     this.#options = options;
     this.#clock = monotonic(options.clock);
+    this.#isolation = new IsolationDetector(options.ping);
     this.#answeredAt = this.#clock.now();
+  }
+
+  /** True if the node is cut off from the swarm, so that it must not attract clients. */
+  get isIsolated(): boolean {
+    return this.#isolation.isIsolated;
   }
 
   /** Undefined unless this is an entry node. */
@@ -127,6 +138,10 @@ export class HttpProxy {
 
   onTraffic(send: (samples: readonly TrafficSample[]) => void): void {
     this.#sendTraffic = send;
+  }
+
+  watchSession(session: { isConnected(): boolean }): void {
+    this.#hasSession = () => session.isConnected();
   }
 
   /** Takes over the proxy of the previous daemon. Must be called before the networks start. */
@@ -214,6 +229,7 @@ export class HttpProxy {
       await this.#stopContainer(this.#isShutDown ? stopTimeoutMs : 0);
       await this.#options.files.removeConfig();
       this.#totals.clear();
+      this.#isolation.reset();
     }
     this.#slots = noSlots;
     await this.#save();
@@ -237,7 +253,12 @@ export class HttpProxy {
     if (wasStale || hasChanged || this.#run === null || this.#status?.problem != null) {
       await this.#applyTable(table, place, program);
     }
-    if (isPoll) await this.#readTraffic(place);
+    if (!isPoll) return;
+    const wasIsolated = this.isIsolated;
+    const traffic = await this.#readTraffic(place);
+    if (this.#hasSession()) this.#isolation.reset();
+    else await this.#isolation.observe(traffic, listOtherNodes(place));
+    if (this.isIsolated !== wasIsolated) await this.#applyTable(table, place, program);
   }
 
   async #stopIfUnusable({ attachments }: ProxyRun, { attachment }: ProxyPlace): Promise<void> {
@@ -258,7 +279,8 @@ export class HttpProxy {
     const { haproxy, capacity } = this.#options;
     // A load balancer must not send clients to a node that has only one of its ports.
     const hadPorts = this.#hasPorts();
-    const settings = { ...table.settings, isDraining: table.settings.isDraining || !hadPorts };
+    const isDraining = table.settings.isDraining || !hadPorts || this.isIsolated;
+    const settings = { ...table.settings, isDraining };
     const plan = this.#plan({ ...table, settings }, place);
     const hasIpv6 = this.#run?.hasIpv6 ?? this.#options.hasIpv6();
     const listen = (port: number) => [`0.0.0.0:${port}`, ...(hasIpv6 ? [`[::]:${port}`] : [])];
@@ -279,7 +301,10 @@ export class HttpProxy {
       haproxy.apply(fixedPart, plan, () => this.#options.container.isRunning()),
     );
     if (this.#run?.program.stamp !== program.stamp) this.#run &&= { ...this.#run, program };
-    const problem = (await this.#publish(table.settings)) ?? refusal;
+    const problem =
+      (await this.#publish(table.settings)) ??
+      refusal ??
+      (this.isIsolated ? isolationProblem : null);
     if (this.#hasPorts() !== hadPorts) return await this.#applyTable(table, place, program);
     this.#setStatus({ isServing: hadPorts, problem });
   }
@@ -357,7 +382,7 @@ export class HttpProxy {
     return problem;
   }
 
-  async #readTraffic({ peers }: ProxyPlace): Promise<void> {
+  async #readTraffic({ peers }: ProxyPlace): Promise<readonly RouteTraffic[]> {
     const canaries = [...this.#canaries];
     const traffic = await this.#command(() => this.#options.haproxy.readTraffic());
     this.#canaries = new Map(listCanaries(peers));
@@ -369,13 +394,14 @@ export class HttpProxy {
     }
     const listTaskIds = (id: string) =>
       canaries.filter(([, of]) => of === id).map(([task]) => task);
-    if (traffic.length === 0) return;
+    if (traffic.length === 0) return traffic;
     this.#sendTraffic(
       traffic.map((item) => ({
         ...item,
         taskIds: item.isCanary ? listTaskIds(item.serviceId) : [],
       })),
     );
+    return traffic;
   }
 
   /** Notes whether HAProxy answers. A refusal is an answer too. */
@@ -413,6 +439,12 @@ export class HttpProxy {
     this.#status = status;
     for (const listener of this.#listeners) listener();
   }
+}
+
+/** Returns the addresses of the other nodes that have a proxy or a routed task. */
+function listOtherNodes({ attachment, peers }: ProxyPlace): readonly string[] {
+  const own = peers.find(({ address }) => address === attachment.address)?.nodeAddress;
+  return [...new Set(peers.map(({ nodeAddress }) => nodeAddress))].filter((other) => other !== own);
 }
 
 function toHostPort(published: number, target: number): PublishedPort {

@@ -9,7 +9,7 @@ import type { NetworkReconciler } from "./network-reconciler.ts";
 /** The timeout for pings. */
 const pingTimeoutMs = 2_000;
 /** The size of the IP packet of a standard ping. */
-const pingBytes = 84;
+export const pingBytes = 84;
 /** The maximum number of concurrent connection attempts. */
 const connectionsMax = 64;
 

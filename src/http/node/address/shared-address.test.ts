@@ -17,6 +17,7 @@ const defaults = {
   isAssigned: true,
   isServing: true,
   isConnected: true,
+  isIsolated: false,
   hasArping: true,
   other: null as string | null,
   addresses: [own] as readonly HostAddress[],
@@ -50,6 +51,9 @@ async function start(changes: Partial<typeof defaults>) {
     get settings() {
       const address = host.isAssigned ? { ip, isTakeover: host.isTakeover } : null;
       return { address } as ProxySettings;
+    },
+    get isIsolated() {
+      return host.isIsolated;
     },
     get status() {
       return { isServing: host.isServing, problem: null };
@@ -131,6 +135,15 @@ test("a node that has yielded takes the address again when nobody answers", asyn
   host.other = null;
   await clock.advance(renewalIntervalMs);
   expect(findDevice()).toBe("eth0");
+});
+
+test("a node that is cut off keeps the address, but does not announce it", async () => {
+  const changes = { isConnected: false, isIsolated: true, addresses: [own, marked] };
+  const { host, clock, findDevice } = await start(changes);
+  expect([findDevice(), host.announcements]).toEqual(["eth0", 0]);
+  host.isIsolated = false;
+  await clock.advance(renewalIntervalMs);
+  expect(host.announcements).toBe(1);
 });
 
 test("a daemon that stops leaves the address to its successor", async () => {

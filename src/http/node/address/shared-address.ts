@@ -17,7 +17,7 @@ import { addressLifetimeMs, renewalIntervalMs, takeoverIntervalMs } from "./limi
 type Claim = NonNullable<ProxySettings["address"]>;
 
 export interface SharedAddressOptions {
-  readonly proxy: Pick<HttpProxy, "settings" | "status">;
+  readonly proxy: Pick<HttpProxy, "settings" | "status" | "isIsolated">;
   readonly lan: Lan;
   readonly clock: Clock;
   readonly log: Log;
@@ -116,6 +116,9 @@ export class SharedAddress {
       this.#addedAt = this.#clock.now();
       log.info({ ip, device }, "added the shared HTTP address");
     }
+    // The leader has probably moved the address to a node that this one cannot hear. It is kept, because
+    // this node may instead be the last one that is running.
+    if (this.#options.proxy.isIsolated) return;
     // Announcing it each time corrects the neighbors that have heard an earlier holder since.
     // `arping` then waits for a second, which must not delay a removal.
     void lan
