@@ -461,6 +461,28 @@ test.skipIf(!isLong)(
   150_000,
 );
 
+test.skipIf(!isLong)(
+  "a GET that waits for a node that has lost power is repeated on another one",
+  async () => {
+    await sites.create("spread", "--mode", "global");
+    await services.settled("spread", 3);
+    await until("all tasks to get requests", async () => {
+      const answers = await Promise.all([0, 1, 2].map(() => sites.get(address(), "spread.test")));
+      return new Set(answers.map(({ task }) => task)).size === 3 ? true : null;
+    });
+    const options = { signal: AbortSignal.timeout(50_000) };
+    const answers = [0, 1, 2].map(() => sites.get(address(), "spread.test/wait/5000", options));
+    await swarm.machine("kill", third);
+    try {
+      expect((await Promise.all(answers)).map(({ status }) => status)).toEqual([200, 200, 200]);
+    } finally {
+      await swarm.machine("start", third);
+    }
+    await swarm.allReady(first);
+  },
+  120_000,
+);
+
 test("without a quorum, a restarted daemon restarts a proxy that was killed", async () => {
   await swarm.machine("kill", second, third);
   kill([...(await pidsOf(swarm.storage, first, "shoald")), ...(await proxyPids(first))]);

@@ -120,6 +120,11 @@ export function renderFixedPart(
       `retries ${limits.retriesMax}`,
       "option redispatch 1",
       "retry-on conn-failure empty-response",
+      // A connection that only waits for a response would not notice that the task's node is lost.
+      "option srvtcpka",
+      `srvtcpka-idle ${limits.keepAlive.idleSeconds}s`,
+      `srvtcpka-intvl ${limits.keepAlive.intervalSeconds}s`,
+      `srvtcpka-cnt ${limits.keepAlive.probes}`,
       // A task may have acted on a request whose response was lost.
       "http-request disable-l7-retry unless { method GET HEAD OPTIONS }",
       "http-request set-timeout server var(txn.timeout)",

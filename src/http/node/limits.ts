@@ -9,6 +9,8 @@ export const headersMax = 200;
 export const clientIdleMs = 300_000;
 export const webSocketIdleMs = 3_600_000;
 export const connectTimeoutMs = 1_000;
+/** A connection to a task whose node does not answer these TCP probes ends after 25 seconds. */
+export const keepAlive = { idleSeconds: 10, intervalSeconds: 5, probes: 3 } as const;
 /** Further attempts to reach a task. With a single task, they are a second apart. */
 export const retriesMax = 7;
 /** For this long after a service has lost its last task, requests wait for the next one. */
