@@ -400,6 +400,30 @@ test.skipIf(!isLong)(
 );
 
 test.skipIf(!isLong)(
+  "a node without free process IDs serves while a reload waits",
+  async () => {
+    const reports = (isWaiting: boolean) =>
+      until("the state of the reload", async () =>
+        (await sites.shoal("http", "nodes")).includes("free process IDs") === isWaiting
+          ? true
+          : null,
+      );
+    const { failures } = await sites.underLoad("chat.test", async () => {
+      await swarm.machine("fault", third, "no-pids");
+      try {
+        await sites.shoal("swarm", "update", "--http-trusted-proxy-add", "198.51.100.0/24");
+        await reports(true);
+      } finally {
+        await swarm.machine("heal");
+      }
+      await reports(false);
+    });
+    expect(failures).toEqual([]);
+  },
+  90_000,
+);
+
+test.skipIf(!isLong)(
   "a proxy that hangs is replaced",
   async () => {
     const pids = await proxyPids(second);

@@ -23,6 +23,7 @@ import type { HttpProxyStatus } from "../model/node.ts";
 import { pingBytes } from "../overlay-net/node/network-check.ts";
 import type { ProxyNetworks } from "../overlay-net/node/proxy-networks.ts";
 import type { NativeCore } from "../wire/native-core.ts";
+import { HostSupplies } from "./conditions/host-supplies.ts";
 import type { Config } from "./config/config.ts";
 
 /** The descriptors that HAProxy needs besides two for each connection. */
@@ -77,6 +78,7 @@ export async function openHttpProxy(options: {
   const { directories } = files;
   const logPath = join(config.dataRoot, accessLogPath);
   const { cgroupParent } = config;
+  const supplies = new HostSupplies(cgroupParent);
   const connections = Math.min(
     connectionsMax,
     options.memoryBytes / bytesPerConnection,
@@ -97,6 +99,7 @@ export async function openHttpProxy(options: {
     haproxy: new Haproxy({
       directory: directories.config,
       socketDirectory: directories.sockets,
+      countFreeProcessIds: () => supplies.processIds()?.free ?? Number.POSITIVE_INFINITY,
       clock,
     }),
     findProgram,

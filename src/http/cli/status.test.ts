@@ -87,6 +87,17 @@ describe("a route states why it does not serve, and its advice works:", () => {
     expect(await swarm.follow(Reason)).toMatch(/w1 .* serving\nw2 .* down/);
   });
 
+  test("the daemon of an entry node is stopped", async () => {
+    await serveShop();
+    commit(insertRow("nodes", anEntryNode("w2", { state: "disconnected" })));
+    const { State, Reason } = await readRoute();
+    expect([State, Reason]).toEqual(["degraded", expect.stringContaining("w2: its daemon is")]);
+    expect(await swarm.follow(Reason)).toMatch(/w1 .* serving\nw2 .* disconnected/);
+    expect(listHttpWarnings(view(), now())).toEqual([
+      expect.stringContaining("w2 gets no changes"),
+    ]);
+  });
+
   test("the last node that met the constraints is gone", async () => {
     await serveShop();
     await swarm.shoal("swarm update --http-constraint-add node.hostname==w1");

@@ -38,6 +38,9 @@ interface Problem extends Omit<RouteProblem, "NeedsAction"> {
   readonly isFatal: boolean;
 }
 
+const disconnectedProblem =
+  "its daemon is stopped or locked, so its proxy keeps the earlier routes and tasks, or does not run";
+
 export function describeEntryNodes(view: View): readonly EntryNodeStatus[] {
   const isNeeded = isProxyNeeded(view);
   return listSelectedNodes(view)
@@ -60,6 +63,7 @@ function judgeNode(
   const obstacle = findObstacle(view, node);
   if (obstacle !== null) return { State: "unsupported", Problem: obstacle };
   if (!isNeeded) return { State: "idle", Problem: "" };
+  if (node.state === "disconnected") return { State: "disconnected", Problem: disconnectedProblem };
   const problem = node.description?.httpProxy?.problem ?? "";
   if (isServingEntry(view, node)) {
     const problems = [problem, findAddressProblem(view, node)];
@@ -183,7 +187,7 @@ function findProxyProblem(view: View, isAdmin: boolean): Problem | null {
     return { isFatal: true, Summary: "proxy off", Message };
   }
   const nodes = describeEntryNodes(view);
-  const isFatal = !nodes.some(({ State }) => State === "serving");
+  const isFatal = !nodes.some(({ State }) => State === "serving" || State === "disconnected");
   // A node that is down or too old gets no requests, unless a DNS record still points to it.
   const sick = nodes.filter(({ Problem }) => Problem !== "");
   const [first] = sick;

@@ -12,7 +12,11 @@ export function listHttpWarnings(view: View, now: InstantMs): readonly string[] 
   const entries = describeEntryNodes(view);
   const nodes = entries
     .filter(({ State, Problem }) => State !== "serving" && Problem !== "")
-    .map(({ Hostname, Problem }) => `Entry node ${Hostname} serves no HTTP route: ${Problem}`);
+    .map(({ Hostname, State, Problem }) => {
+      const effect =
+        State === "disconnected" ? "gets no changes of HTTP routes" : "serves no HTTP route";
+      return `Entry node ${Hostname} ${effect}: ${Problem}`;
+    });
   if (entries.length === 0) nodes.push("No node meets the constraints for entry nodes");
   const hosts = [...view.table("httpHosts").all()].filter(
     ({ stack, source, issuance, certificate }) =>

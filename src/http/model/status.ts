@@ -74,8 +74,15 @@ export interface EntryNodeStatus {
   readonly ID: string;
   readonly Hostname: string;
   readonly Addr: string;
-  /** `idle` means that the swarm needs no proxy. */
-  readonly State: "serving" | "starting" | "failed" | "down" | "unsupported" | "idle";
+  /** `idle` means that the swarm needs no proxy. A `disconnected` node may still serve. */
+  readonly State:
+    | "serving"
+    | "starting"
+    | "failed"
+    | "disconnected"
+    | "down"
+    | "unsupported"
+    | "idle";
   /** What is wrong, or empty. A node that is serving can have a problem too. */
   readonly Problem: string;
   readonly HoldsAddress: boolean;

@@ -26,6 +26,8 @@ export const oldProcessMsMax: number = 24 * 3_600_000;
 export const bytesPerConnection: number = 128 * 1024;
 export const connectionsMax = 100_000;
 export const threadsMax = 8;
+/** A reload waits until this many process IDs are free. */
+export const reloadProcessIdsMin: number = 2 * threadsMax;
 
 /** The number of backend slots at the start. It doubles, by a reload, when 3/4 are in use. */
 export const slotsMin = 256;

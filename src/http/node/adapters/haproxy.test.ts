@@ -448,6 +448,15 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
     socket.close();
   });
 
+  test("a reload waits while the node has no free process IDs", async () => {
+    proxy.freeProcessIds = 0;
+    proxy.settings = { ...proxy.settings, trustedProxies: ["198.51.100.0/24"] };
+    expect(await proxy.apply()).toContain("keeps its last configuration until");
+    expect(await body("a.test")).toBe("root");
+    proxy.freeProcessIds = 1_000;
+    expect(await proxy.apply()).toBeNull();
+  });
+
   test("a configuration that HAProxy refuses leaves the routes in service", async () => {
     proxy.settings = { ...proxy.settings, trustedProxies: ["not/valid"] };
     expect(await proxy.apply()).toBe(

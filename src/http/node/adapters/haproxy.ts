@@ -11,7 +11,7 @@ import type { RouteTraffic } from "../../model/traffic.ts";
 import * as api from "../commands.ts";
 import { certificateList, configFile, defaultCertificateFile, renderBackends } from "../config.ts";
 import { type Counters, diffCounters, parseCounters } from "../counters.ts";
-import { disabledServersMax, startTimeoutMs } from "../limits.ts";
+import { disabledServersMax, reloadProcessIdsMin, startTimeoutMs } from "../limits.ts";
 import { mapNames, type ProxyPlan } from "../plan.ts";
 import { backendName } from "../slots.ts";
 import { createDefaultCertificate } from "./default-certificate.ts";
@@ -31,6 +31,7 @@ export interface HaproxyOptions {
   readonly directory: string;
   /** The directory in which HAProxy creates its socket. */
   readonly socketDirectory: string;
+  readonly countFreeProcessIds: () => number;
   readonly clock: Clock;
 }
 
@@ -80,12 +81,16 @@ export class Haproxy {
   /** Applies the plan. Returns what could not be applied, while the rest is served. */
   async apply(fixedPart: string, plan: ProxyPlan, isAlive: IsAlive): Promise<string | null> {
     let processes = await this.#listProcesses();
-    if (await this.#needsReload(processes.current, fixedPart, plan)) {
+    const needsReload = await this.#needsReload(processes.current, fixedPart, plan);
+    // A master that cannot fork exits, and takes the working process with it.
+    const mustWait = needsReload && this.#options.countFreeProcessIds() < reloadProcessIdsMin;
+    if (needsReload && !mustWait) {
       await this.#reload(processes, fixedPart, plan, isAlive);
       processes = await this.#listProcesses();
     }
     await this.#applyTo(processes.current, plan);
     const refusal = await this.#applyCertificates(processes.current, plan);
+    if (mustWait) return "HAProxy keeps its last configuration until the node has free process IDs";
     const hasFailed = this.#failedConfig === fixedPart + plan.slots.count;
     return hasFailed ? "HAProxy refused its new configuration, and keeps the last one" : refusal;
   }

@@ -42,6 +42,7 @@ export class LoopbackProxy {
   readonly services: Map<string, ProxyService> = new Map();
   readonly peers: Map<string, NetworkPeer> = new Map();
   readonly awaited: Set<string> = new Set();
+  freeProcessIds = 1_000;
   haproxy!: Haproxy;
   directory = "";
   httpPort = 0;
@@ -76,7 +77,12 @@ export class LoopbackProxy {
   /** Forgets everything that a daemon keeps only in its memory. */
   replaceDaemon(): void {
     const { directory } = this;
-    this.haproxy = new Haproxy({ directory, socketDirectory: directory, clock: systemClock });
+    this.haproxy = new Haproxy({
+      directory,
+      socketDirectory: directory,
+      countFreeProcessIds: () => this.freeProcessIds,
+      clock: systemClock,
+    });
   }
 
   async stop(): Promise<void> {
