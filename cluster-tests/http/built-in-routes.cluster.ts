@@ -146,4 +146,15 @@ describe.runIf(isLong)("Shoal's own routes", { timeout: 120_000 }, () => {
     await expect.poll(list, { timeout: 20_000 }).not.toContain("dashboard.sock");
     expect(await list()).toContain("registry.sock");
   });
+
+  test("a running node that is removed stops its proxy and forgets the keys", async () => {
+    await swarm.docker(m2, "node", "rm", "--force", worker);
+    const connect = () => send("https://registry.test/v2/").catch(String);
+    await expect
+      .poll(connect, { timeout: 20_000 })
+      .toEqual(expect.stringContaining("ECONNREFUSED"));
+    const findKeys = () =>
+      swarm.machine("ssh", worker, "grep -rls PRIVATE /run/shoal/secrets/http; true");
+    await expect.poll(findKeys, { timeout: 20_000 }).toBe("");
+  });
 });

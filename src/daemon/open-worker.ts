@@ -142,6 +142,9 @@ export function createWorkerOpener(dependencies: {
         onGoodbye: (reason) => {
           if (reason === "duplicate") options.onRefused(reason);
           if (reason === "removed" || reason === "unknown-node") options.onRefused("removed");
+          // A load balancer would keep using a proxy that gets no more routes. An unknown node keeps its
+          // proxy, because the managers may have been restored from an older backup.
+          if (reason === "removed") void httpProxy.leave();
         },
       });
       const cleanUp = async (): Promise<void> => {
