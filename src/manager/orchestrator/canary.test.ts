@@ -276,6 +276,33 @@ test("a blue-green switch advises an abort, which returns to the old tasks", asy
   expect(fixture.running("web").map(({ id }) => id)).toEqual(originalIds);
 });
 
+test.for([
+  ["held", one, [], "v1 v1 v1 v2*"],
+  ["held for a blue-green switch", blueGreen, [], "v1 v1 v1 v2* v2* v2*"],
+  ["switched to", blueGreen, ["promote"], "v1 v1 v1 v2* v2* v2*"],
+  ["promoted in a paused update", one, ["promote", "pause"], "v1 v1 v1 v2*"],
+] as const)(
+  "a drain moves start-first canaries that are %s, without a gap",
+  async ([, labels, operations, expected]) => {
+    const { clock, control, fixture, serving } = await startUpdate({
+      ...labels,
+      "shoal.drain": "start-first",
+    });
+    for (const operation of operations) control(operation);
+    const listCanaries = () => fixture.running("web").filter(({ isCanary }) => isCanary);
+    const { length: count, 0: first } = listCanaries();
+    const node = fixture.node(first?.nodeId ?? "");
+    let fewest = count;
+    fixture.store.watch(() => {
+      fewest = Math.min(fewest, listCanaries().length);
+    });
+    fixture.setNode(node.id, { spec: { ...node.spec, availability: "drain" } });
+    await clock.advance(10_000);
+    expect(listCanaries().map(({ nodeId }) => nodeId)).not.toContain(node.id);
+    expect([serving(), fewest]).toEqual([expected, count]);
+  },
+);
+
 test("a paused update replaces no further task until it is resumed", async () => {
   const { serving, clock, control, update, status } = await startUpdate({}, 30);
   control("pause");

@@ -22,6 +22,7 @@ import { hasOutdatedTasks } from "../control/rollback-target.ts";
 import { leavingMsMax } from "../dispatcher/limits.ts";
 import { decideHold, enterPhase, keepOldTasksMs } from "./canary-hold.ts";
 import type { ReconcileContext } from "./context.ts";
+import { stepMove } from "./move.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
 import { restoreSpec } from "./restored-spec.ts";
 import { freeSlotNumbers } from "./scale.ts";
@@ -123,7 +124,7 @@ function hold(
     const tasks = slot.live.length > 0 ? slot.live : slot.tasks.slice(-1);
     if (stepSuspended(canaryContext, slot)) continue;
     if (tasks.every(context.isDirty)) replaceSlotTasks(canaryContext, slot);
-    else stepSlot(canaryContext, slot, true);
+    else stepCanary(canaryContext, slot, true);
   }
   const taken = new Set([...slots.others, ...slots.canaries].map(({ number }) => number));
   const added = freeSlotNumbers(taken, Math.max(0, policy.count - canaries.length));
@@ -152,7 +153,7 @@ function followPromotion(
     if (isInFuture(phaseStartedAt, context.now)) return write(context, { canary: null });
     return write(context, { updateStatus: updateInProgress(context, "canaries promoted") });
   }
-  for (const slot of canaries) stepSlot({ ...context, isCanary: true }, slot, false);
+  for (const slot of canaries) stepCanary({ ...context, isCanary: true }, slot, false);
   return { kind: "update", takenNumbers: canaries.map(({ number }) => number) };
 }
 
@@ -165,7 +166,7 @@ function followSwitch(
   const removeAt = after(state.phaseStartedAt, keepOldTasksMs);
   const canaryContext = { ...context, isCanary: true, isDirty: () => false } as const;
   for (const slot of canaries) {
-    if (!stepSuspended(canaryContext, slot)) stepSlot(canaryContext, slot, true);
+    if (!stepSuspended(canaryContext, slot)) stepCanary(canaryContext, slot, true);
   }
   if (removeAt > now && !isInFuture(state.phaseStartedAt, now)) {
     builder.requeueAt(removeAt);
@@ -249,6 +250,10 @@ function findRoutedUntil({ view, now }: ReconcileContext, slots: readonly Slot[]
     .flatMap((slot) => stoppingTasks(slot, view))
     .filter(({ meta }) => !isInFuture(meta.updatedAt, now))
     .reduce((until, { meta }) => laterInstant(until, after(meta.updatedAt, leavingMsMax)), now);
+}
+
+function stepCanary(context: ReconcileContext, slot: Slot, mayReplace: boolean): void {
+  if (!stepMove(context, slot)) stepSlot(context, slot, mayReplace);
 }
 
 function keepOthers(
