@@ -40,6 +40,8 @@ export class HttpSites {
     const paths = ["/lib", "/lib64", dirname(dirname(process.execPath)), checkout];
     const mounts = [...new Set([...paths, realpathSync(join(checkout, "node_modules"))])]
       .filter((path) => existsSync(path))
+      // `docker service update` sorts the mounts, which would replace the tasks.
+      .sort()
       .flatMap((path) => ["--mount", `type=bind,src=${path},dst=${path},readonly`]);
     const route = ["--label", `shoal.http=${name}.test:8000`];
     const stop = ["--stop-signal", "TERM"];
