@@ -33,9 +33,8 @@ export default defineConfig({
         test: {
           name: "sim",
           include: ["sim/**/*.sim.ts"],
-          // `script/test` gives these tests only the processor time that the cluster tests leave.
-          testTimeout: 900_000,
-          hookTimeout: 900_000,
+          testTimeout: 180_000,
+          hookTimeout: 180_000,
         },
       },
       {

@@ -1,4 +1,4 @@
-// Runs the kinds of tests, shows what they print, and adds up what they counted.
+// Runs the kinds of tests one after the other, shows what they print, and adds up what they counted.
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { isExpectedSkip, readCargoResults } from "../dist/conformance/cargo-results.js";
 
-// Unit and Rust tests run once. A file of cluster tests that failed runs once more, alone and with the same seed, because a
+// Unit, simulator and Rust tests run once. A file of cluster tests that failed runs once more, alone and with the same seed, because a
 // process may start late on a busy machine. If it passes then, it is listed as unsteady. More than this many fail the run.
 const unsteadyMax = 3;
 
@@ -40,10 +40,10 @@ function run(name, command, args, { keep = false, ...options } = {}) {
 }
 
 /**
- * Starts commands that only compute, one after the other and at the lowest priority. They use the processor time that the other tests
- * leave idle. Returns a function that waits for them, shows their output, and returns the names of those that failed.
+ * Starts commands that only compile or lint, one after the other and at the lowest priority. They use the processor time that the
+ * tests leave idle. Returns a function that waits for them and reports their results.
  */
-function startInBackground(checks) {
+function startChecks(checks) {
   const folder = mkdtempSync(join(tmpdir(), "shoal-test-"));
   const quote = (word) => `'${word.replaceAll("'", "'\\''")}'`;
   const lines = checks.map(({ words, cwd = "." }, index) => {
@@ -53,14 +53,12 @@ function startInBackground(checks) {
   const exit = once(spawn("nice", ["-n", "19", "sh", "-c", lines.join("\n")], { stdio: "ignore" }), "exit");
   return async () => {
     await exit;
-    const failed = [];
     for (const [index, { name }] of checks.entries()) {
       const isOk = existsSync(join(folder, `${index}.ok`));
       process.stdout.write(`\n== ${name}\n${readFileSync(join(folder, `${index}.log`), "utf8")}== ${name}: ${isOk ? "ok" : "FAILED"}\n`);
-      if (!isOk) failed.push(name);
+      if (!isOk) broken.push(name);
     }
     rmSync(folder, { recursive: true, force: true });
-    return failed;
   };
 }
 
@@ -71,28 +69,26 @@ function add({ passed, failed, skipped }) {
 }
 
 /** Runs each failed group once more; whether all of them passed. */
-async function again(groups, runGroup) {
-  let hasPassed = true;
-  for (const group of groups) {
-    const { status, counts } = await runGroup(group);
-    if (status !== 0 || counts.failed > 0 || counts.passed === 0) hasPassed = false;
-    else unsteady.push(group);
-  }
-  return hasPassed;
+function again(groups, runGroup) {
+  const still = groups.filter((group) => {
+    const { status, counts } = runGroup(group);
+    if (status !== 0 || counts.failed > 0 || counts.passed === 0) return true;
+    unsteady.push(group);
+    return false;
+  });
+  return still.length === 0;
 }
 
 const firstLine = (text = "") => text.split("\n", 1)[0];
 
-/** Runs the words of a command, and returns its exit status. */
-const runNow = (name, [command, ...args]) => run(name, command, args).status;
-
-async function vitestOnce(name, args, runWords = runNow) {
+function vitestOnce(name, args) {
   const folder = mkdtempSync(join(tmpdir(), "shoal-test-"));
   const file = join(folder, "result.json");
   const skipsFile = join(folder, "skips.json");
   const reporters = ["default", "json", "./conformance/skip-reporter.ts"].map((reporter) => `--reporter=${reporter}`);
-  const command = ["env", `SHOAL_SKIPS_FILE=${skipsFile}`, "node_modules/.bin/vitest", "run"];
-  const status = await runWords(name, [...command, ...args, "--includeTaskLocation", ...reporters, `--outputFile.json=${file}`]);
+  const { status } = run(name, "node_modules/.bin/vitest", ["run", ...args, "--includeTaskLocation", ...reporters, `--outputFile.json=${file}`], {
+    env: { ...process.env, SHOAL_SKIPS_FILE: skipsFile },
+  });
   try {
     const result = JSON.parse(readFileSync(file, "utf8"));
     const counts = { passed: result.numPassedTests, failed: result.numFailedTests, skipped: result.numPendingTests + result.numTodoTests };
@@ -118,14 +114,14 @@ async function vitestOnce(name, args, runWords = runNow) {
   }
 }
 
-async function vitest(project, args = [], runWords = runNow) {
+function vitest(project, args = []) {
   const name = `vitest ${project}`;
-  const first = await vitestOnce(name, ["--project", project, ...args], runWords);
+  const first = vitestOnce(name, ["--project", project, ...args]);
   const { passed, failed, skipped } = first.counts;
   if (passed + failed + skipped === 0) broken.push(`${name} found no test`);
   const mended =
     project === "cluster" && first.status !== 0 && first.groups.length > 0 && first.groups.length <= unsteadyMax &&
-    (await again(first.groups, (file) => vitestOnce(`${name}, again: ${file}`, ["--project", project, file])));
+    again(first.groups, (file) => vitestOnce(`${name}, again: ${file}`, ["--project", project, file]));
   add(mended ? { passed: passed + failed, failed: 0, skipped } : first.counts);
   if (first.status !== 0 && !mended) broken.push(name);
 }
@@ -181,25 +177,17 @@ if (wants("native")) {
     cargo("cargo test --no-run", ...cargoTest, "--no-run"),
   );
 }
-const finishChecks = startInBackground(checks);
-if (wants("unit")) await vitest("unit");
-if (kind === "sim") await vitest("sim");
-// The simulator has its own clock, so it can wait for the processor while the cluster tests run. Vitest's own timeouts may expire
-// meanwhile, so a failure counts only if it repeats at normal priority.
-async function runWhenIdle(name, words) {
-  const failed = await startInBackground([{ name, words }])();
-  return failed.length === 0 ? 0 : runNow(`${name}, again`, words);
-}
-const simulation = kind === "all" ? vitest("sim", ["--maxWorkers=1"], runWhenIdle) : null;
-if (wants("cluster")) await vitest("cluster", process.argv.slice(3).map((folder) => `cluster-tests/${folder}/`));
-await simulation;
-broken.push(...(await finishChecks()));
+const finishChecks = startChecks(checks);
+if (wants("unit")) vitest("unit");
+if (wants("sim")) vitest("sim");
+if (wants("cluster")) vitest("cluster", process.argv.slice(3).map((folder) => `cluster-tests/${folder}/`));
+await finishChecks();
 if (wants("native")) cargoTests();
 // Minutes on a box whose kernel runs guests, and many more where processors are emulated: only when it is asked for.
-if (kind === "vm" || kind === "arm64") await vitest(kind);
+if (kind === "vm" || kind === "arm64") vitest(kind);
 if (kind === "hosts") {
   const parts = process.argv.slice(3);
-  await vitest("hosts", parts.length === 0 ? [] : ["--testNamePattern", `^(${parts.join("|")}): `]);
+  vitest("hosts", parts.length === 0 ? [] : ["--testNamePattern", `^(${parts.join("|")}): `]);
 }
 
 if (sum.passed === 0) broken.push("no test ran");

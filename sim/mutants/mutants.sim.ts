@@ -26,9 +26,9 @@ const sampleMutants = [
   "saved-without-sync",
 ];
 const seedsMax = 10;
-/** It is long because `script/test` runs the simulator at the lowest priority. */
-const limitMs = 900_000;
+const limitMs = 50_000;
 const silenceSeedsMax = 40;
+const silenceLimitMs = 180_000;
 /** The first exclusive mutants are caught in a few seeds. `ALL_MUTANTS=1` also runs the others. */
 const exclusiveSampleSize = 2;
 const exclusiveSeedsMax = 150;
@@ -38,7 +38,7 @@ let original: Copy;
 beforeAll(() => {
   base = mkdtempSync(join(tmpdir(), "shoal-mutants-"));
   original = createCopy(process.cwd(), join(base, "whole"));
-});
+}, limitMs);
 afterAll(() => removeCopy(base));
 
 test("every mutant matches the source and has a unique name", () => {
@@ -85,13 +85,13 @@ test("the table shows which check caught each mutant, and which mutants survived
   expect(summarize(outcomes)).toContain("1 of 2 mutants caught");
 });
 
-test("an unmodified copy passes the checks", async () => {
+test("an unmodified copy passes the checks", { timeout: limitMs }, async () => {
   // A few seeds are enough, because sim/raft/seeds.sim.ts runs all of them on the original source.
   const seeds = 2;
   expect(await simulate(original.directory, 1, seeds, limitMs)).toEqual({ kind: "clean", seeds });
 });
 
-test.each(sampleMutants)("%s is caught", async (name) => {
+test.each(sampleMutants)("%s is caught", { timeout: limitMs }, async (name) => {
   const mutant = mutants.find((candidate) => candidate.name === name);
   expect(mutant).toBeDefined();
   const folder = join(base, name);
@@ -102,10 +102,10 @@ test.each(sampleMutants)("%s is caught", async (name) => {
   });
 });
 
-test.each(silenceMutants)("$name is caught", async (mutant) => {
+test.each(silenceMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
   const folder = join(base, mutant.name);
   createMutatedCopy(original, mutant, folder);
-  const verdict = await simulate(folder, 1, silenceSeedsMax, limitMs, "silence");
+  const verdict = await simulate(folder, 1, silenceSeedsMax, silenceLimitMs, "silence");
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringContaining(mutant.violation),
@@ -115,10 +115,11 @@ test.each(silenceMutants)("$name is caught", async (mutant) => {
 for (const [index, mutant] of exclusiveMutants.entries()) {
   test.runIf(index < exclusiveSampleSize || process.env["ALL_MUTANTS"] === "1")(
     `${mutant.name} is caught`,
+    { timeout: silenceLimitMs },
     async () => {
       const folder = join(base, mutant.name);
       createMutatedCopy(original, mutant, folder);
-      const verdict = await simulate(folder, 1, exclusiveSeedsMax, limitMs, "exclusive");
+      const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "exclusive");
       expect(verdict).toMatchObject({
         kind: "caught",
         message: expect.stringMatching(exclusiveViolation),
@@ -127,20 +128,20 @@ for (const [index, mutant] of exclusiveMutants.entries()) {
   );
 }
 
-test.each(volumeMutants)("$name is caught", async (mutant) => {
+test.each(volumeMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
   const folder = join(base, mutant.name);
   createMutatedCopy(original, mutant, folder);
-  const verdict = await simulate(folder, 1, exclusiveSeedsMax, limitMs, "volumes");
+  const verdict = await simulate(folder, 1, exclusiveSeedsMax, silenceLimitMs, "volumes");
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringMatching(volumeViolation),
   });
 });
 
-test.each(imageMutants)("$name is caught", async (mutant) => {
+test.each(imageMutants)("$name is caught", { timeout: silenceLimitMs }, async (mutant) => {
   const folder = join(base, mutant.name);
   createMutatedCopy(original, mutant, folder);
-  const verdict = await simulate(folder, 1, silenceSeedsMax, limitMs, "images");
+  const verdict = await simulate(folder, 1, silenceSeedsMax, silenceLimitMs, "images");
   expect(verdict).toMatchObject({
     kind: "caught",
     message: expect.stringContaining("removed the last copy"),
