@@ -60,6 +60,7 @@ test("refusals reveal neither the owner of a name nor that of a port", async () 
   const conflict = await deploy({ "shoal.http": "shop.test/api:80" });
   expect(conflict.text).toContain("belongs to another stack");
   expect(text + conflict.text).not.toContain("blog");
+  expect(await swarm.follow(conflict.text)).toContain("blog_web");
 });
 
 test.for([
