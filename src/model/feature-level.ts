@@ -33,11 +33,13 @@ export const featureLevels = {
   runtimes: 11,
   /** HTTP routes and their certificates. */
   http: 12,
+  /** Alerts, log archives, and upgrades and reboots of nodes. */
+  operations: 13,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.http;
+export const currentLevel: FeatureLevel = featureLevels.operations;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {

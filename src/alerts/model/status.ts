@@ -1,0 +1,80 @@
+/** The alerts, receivers and silences as the API shows them. */
+
+export const alertsApiPath = "/shoal/v1/alerts";
+
+export type AlertSeverity = "warning" | "critical";
+export type SubjectKind = "swarm" | "node" | "service" | "volume" | "host";
+
+export interface AlertJson {
+  /** Identifies one occurrence, from its start to its end. */
+  readonly ID: string;
+  /** The name of the rule, such as "SwarmServiceCrashLoop". */
+  readonly Rule: string;
+  readonly Severity: AlertSeverity;
+  /** A recovering alert has no trouble now, and ends unless the trouble returns. */
+  readonly State: "firing" | "recovering" | "resolved";
+  readonly Subject: {
+    readonly Kind: SubjectKind;
+    readonly ID: string;
+    readonly Name: string;
+    /** Empty if the subject belongs to no stack. */
+    readonly Stack: string;
+  };
+  /** One sentence without a final period. */
+  readonly Summary: string;
+  /** Empty if no cause is known. */
+  readonly Cause: string;
+  /** The next step, which contains its commands in double quotes. */
+  readonly Advice: string;
+  /** The names of the services that a failed node ran. */
+  readonly Services: readonly string[];
+  readonly StartedAt: string;
+  /** Empty unless the alert is resolved. */
+  readonly EndedAt: string;
+  /** Empty unless a silence covers the alert. */
+  readonly SilencedUntil: string;
+}
+
+/** `GET /shoal/v1/alerts`. With `all=1`, it includes the recently resolved alerts. */
+export interface AlertList {
+  readonly Alerts: readonly AlertJson[];
+  /** Failed deliveries and other reasons why messages may not arrive. */
+  readonly Warnings: readonly string[];
+}
+
+export type ReceiverFormat = "webhook" | "slack" | "ntfy" | "mail" | "heartbeat";
+
+/** An element of `GET /shoal/v1/alerts/receivers`, which only admins may call. */
+export interface ReceiverJson {
+  readonly Name: string;
+  readonly Format: ReceiverFormat;
+  /** The host of the receiver. The rest of its URL is a secret. */
+  readonly Host: string;
+  /** If empty, the receiver gets the alerts of the whole swarm. */
+  readonly Stacks: readonly string[];
+  readonly MinSeverity: AlertSeverity;
+  /** Empty before the first delivery. */
+  readonly DeliveredAt: string;
+  /** Why the last delivery failed. Empty if it succeeded. */
+  readonly Error: string;
+  readonly FailingSince: string;
+}
+
+/** An element of `GET /shoal/v1/alerts/silences`. `DELETE /shoal/v1/alerts/silences/ID` ends it. */
+export interface SilenceJson {
+  readonly ID: string;
+  readonly Kind: SubjectKind | "stack";
+  readonly Name: string;
+  readonly Until: string;
+  readonly Comment: string;
+}
+
+/** The body of `POST /shoal/v1/alerts/silences`. */
+export interface SilenceRequest {
+  /** The ID of an alert, or the name of a service, stack, node, volume or host. */
+  readonly Target: string;
+  readonly Kind?: SilenceJson["Kind"];
+  /** A duration such as "2h" or "3d". */
+  readonly Duration: string;
+  readonly Comment?: string;
+}
