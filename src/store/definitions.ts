@@ -136,6 +136,13 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.nodeVolumes,
     name: (row) => row.id,
   },
+  reboots: {
+    noun: "reboot settings",
+    level: featureLevels.operations,
+    feature: "managed reboots",
+    indexes: tableIndexes.reboots,
+    name: (row) => row.id,
+  },
   http: {
     noun: "HTTP settings",
     level: featureLevels.http,

@@ -172,6 +172,7 @@ export const tableIndexes: TableIndexes = {
       indexValues: (row: Network) => (isHttpNetwork(row) && !row.removed ? ["yes"] : []),
     },
   },
+  reboots: {},
   http: {},
   httpHosts: {
     name: { unique: "stale", indexValues: ({ name }) => [name] },

@@ -6,6 +6,7 @@ import type { HttpHost } from "../http/model/host.ts";
 import type { HttpState } from "../http/model/settings.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import type { Steps } from "../lib/steps.ts";
+import type { RebootState } from "../maintenance/model/reboots.ts";
 import type { Cluster } from "../model/cluster.ts";
 import type { HostedManifest } from "../model/hosted-manifest.ts";
 import type { Network } from "../model/network.ts";
@@ -35,6 +36,7 @@ export interface Tables {
   serviceRevisions: ServiceRevision;
   stackRevisions: StackRevision;
   registryLogins: RegistryLogin;
+  reboots: RebootState;
   http: HttpState;
   httpHosts: HttpHost;
 }
@@ -124,6 +126,7 @@ export interface Indexes {
   stackRevisions: "stack";
   /** `key` is `HOST/STACK` and `stack` is `/STACK`. STACK is empty for the logins of the whole swarm. */
   registryLogins: "key" | "host" | "stack";
+  reboots: never;
   http: never;
   httpHosts: "name";
 }

@@ -90,6 +90,7 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "serviceRevisions":
     case "stackRevisions":
     case "registryLogins":
+    case "reboots":
     case "http":
     case "httpHosts":
     case "hostedManifests":
