@@ -2,6 +2,7 @@
  * A cluster of simulated machines. Setup initializes it and waits until every manager is a voter
  * and every node is ready.
  */
+import { rootPem } from "../src/api/testing/fake-state.ts";
 import { assert, present } from "../src/lib/assert.ts";
 import { createCluster, joinNode } from "../src/manager/control/swarm.ts";
 import { tickMs } from "../src/manager/limits.ts";
@@ -148,7 +149,7 @@ export class Cluster {
       {
         id: "sim",
         spec: defaultClusterSpec,
-        root: { certificatePem: "", keyPem: "", digest: "x".repeat(50) },
+        root: { certificatePem: rootPem, keyPem: "simulated", digest: "x".repeat(50) },
         addressPools: [defaultAddressPool],
         subnetSize: defaultSubnetSize,
         dataPathPort: defaultDataPathPort,

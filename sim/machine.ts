@@ -66,6 +66,8 @@ export class Machine {
   readonly conditions: SimConditions = new SimConditions();
   /** Replaces or wraps the simulated parts for each run of the daemon. */
   adaptParts: (parts: NodeParts, process: Process) => NodeParts = (parts) => parts;
+  /** Called for each manager that the daemon starts, and with null at a demotion. */
+  onManager: (manager: SimManager | null, process: Process) => void = () => {};
   #powered = true;
   readonly #options: MachineOptions;
   readonly #db: SimWorkerDb;
@@ -250,6 +252,7 @@ export class Machine {
     if (!process.alive) return;
     this.#manager = opened;
     opened.manager.start();
+    this.onManager(opened, process);
   }
 
   async #startAgent(process: Process): Promise<void> {
@@ -300,6 +303,7 @@ export class Machine {
     const previousManager = this.#manager;
     if (previousManager !== null) {
       this.#manager = null;
+      this.onManager(null, process);
       await previousManager.manager.stop();
       if (!process.alive) return;
       this.#options.network.leave(previousManager.raftId, true);

@@ -161,6 +161,7 @@ export class Episode {
       else if (!(error instanceof StepSkipped)) throw error;
     }
     operator.requests.check(await operator.look());
+    operator.alerts.check(operator.site.inbox);
   }
 }
 

@@ -5,6 +5,7 @@ import type { Operator } from "./operator.ts";
 import { BrokenPromise } from "./promises.ts";
 import { backupSecret, teams } from "./stack-file.ts";
 import type { SwarmState } from "./state.ts";
+import { addReceivers, removeReceivers } from "./verbs/alerts.ts";
 import { checkSnapshots, rehearseRestore } from "./verbs/backups.ts";
 
 const deployers = teams.filter(({ user }) => user !== "root");
@@ -14,6 +15,7 @@ const removalMsMax = 60_000;
 export async function setUp(operator: Operator, random: SimRandom): Promise<void> {
   const { site } = operator;
   const input = await site.prepare();
+  await addReceivers(operator);
   await operator.must("root", `shoal secret create ${backupSecret} -`, { input });
   const policy = random.chance(500) ? " --label shoal.policy=stack" : "";
   await operator.must("root", `shoal network create --driver overlay --label keep${policy} proxy`);
@@ -51,6 +53,7 @@ export async function tearDown(operator: Operator): Promise<void> {
     () => removeObjects(operator),
     removalMsMax,
   );
+  await removeReceivers(operator);
   const findLeftovers = async (state: SwarmState) => {
     // The former data of a removed volume may be listed as a kept copy only now.
     if (state.volumes.length > 0) await removeObjects(operator);

@@ -4,6 +4,7 @@
  */
 import { StackBook } from "./book.ts";
 import type { Theme } from "./edits.ts";
+import { AlertJudge } from "./judges/alerts.ts";
 import { RequestJudge } from "./judges/requests.ts";
 import { checkOtherStacks, checkOutput, checkQuota } from "./judges/teams.ts";
 import { BrokenPromise, type PromiseName, recoveryMs } from "./promises.ts";
@@ -33,6 +34,7 @@ export class Operator {
   readonly themes: ReadonlySet<Theme>;
   readonly books: readonly StackBook[] = teams.map((team) => new StackBook(team));
   readonly requests: RequestJudge = new RequestJudge();
+  readonly alerts: AlertJudge = new AlertJudge();
   /** The active fault of each sick node. */
   readonly faults: Map<string, Fault> = new Map();
   /** The commands so far, as a shell script. */
@@ -77,6 +79,7 @@ export class Operator {
 
   /** Records that something other than planned work is about to happen. */
   disturb(): void {
+    this.alerts.noteFault(this.site.now());
     this.isDisturbed = true;
     this.isSettled = false;
     this.requests.suspend();
@@ -136,7 +139,9 @@ export class Operator {
         this.site.get<Node[]>(node, "/nodes"),
         this.site.get<Volume[]>(node, "/shoal/v1/volumes"),
       ]);
-      return new SwarmState({ services, tasks, nodes, volumes });
+      const state = new SwarmState({ services, tasks, nodes, volumes });
+      this.alerts.observe(state, this.isDisturbed, this.site.now());
+      return state;
     });
   }
 
@@ -196,7 +201,7 @@ export class Operator {
 /** Returns true for a command that only shows something. */
 export function isReading(line: string): boolean {
   const verbs =
-    /^\S+ (\S+ )?(ls|ps|inspect|explain|logs|history|export|plan|snapshots|reach|doctor|df|info|whoami|version|events|audit|images|top|exec|simulate|nodes)( |$)/;
+    /^\S+ (\S+ )?(ls|ps|inspect|explain|logs|history|export|plan|snapshots|reach|doctor|df|info|whoami|version|events|audit|images|top|exec|simulate|nodes|receivers|silences)( |$)/;
   return verbs.test(line) || line.includes("--dry-run") || line.endsWith(" http ca");
 }
 

@@ -1,4 +1,5 @@
 /** The swarm that the operator works on. It consists of real nodes or of simulated ones. */
+import type { Inbox } from "./inbox.ts";
 
 export interface Outcome {
   readonly code: number;
@@ -55,6 +56,9 @@ export interface Site {
   readonly managers: readonly string[];
   readonly workers: readonly string[];
   readonly faults: readonly Fault[];
+  /** What the receivers of alerts have got. Each has a path below `receiverUrl`. */
+  readonly inbox: Inbox;
+  readonly receiverUrl: string;
   now(): number;
   sleep(durationMs: number): Promise<void>;
   run(call: Call): Promise<Outcome>;

@@ -17,6 +17,8 @@ export const unusedCommands: Readonly<Record<string, string>> = {
 };
 
 export const unusedLabels: Readonly<Record<string, string>> = {
+  "shoal.alert.calm": "The operator sets it with a flag of the swarm.",
+  "shoal.alert.delay": "The operator sets it with a flag of the swarm.",
   "shoal.build": "Shoal sets it on the containers of a build.",
   "shoal.volume.stacks": "Shoal sets it on the mounts that a deployer writes.",
 };

@@ -11,6 +11,7 @@ const features = "volumes access stacks policy http alerts logs maintenance".spl
  */
 const pure = [
   ..."lib model raft store scheduler doctor specs */model */control stacks/files".split(" "),
+  "alerts/detection",
   "http/issuer/decisions",
   "image/dockerfile",
   "manager/allocator",
@@ -37,11 +38,12 @@ const packageOwners: Readonly<Record<string, string>> = {
   "find-my-way": "api",
   level: "worker/adapters",
   msgpackr: "wire",
+  nodemailer: "alerts/notifier/adapters",
   pino: "io",
   preact: "dashboard",
   re2js: "patterns",
   "reflect-metadata": "io access/node/adapters http/node/adapters http/issuer/adapters",
-  undici: "image",
+  undici: "image alerts/notifier/adapters",
   ws: "io",
   yaml: "engine/adapters stacks/files/adapters",
 };

@@ -7,9 +7,15 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { checkout, must, programs, run, until } from "../../cluster-tests/lib/command.ts";
+import {
+  findHostAddress,
+  listenForWebhooks,
+  type WebhookServer,
+} from "../../cluster-tests/lib/receivers.ts";
 import { busyboxTar, Swarm } from "../../cluster-tests/lib/swarm.ts";
 import { getProxyContainerId } from "../../src/daemon/open-http-proxy.ts";
 import { present } from "../../src/lib/assert.ts";
+import { Inbox } from "../inbox.ts";
 import type { Call, DataFile, Fault, Outcome, Page, PlacedTask, Site, Visit } from "../site.ts";
 import { images } from "../stack-file.ts";
 import { Browser } from "./browser.ts";
@@ -50,6 +56,9 @@ export class NodeSite implements Site {
   readonly workers: readonly string[];
   readonly faults: readonly Fault[];
   readonly swarm: Swarm = new Swarm("soak", 3, 2);
+  readonly inbox: Inbox = new Inbox(Date.now);
+  receiverUrl = "";
+  #receiver: WebhookServer | null = null;
   readonly #shoal: string;
   readonly #browser = new Browser();
   #addresses: ReadonlyMap<string, string> = new Map();
@@ -77,6 +86,11 @@ export class NodeSite implements Site {
       ...(hasClockFault ? ["--fake-clock"] : []),
     );
     this.#addresses = await swarm.addresses();
+    this.#receiver = await listenForWebhooks(
+      await findHostAddress(swarm),
+      ({ path, headers, body }) => this.inbox.receive(path, String(headers["webhook-id"]), body),
+    );
+    this.receiverUrl = this.#receiver.url;
     for (const node of swarm.machines) {
       this.#dataRoots.set(
         node,
@@ -95,6 +109,7 @@ export class NodeSite implements Site {
 
   close(): Promise<void> {
     this.forgetConnections();
+    this.#receiver?.close();
     return this.swarm.destroy();
   }
 

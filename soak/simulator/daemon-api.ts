@@ -87,6 +87,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
     random,
     logs: partly(),
     userListener: partly(),
+    alerts: node.alerts,
     localNetworks: partly({ all: () => [], listTaskNetworks: async () => [] }),
     listSnapshots: async ({ id }, { volumeName }, operation) =>
       dial(id, operation) && repository.list(volumeName),

@@ -8,7 +8,9 @@ import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
 import { findOwnerConflict } from "../../src/volumes/model/volume-owner.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
 import type { Executor } from "../../src/worker/executor.ts";
+import type { Inbox } from "../inbox.ts";
 import { images } from "../stack-file.ts";
+import { SimAlerts } from "./alerts.ts";
 import { SimProxy } from "./proxy.ts";
 import type { Files, SimRepository } from "./repository.ts";
 import { openVolumeHost } from "./volume-host.ts";
@@ -33,6 +35,7 @@ export class SimNode {
   /** The routes and policies in the kernel, which outlast the daemon. */
   routes: NetworkAssignment | null = null;
   readonly proxy: SimProxy = new SimProxy();
+  readonly alerts: SimAlerts;
   readonly #cluster: Cluster;
   readonly #apps = new Map<string, App>();
 
@@ -41,6 +44,7 @@ export class SimNode {
     machine: Machine,
     repository: SimRepository,
     findNode: (id: string) => SimNode | undefined,
+    inbox: Inbox,
   ) {
     this.name = machine.host;
     this.machine = machine;
@@ -49,6 +53,12 @@ export class SimNode {
       () => cluster.world.now(),
       (name) => this.listUsers(name).length > 0,
     );
+    this.alerts = new SimAlerts(cluster, machine, inbox, (id) => {
+      const other = findNode(id);
+      return other?.machine.isUp === true && this.reaches(other) && other.reaches(this)
+        ? other.alerts
+        : null;
+    });
     const random = cluster.random.fork(`volumes of ${machine.host}`);
     machine.adaptParts = ({ executor, networks }, process): NodeParts => ({
       executor: this.#wrapExecutor(executor, process),

@@ -21,6 +21,7 @@ import {
 } from "../../src/policy/model/network-policy.ts";
 import { tableNames } from "../../src/store/definitions.ts";
 import type { View } from "../../src/store/types.ts";
+import { Inbox } from "../inbox.ts";
 import type { Call, DataFile, Fault, Outcome, Page, PlacedTask, Site, Visit } from "../site.ts";
 import { CommandRunner, createClient } from "./commands.ts";
 import { createSimSwarmNode, DaemonApi } from "./daemon-api.ts";
@@ -31,7 +32,7 @@ import { SimRepository } from "./repository.ts";
 const readMsMax = 10_000;
 const certificateMs = 12 * 3_600_000;
 /** The tables that have rows in an empty swarm. */
-const lastingTables = ["clusters", "nodes", "networks", "http"];
+const lastingTables = ["alerts", "clusters", "nodes", "networks", "http"];
 /** The lists that depend on the store alone. */
 const storedLists = ["/services", "/tasks"];
 
@@ -41,6 +42,8 @@ export class SimulatedSite implements Site {
   readonly managers: readonly string[];
   readonly workers: readonly string[];
   readonly faults: readonly Fault[] = Object.keys(simulatedFaults);
+  readonly inbox: Inbox = new Inbox(() => this.now());
+  readonly receiverUrl = "http://receiver.test";
   readonly #cluster: Cluster;
   readonly #nodes: readonly SimNode[];
   readonly #repository: SimRepository;
@@ -56,7 +59,7 @@ export class SimulatedSite implements Site {
     this.#cluster = cluster;
     this.#repository = new SimRepository(cluster.random.fork("repository"));
     this.#nodes = cluster.machines.map((machine) => {
-      const node = new SimNode(cluster, machine, this.#repository, this.#findById);
+      const node = new SimNode(cluster, machine, this.#repository, this.#findById, this.inbox);
       machine.executor.onStart = (taskId) => node.start(taskId);
       return node;
     });

@@ -1,4 +1,5 @@
 /** Everything that the operator can do. */
+import { alertVerbs } from "./alerts.ts";
 import { backupVerbs } from "./backups.ts";
 import { choreVerbs } from "./chores.ts";
 import { deploymentVerbs } from "./deployments.ts";
@@ -33,5 +34,6 @@ export const verbs: readonly Verb[] = [
   ...swarmVerbs,
   ...routeVerbs,
   ...proxyVerbs,
+  ...alertVerbs,
   ...faultVerbs,
 ];

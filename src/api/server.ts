@@ -8,6 +8,7 @@ import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
 import { auditRoutes, quotaRoutes, userAuthorityRoutes, userRoutes } from "../access/api/users.ts";
+import { alertRoutes } from "../alerts/api/alerts.ts";
 import type { ServerBackend } from "../backend/backend.ts";
 import type { Caller } from "../backend/requests.ts";
 import { httpRoutes } from "../http/api/http.ts";
@@ -70,6 +71,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   userRoutes,
   userAuthorityRoutes,
   quotaRoutes,
+  alertRoutes,
   auditRoutes,
   nodeDiskRoutes,
   nodeRoutes,

@@ -10,6 +10,7 @@ import type {
   RegistryLoginBackend,
   UserBackend,
 } from "./access.ts";
+import type { AlertBackend } from "./alerts.ts";
 import type { BuildBackend } from "./builds.ts";
 import type { ContainerBackend } from "./containers.ts";
 import type { HttpBackend } from "./http.ts";
@@ -60,6 +61,7 @@ export interface Backend {
   readonly dashboard: DashboardBackend;
   readonly users: UserBackend;
   readonly quotas: QuotaBackend;
+  readonly alerts: AlertBackend;
   /** Returns the IDs of this node's images that services use and could not pull again. */
   listRetainedImages(): Promise<ReadonlySet<string>>;
   readonly registryLogins: RegistryLoginBackend;

@@ -71,6 +71,10 @@ export type Resource =
   /** The caller's own identity. */
   | "self"
   | "quota"
+  | "alert"
+  /** A receiver of alerts. */
+  | "receiver"
+  | "silence"
   | "audit"
   | "node"
   | "service"

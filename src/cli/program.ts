@@ -93,6 +93,11 @@ const volumeGroup: LazyGroup = {
   summary: "Manage the volumes that follow their tasks or are pinned to a node",
   load: async () => (await import("../volumes/cli/volume.ts")).volumeCommands,
 };
+const alertGroup: LazyGroup = {
+  name: "alert",
+  summary: "Manage alerts, their receivers and silences",
+  load: async () => (await import("../alerts/cli/alert.ts")).alertCommands,
+};
 const httpGroup: LazyGroup = {
   name: "http",
   summary: "Manage HTTP routes and their certificates",
@@ -105,6 +110,7 @@ const importGroup: LazyGroup = {
   load: async () => [(await import("./commands/import-docker.ts")).importDockerGroup],
 };
 const groups: readonly (GroupSpec | LazyGroup)[] = [
+  alertGroup,
   contextGroup,
   httpGroup,
   imageGroup,

@@ -11,6 +11,7 @@ import { AccessControl } from "../access/backend/access-backend.ts";
 import { AuditLog } from "../access/node/audit-log.ts";
 import { TaskSockets } from "../access/node/task-sockets.ts";
 import { UserListener } from "../access/node/user-listener.ts";
+import { openAlerts } from "../alerts/backend/node-alerts.ts";
 import { type ApiServer, createApiServer } from "../api/server.ts";
 import type { Backend, ServerBackend } from "../backend/backend.ts";
 import { accessLogSource } from "../http/model/access-log.ts";
@@ -146,6 +147,7 @@ export async function startDaemon(
   return {
     async stop() {
       autoJoin?.stop();
+      node.alerts.close();
       node.conditions.stop();
       node.housekeeping.stop();
       closeShutdownSocket();
@@ -273,6 +275,7 @@ async function openNode(
   const userListener = new UserListener(swarm, config.userAddress, log);
   const audit = new AuditLog({ dataRoot, hostname: hostname(), swarm, log });
   return {
+    alerts: openAlerts({ swarm, config, clock, random, log }),
     builtInRoutes,
     conditions,
     housekeeping,
@@ -339,6 +342,7 @@ async function createBackend(
   const clusterOptions = {
     swarm,
     userListener,
+    alerts: node.alerts,
     clock,
     random,
     logs: createSwarmLogs(swarm, clock),

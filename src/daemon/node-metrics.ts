@@ -200,6 +200,7 @@ export class NodeMetrics {
           view,
           raft: manager.raft.status(),
           isLeader: manager.raft.isLeader(),
+          isFrozen: manager.raft.diskStatus().mode === "frozen",
           proposals: manager.raft.latency,
           now: clock.now(),
         },

@@ -20,6 +20,7 @@ const candidates = [
 ];
 const switchValues: Labels = {
   "shoal.sticky": "true",
+  "shoal.alert": "off",
   "shoal.rebalance": "auto",
   "shoal.http.sticky": "true",
 };

@@ -3,6 +3,7 @@
  * the transitions between these states.
  */
 
+import { listDeliveryFailures } from "../alerts/control/receivers.ts";
 import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
 import type { LocalSwarm } from "../backend/system.ts";
 import { listHttpWarnings } from "../http/control/warnings.ts";
@@ -377,6 +378,7 @@ class DefaultSwarmNode implements SwarmNode {
           ...swarmLabelWarnings(view),
           ...encryptionWarnings(view),
           ...mtuWarnings(view),
+          ...listDeliveryFailures(view).map((text) => `WARNING: ${text}`),
           ...listHttpWarnings(view, clock.now()),
           ...(cluster ? raftTickWarnings(cluster.spec) : []),
         ];

@@ -24,6 +24,7 @@ export interface ManagerMetrics {
   readonly raft: RaftStatus;
   /** Whether this manager is the leader and has caught up with the log. */
   readonly isLeader: boolean;
+  readonly isFrozen: boolean;
   /** The time from a proposal to its commit on this manager, in seconds. */
   readonly proposals: Histogram;
   readonly now: InstantMs;
@@ -97,7 +98,28 @@ export function* managerFamilies(
       ["", proposals],
     ]),
     ...raftFamilies(raft),
+    gauge(
+      "shoal_raft_frozen",
+      "Whether the managers' disks accept no change.",
+      Number(metrics.isFrozen),
+    ),
+    alertFamily(view),
   ];
+}
+
+function alertFamily(view: View): Family {
+  const firing = [...view.table("alerts").by("state", "open")].filter(
+    ({ calmSince }) => calmSince === null,
+  );
+  const labels = firing.map(({ rule, severity, subject }) =>
+    writeLabels({ rule, severity, kind: subject.kind, subject: subject.name }),
+  );
+  return family(
+    "gauge",
+    "shoal_alert_firing",
+    "An alert of the managers that is firing. The value is always 1.",
+    [...new Set(labels)].map((one) => [one, 1]),
+  );
 }
 
 function nodeFamilies(view: View): readonly Family[] {

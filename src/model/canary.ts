@@ -26,6 +26,7 @@ export const canaryRequestsDefault = 20;
 
 /** The status message of an update that waits for an operator begins with this text. */
 export const heldMessagePrefix = "update held";
+export const userAbortReason = "a user requested it";
 /** The status message of an update that `shoal service pause` has stopped begins with this text. */
 export const pausedMessagePrefix: string = `${heldMessagePrefix} by a user`;
 

@@ -10,7 +10,13 @@ import { type BackupRetention, backupRetention } from "./backup-retention.ts";
 import { type DeviceReservation, deviceReservations } from "./device-reservations.ts";
 import { featureLevels } from "./feature-level.ts";
 import * as http from "./http-labels.ts";
-import { type LabelDefinition, type LabelTarget, label, routeOption } from "./label-definition.ts";
+import {
+  alertOption,
+  type LabelDefinition,
+  type LabelTarget,
+  label,
+  routeOption,
+} from "./label-definition.ts";
 import * as parse from "./label-parsers.ts";
 import { backupSecretName } from "./label-parsers.ts";
 import { type ProbeAddress, probeAddress } from "./probe-address.ts";
@@ -23,6 +29,9 @@ const { secrets, stagedFailover } = featureLevels;
 /** The value of each label. The compiler checks the table against this type. */
 interface LabelValues {
   affinity: readonly string[] | null;
+  alert: boolean;
+  alertCalm: number | null;
+  alertDelay: number | null;
   allowFrom: readonly AllowRule[] | null;
   antiAffinity: readonly string[] | null;
   api: string | null;
@@ -89,6 +98,9 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "warning",
     nodeLevel: null,
   }),
+  alert: alertOption("shoal.alert", "service", parse.boolean, true),
+  alertCalm: alertOption("shoal.alert.calm", "swarm", parse.durationMs, null),
+  alertDelay: alertOption("shoal.alert.delay", "swarm", parse.durationMs, null),
   allowFrom: label({
     key: "shoal.allow-from",
     targets: ["service"],

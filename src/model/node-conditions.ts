@@ -83,11 +83,15 @@ export function describeCondition({ kind, message, cause }: NodeCondition): stri
   return `${kind}: ${message}; ${kind === "dead-mount" ? "it" : "the largest use"} is ${cause}`;
 }
 
+/** Returns the condition's effect and its remedy. */
+export function adviseOnNodeCondition({ kind, effect }: NodeCondition): string {
+  const remedy = Object.hasOwn(remedies, kind) ? remedies[kind as ConditionKind] : "";
+  return `${effectTexts[effect]} ${remedy}`.trim();
+}
+
 /** Returns the `docker info` warning for a condition. `subject` is "This node" or "Node NAME". */
 export function conditionWarning(subject: string, condition: NodeCondition): string {
-  const { kind, effect } = condition;
-  const remedy = Object.hasOwn(remedies, kind) ? remedies[kind as ConditionKind] : "";
-  const advice = `${effectTexts[effect]} ${remedy}`.trim();
+  const advice = adviseOnNodeCondition(condition);
   return `WARNING: ${subject} has the condition ${describeCondition(condition)}.\n         ${advice}`;
 }
 

@@ -78,6 +78,8 @@ export interface UpdateStatus {
    * follows those of an update.
    */
   readonly restoresRevision?: true;
+  /** Why the leader has rolled the update back. Absent if a user has. */
+  readonly failure?: string;
 }
 
 export type RolloutOperation = "pause" | "resume" | "promote" | "abort";

@@ -157,6 +157,27 @@ export const tableDefinitions: { readonly [T in TableName]: TableDefinition<T> }
     indexes: tableIndexes.httpHosts,
     name: (row) => row.name,
   },
+  alerts: {
+    noun: "alert",
+    level: featureLevels.operations,
+    feature: "alerts",
+    indexes: tableIndexes.alerts,
+    name: (row) => row.key,
+  },
+  alertReceivers: {
+    noun: "receiver",
+    level: featureLevels.operations,
+    feature: "alerts",
+    indexes: tableIndexes.alertReceivers,
+    name: specName,
+  },
+  alertSilences: {
+    noun: "silence",
+    level: featureLevels.operations,
+    feature: "alerts",
+    indexes: tableIndexes.alertSilences,
+    name: (row) => row.name,
+  },
 };
 
 export const tableNames: readonly TableName[] = Object.keys(tableDefinitions) as TableName[];

@@ -174,6 +174,16 @@ export const tableIndexes: TableIndexes = {
   },
   reboots: {},
   http: {},
+  alerts: {
+    key: { unique: "stale", indexValues: ({ key, endedAt }) => (endedAt === null ? [key] : []) },
+    state: { unique: null, indexValues: ({ endedAt }) => [endedAt === null ? "open" : "resolved"] },
+  },
+  alertReceivers: {
+    name: { unique: "name-taken", indexValues: ({ spec }) => [spec.name.toLowerCase()] },
+  },
+  alertSilences: {
+    target: { unique: null, indexValues: ({ kind, name }) => [`${kind}/${name}`] },
+  },
   httpHosts: {
     name: { unique: "stale", indexValues: ({ name }) => [name] },
   },

@@ -2,6 +2,7 @@
 
 import type { Quota } from "../access/model/quota.ts";
 import type { User } from "../access/model/user.ts";
+import type { Alert, Receiver, Silence } from "../alerts/model/alert.ts";
 import type { HttpHost } from "../http/model/host.ts";
 import type { HttpState } from "../http/model/settings.ts";
 import type { InstantMs } from "../lib/clock.ts";
@@ -39,6 +40,9 @@ export interface Tables {
   reboots: RebootState;
   http: HttpState;
   httpHosts: HttpHost;
+  alerts: Alert;
+  alertReceivers: Receiver;
+  alertSilences: Silence;
 }
 export type TableName = keyof Tables;
 
@@ -129,6 +133,11 @@ export interface Indexes {
   reboots: never;
   http: never;
   httpHosts: "name";
+  /** Only open alerts have a `key`. The `state` is "open" or "resolved". */
+  alerts: "key" | "state";
+  alertReceivers: "name";
+  /** The value is `KIND/NAME`. */
+  alertSilences: "target";
 }
 export interface TableView<T extends TableName> {
   readonly size: number;

@@ -86,6 +86,12 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
     ]),
     dashboard: reserveForAdmins(user, "the dashboard", backend.dashboard, ["createSignInLink"]),
     quotas: reserveForAdmins(user, "quotas", backend.quotas, ["list"]),
+    alerts: reserveForAdmins(user, "the receivers of alerts", backend.alerts, [
+      "list",
+      "silences",
+      "addSilence",
+      "removeSilence",
+    ]),
     http: restrictHttp(backend.http, scope),
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),

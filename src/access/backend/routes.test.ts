@@ -42,7 +42,7 @@ afterAll(() => fixture.close());
 
 /** Returns whether the route's request names an object of a stack. */
 function hasTarget({ method, path }: Route): boolean {
-  if (path.endsWith("/registry-logins")) return method === "POST";
+  if (/\/(registry-logins|silences)$/.test(path)) return method === "POST";
   return /:id|:name|\/(create|trial|reach)$/.test(path) && !path.startsWith("/nodes");
 }
 
@@ -58,6 +58,11 @@ async function buildRequest({ method, path, resource }: Route, user: string, sta
     exec: "e".repeat(64),
   };
   if (path.includes("/registry-logins")) return await buildLoginRequest(method, path, stack);
+  if (resource === "silence") {
+    const body = { Target: Name, Kind: "service", Duration: "1h" };
+    await fixture.call("root", "POST", "/shoal/v1/alerts/silences", body);
+    return { url: path.replace(":id", Name), body: method === "POST" ? body : undefined };
+  }
   const exec = { Cmd: [marker] };
   if (resource === "exec") {
     const creator = stack === "shop" ? user : "root";

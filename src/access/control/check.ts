@@ -91,6 +91,12 @@ function checkAction(
       checkRegistryLogin(user, login.stack, action.kind === "put" ? login.source : null);
     return;
   }
+  if (action.table === "alertSilences") {
+    const silence = action.kind === "put" ? action.row : view.table("alertSilences").get(action.id);
+    requireRole(user, "operator", "silence alerts");
+    if (ownsStack(user, silence?.stack)) return;
+    throw deny(user, "role admin", "change a silence of another stack");
+  }
   if (action.table === "volumes") {
     const volume = view.table("volumes").get(action.kind === "put" ? action.row.id : action.id);
     const isRemoval =

@@ -17,6 +17,9 @@ import { ownsLabels } from "./visibility.ts";
  */
 const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   affinity: "free",
+  alert: "free",
+  alertCalm: "admin",
+  alertDelay: "admin",
   // The label decides only which clients reach the user's own service.
   allowFrom: "free",
   antiAffinity: checkAntiAffinity,

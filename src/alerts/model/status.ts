@@ -3,7 +3,7 @@
 export const alertsApiPath = "/shoal/v1/alerts";
 
 export type AlertSeverity = "warning" | "critical";
-export type SubjectKind = "swarm" | "node" | "service" | "volume" | "host";
+export type SubjectKind = "swarm" | "node" | "service" | "volume" | "host" | "receiver";
 
 export interface AlertJson {
   /** Identifies one occurrence, from its start to its end. */
@@ -42,7 +42,16 @@ export interface AlertList {
   readonly Warnings: readonly string[];
 }
 
-export type ReceiverFormat = "webhook" | "slack" | "ntfy" | "mail" | "heartbeat";
+export const receiverFormats = ["webhook", "slack", "ntfy", "mail", "heartbeat"] as const;
+export type ReceiverFormat = (typeof receiverFormats)[number];
+export const defaultTitle = "Shoal";
+
+/** The response to `POST /shoal/v1/alerts/receivers`. */
+export interface ReceiverCreated {
+  /** Empty unless the receiver is a webhook. */
+  readonly SigningKey: string;
+  readonly Warnings: readonly string[];
+}
 
 /** An element of `GET /shoal/v1/alerts/receivers`, which only admins may call. */
 export interface ReceiverJson {
@@ -77,4 +86,22 @@ export interface SilenceRequest {
   /** A duration such as "2h" or "3d". */
   readonly Duration: string;
   readonly Comment?: string;
+}
+
+export const silenceKinds: readonly SilenceJson["Kind"][] = [
+  "service",
+  "stack",
+  "node",
+  "volume",
+  "host",
+  "receiver",
+  "swarm",
+];
+
+/** `GET /shoal/v1/alerts/outage`, with which managers agree on who reports a lost quorum. */
+export interface OutageJson {
+  /** True if the manager has a leader that can store changes. */
+  readonly IsWorking: boolean;
+  /** The receivers that it has told of the outage, by ID. Null if it has raised no alert. */
+  readonly Notices: Readonly<Record<string, object>> | null;
 }

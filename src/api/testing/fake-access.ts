@@ -4,7 +4,7 @@ import { failure } from "../../lib/errors.ts";
 
 export function fakeAccessControl(): Pick<
   ServerBackend,
-  "users" | "quotas" | "registryLogins" | "audit" | "access"
+  "users" | "quotas" | "alerts" | "registryLogins" | "audit" | "access"
 > {
   const refuse = (): never => {
     throw failure("not-found", "the fake backend has no users or quotas");
@@ -22,6 +22,17 @@ export function fakeAccessControl(): Pick<
       inspectAuthority: refuse,
       startRotation: refuse,
       finishRotation: refuse,
+    },
+    alerts: {
+      list: async () => ({ Alerts: [], Warnings: [] }),
+      outage: refuse,
+      receivers: async () => [],
+      addReceiver: refuse,
+      removeReceiver: refuse,
+      testReceiver: refuse,
+      silences: async () => [],
+      addSilence: refuse,
+      removeSilence: refuse,
     },
     quotas: { list: async () => [], set: refuse, remove: refuse },
     registryLogins: {

@@ -258,6 +258,17 @@ const updateFlags: readonly FlagSpec[] = [
     default: "5m0s",
   },
   {
+    name: "alert-calm",
+    kind: "long-duration",
+    help: "Time without trouble after which an alert ends",
+    default: "5m0s",
+  },
+  {
+    name: "alert-delay",
+    kind: "long-duration",
+    help: "Limit on each wait before an alert is sent; 15m restores the rules' own times",
+  },
+  {
     name: "node-grace",
     kind: "long-duration",
     help: "Grace period in which an unresponsive node can return and keep its containers",
@@ -292,9 +303,10 @@ async function updateSpec(cli: Cli, flags: Flags): Promise<boolean> {
   const swarm = await cli.engine().json<SwarmJson>("GET", "/swarm");
   const spec = structuredClone(swarm.Spec);
   await applySpecFlags(spec, flags, swarm.TLSInfo?.TrustRoot);
-  for (const name of ["data-wait", "node-grace"]) {
+  for (const name of ["data-wait", "node-grace", "alert-calm", "alert-delay"]) {
     const ns = flags.durationNs(name);
-    if (ns !== null) spec.Labels = { ...spec.Labels, [`shoal.${name}`]: formatGoDuration(ns) };
+    const label = `shoal.${name.replace("alert-", "alert.")}`;
+    if (ns !== null) spec.Labels = { ...spec.Labels, [label]: formatGoDuration(ns) };
   }
   if (flags.has("autolock"))
     spec.EncryptionConfig = { AutoLockManagers: flags.isEnabled("autolock") };

@@ -2,6 +2,7 @@
 
 import { createQuotaBackend, createUserBackend } from "../../access/backend/users.ts";
 import type { UserListener } from "../../access/node/user-listener.ts";
+import { createAlertBackend, type NodeAlerts } from "../../alerts/backend/alerts.ts";
 import type { Backend } from "../../backend/backend.ts";
 import type { ManagerStatus, NodeBackend } from "../../backend/nodes.ts";
 import type { TaskBackend } from "../../backend/services.ts";
@@ -57,6 +58,7 @@ export interface ClusterBackendOptions {
   readonly logs: SwarmLogs;
   readonly localNetworks: LocalNetworks;
   readonly userListener: Pick<UserListener, "requireAddress">;
+  readonly alerts: NodeAlerts;
   readonly listSnapshots?: SnapshotLister;
   readonly askNode?: VolumeRequester;
   readonly readAccessLog?: NodeLogReader;
@@ -83,6 +85,7 @@ export function createClusterBackend(
   | "configs"
   | "users"
   | "quotas"
+  | "alerts"
   | "registryLogins"
 > {
   const { swarm, clock, random, logs, localNetworks } = options;
@@ -205,6 +208,7 @@ export function createClusterBackend(
     },
     volumeBackups: createVolumeBackupBackend({ ...options, ...store }),
     http: createHttpBackend({ ...options, store }),
+    alerts: createAlertBackend({ ...options, store }),
     tasks,
     networks,
     ...secretAndConfigBackends,

@@ -87,6 +87,9 @@ export function toSwarmEvent(change: Change): Omit<EngineEvent, "timeNs"> | null
     case "nodeVolumes":
     case "users":
     case "quotas":
+    case "alerts":
+    case "alertReceivers":
+    case "alertSilences":
     case "serviceRevisions":
     case "stackRevisions":
     case "registryLogins":

@@ -1,10 +1,11 @@
-/** Requests data that only the leader has in memory, such as what the nodes report to it. */
+/** Requests data that another manager has in memory, such as what the nodes report to the leader. */
 import { request } from "node:http";
 import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
 import { openEngineConnection } from "../../io/cluster/client.ts";
 import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
+import type { Node } from "../../model/node.ts";
 
 const requestTimeoutMs = 5_000;
 
@@ -18,6 +19,15 @@ export async function getFromLeader<T>(
   const nodes = [...manager.store.view().table("nodes").all()];
   const node = nodes.find((candidate) => leader != null && candidate.manager?.raftId === leader);
   if (node === undefined) throw failure("unavailable", "the swarm currently has no leader");
+  return await getFromNode<T>(swarm, node, path);
+}
+
+/** Returns null if the node rejects the request. */
+export async function getFromNode<T>(
+  swarm: Pick<SwarmNode, "identity">,
+  node: Node,
+  path: string,
+): Promise<T | null> {
   const connection = await openEngineConnection(node.clusterAddress, swarm.identity(), node.id);
   try {
     const body = await getText(connection, path);

@@ -1,7 +1,8 @@
 /** The operations with which a user controls an update in progress. Each returns the actions to commit. */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure, type ShoalError } from "../../lib/errors.ts";
-import { readCanaryPolicy, usesCanaryLabels } from "../../model/canary.ts";
+import { readCanaryPolicy, userAbortReason, usesCanaryLabels } from "../../model/canary.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import type { RolloutOperation, Service, ServiceSpec } from "../../model/service.ts";
@@ -108,7 +109,7 @@ function abortCanaries(request: Request): Partial<Service> {
   }
   const status = { startedAt: now, startedVersion: view.index, completedAt: null, ...updateStatus };
   return {
-    canary: enterPhase(canary, "aborting", now, "a user requested it"),
+    canary: enterPhase(canary, "aborting", now, userAbortReason),
     updateStatus: { ...status, state: "updating", message: "aborting the canaries" },
   };
 }

@@ -1,5 +1,6 @@
 /** Creates, updates and removes secrets and configs. */
 
+import { listSecretReceivers } from "../../alerts/control/receivers.ts";
 import { checkSecretRenewal, listSecretUsers } from "../../http/control/checks.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
@@ -93,6 +94,13 @@ export function removeFile(
     throw rpcError(
       "invalid",
       `${noun} '${row.spec.name}' is in use by the following ${serviceNames.length === 1 ? "service" : "services"}: ${serviceNames.join(", ")}`,
+    );
+  }
+  const [receiver] = table === "secrets" ? listSecretReceivers(view, row.spec.name) : [];
+  if (receiver !== undefined) {
+    throw rpcError(
+      "invalid",
+      `secret '${row.spec.name}' is in use by the alert receiver ${receiver}; first run "shoal alert rm ${receiver}"`,
     );
   }
   return { row, group: [removeRow(table, row)] };

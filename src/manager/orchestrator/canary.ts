@@ -4,7 +4,7 @@
  */
 
 import { after, type InstantMs, laterInstant } from "../../lib/clock.ts";
-import { type CanaryPolicy, readCanaryPolicy } from "../../model/canary.ts";
+import { type CanaryPolicy, readCanaryPolicy, userAbortReason } from "../../model/canary.ts";
 import { withTaskLabelsOf } from "../../model/label-effects.ts";
 import {
   type CanaryState,
@@ -224,7 +224,9 @@ function finishAbort(
   const spec = { ...stableSpec, mode: service.spec.mode };
   const { changes, remark } = restoreSpec(context.view, service, spec);
   const restored = { ...changes, specVersion: specVersionOfThisWrite };
+  const cause = abortReason === userAbortReason ? null : { failure: message };
   const rollback: UpdateStatus = {
+    ...cause,
     ...updateInProgress(context, message + remark),
     state: "rollback_started",
     restoresRevision: true,
@@ -237,7 +239,7 @@ function finishAbort(
     previousSpecVersion: null,
     updateStatus: hasOutdatedTasks(context.view, { ...service, ...restored })
       ? rollback
-      : endUpdate(status, "rollback_completed", message + remark, now),
+      : endUpdate({ ...status, ...cause }, "rollback_completed", message + remark, now),
   });
 }
 

@@ -5,6 +5,7 @@
 
 import { findMissingRight } from "../../access/control/automatic-rollback.ts";
 import { findQuotaExcess } from "../../access/control/quotas.ts";
+import { abbreviate } from "../../lib/abbreviate.ts";
 import { after, type InstantMs, laterInstant, nsPerMs } from "../../lib/clock.ts";
 import { filterInSteps, mapInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { pausedMessagePrefix, readCanaryPolicy } from "../../model/canary.ts";
@@ -383,6 +384,10 @@ function applyFailureAction(
       startedVersion: context.view.index,
       completedAt: null,
       message: `update rolled back ${cause}${remark}`,
+      failure: abbreviate(
+        last.failed.status.error ?? `task ${last.failed.id} ended too early`,
+        2_000,
+      ),
     },
   });
   return { slotsToReplace: new Set(), service: action, rollsBack: true };

@@ -209,6 +209,7 @@ function createBackend(
       listTaskNetworks: async () => [],
     },
     userListener: { requireAddress: async () => ({ host: "192.0.2.1", port: 2378 }) },
+    alerts: { send: async () => {}, notifier: () => null },
     ...overrides,
   };
   const withRows = (cluster: ReturnType<typeof createClusterBackend>) => ({

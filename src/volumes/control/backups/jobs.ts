@@ -122,6 +122,8 @@ export function failJob(
   return { ...backup, job: null, failure: { jobId: job.id, reason, at, count, retryAt } };
 }
 
+export const canceledReason = "it was canceled";
+
 /** Returns the state without the backups and verifications that run or wait, or null if there are none. */
 export function cancelJobs(backup: VolumeBackup, at: InstantMs): VolumeBackup | null {
   const { job, requestId, verificationRequest } = backup;
@@ -133,8 +135,7 @@ export function cancelJobs(backup: VolumeBackup, at: InstantMs): VolumeBackup | 
   ];
   if (canceled.length === 0) return null;
   const failed = canceled.reduce(
-    (state, { id, kind }) =>
-      failJob(state, { id, kind, isScheduled: false }, "it was canceled", at),
+    (state, { id, kind }) => failJob(state, { id, kind, isScheduled: false }, canceledReason, at),
     backup,
   );
   return { ...failed, job: isMaintained ? job : null, requestId: null, verificationRequest: null };

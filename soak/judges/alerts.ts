@@ -1,0 +1,122 @@
+/**
+ * Judges that only trouble raises an alert, and only once. It decides what is trouble from the
+ * operator's own faults and mistakes and from the tasks, and ignores Shoal's verdicts.
+ */
+import type { Inbox, ReceivedEntry } from "../inbox.ts";
+import { BrokenPromise } from "../promises.ts";
+import {
+  findFlaw,
+  isHeld,
+  isJob,
+  readVariable,
+  replicasOf,
+  type Service,
+  type SwarmState,
+} from "../state.ts";
+
+/** The values of `shoal.alert.delay` and `shoal.alert.calm` during an episode. */
+export const alertDelayMs = 20_000;
+export const alertCalmMs = 4_000;
+/** A message can arrive this long after its trouble was last seen. */
+const memoryMs = 180_000;
+
+/** The kinds of trouble with its own subject that justify each rule. A fault justifies any. */
+const justifications: Readonly<Record<string, readonly string[]>> = {
+  SwarmUpdateHeld: ["held"],
+  SwarmServiceShort: ["flaw", "short"],
+  SwarmServiceDown: ["flaw", "down"],
+  SwarmServiceUnreachable: ["policy"],
+  SwarmServiceCrashLoop: ["flaw"],
+  SwarmServiceGivenUp: ["flaw"],
+  SwarmUpdatePaused: ["flaw"],
+  SwarmUpdateRolledBack: ["flaw"],
+  SwarmNodeCondition: ["condition"],
+  SwarmNodeBlocked: ["condition"],
+  VolumeLost: ["lost"],
+  VolumeBackupFails: ["backup"],
+  VolumeBackupOverdue: ["backup"],
+};
+
+export class AlertJudge {
+  judgedCount = 0;
+  /** When each kind of trouble was last seen, by "KIND NAME". */
+  readonly #seenAt = new Map<string, number>();
+  #faultAt = Number.NEGATIVE_INFINITY;
+  /** The rules that each receiver was told of, and "resolved", by receiver and alert ID. */
+  readonly #told = new Map<string, Set<string>>();
+
+  noteFault(now: number): void {
+    this.#faultAt = now;
+  }
+
+  /** Records trouble that the operator causes on purpose, and that no list shows. */
+  noteTrouble(kind: string, name: string, now: number): void {
+    this.#seenAt.set(`${kind} ${name}`, now);
+  }
+
+  observe(state: SwarmState, isDisturbed: boolean, now: number): void {
+    if (isDisturbed) this.noteFault(now);
+    for (const service of state.services) {
+      for (const kind of listTroubles(service, state))
+        this.noteTrouble(kind, service.Spec.Name, now);
+    }
+    for (const { Description, Status } of state.nodes) {
+      if (Status.Conditions !== undefined) this.noteTrouble("condition", Description.Hostname, now);
+    }
+    for (const { Name, State, Notice } of state.volumes) {
+      if (/^(lost|missing|ambiguous)$/.test(State)) this.noteTrouble("lost", Name, now);
+      const isFailing = /back(ed )?up.*(failed: (?!it was canceled)|secret)/.test(Notice);
+      if (isFailing) this.noteTrouble("backup", Name, now);
+    }
+  }
+
+  /** Judges the messages that have arrived since the last call. */
+  check({ entries }: Pick<Inbox, "entries">): void {
+    while (this.judgedCount < entries.length) {
+      const entry = entries[this.judgedCount++];
+      if (entry !== undefined) this.#judge(entry);
+    }
+  }
+
+  #judge(entry: ReceivedEntry): void {
+    const { receiver, ID, Rule, State, Subject, receivedAt } = entry;
+    const broken = (summary: string) => new BrokenPromise("alerts", summary, JSON.stringify(entry));
+    const told = this.#told.get(`${receiver} ${ID}`) ?? new Set();
+    this.#told.set(`${receiver} ${ID}`, told);
+    const news = State === "resolved" ? State : Rule;
+    if (told.has(news) || told.has("resolved")) throw broken(`${Rule} is sent twice`);
+    const isKnown = told.size > 0;
+    told.add(news);
+    if (receiver !== "all" && Subject.Stack !== receiver) {
+      throw broken("the receiver of a stack gets an alert about something else");
+    }
+    if (State === "resolved" && isKnown) return;
+    const times = (justifications[Rule] ?? []).map((kind) =>
+      this.#seenAt.get(`${kind} ${Subject.Name}`),
+    );
+    const isRecent = (at = Number.NEGATIVE_INFINITY) => receivedAt - at < memoryMs;
+    if (![this.#faultAt, ...times].some(isRecent))
+      throw broken(`${Rule} is raised without trouble`);
+  }
+
+  /** Returns the IDs of the alerts whose end a receiver has not been told of. */
+  listUnresolved(): readonly string[] {
+    return [...this.#told].flatMap(([id, told]) => (told.has("resolved") ? [] : id));
+  }
+}
+
+function* listTroubles(service: Service, state: SwarmState): Iterable<string> {
+  // An update that was rolled back at once is seen only in its tasks.
+  const specs = [
+    service.Spec.TaskTemplate,
+    ...state.tasks.filter(({ ServiceID }) => ServiceID === service.ID).map(({ Spec }) => Spec),
+  ];
+  const isFlawed = specs.some((spec) => readVariable(spec, "FLAW") ?? readVariable(spec, "STATUS"));
+  if (isFlawed || findFlaw(service) !== null) yield "flaw";
+  if (isHeld(service)) yield "held";
+  if (service.Spec.Labels?.["shoal.allow-from"] !== undefined) yield "policy";
+  const running = state.runningTasks(service).length;
+  const waits = state.liveTasks(service).some(({ Status }) => Status.Err);
+  if (isJob(service) ? waits : waits || running < replicasOf(service)) yield "short";
+  if (running === 0 && replicasOf(service) > 0) yield "down";
+}

@@ -1,0 +1,51 @@
+/** A trouble is what a rule finds in the rows at one moment. It becomes an alert if it lasts. */
+import type { AlertOrigin, AlertText, Subject } from "../model/alert.ts";
+import { alertRules, fillName, type RuleName } from "../model/rules.ts";
+import { toLine } from "../model/text.ts";
+
+export interface Trouble {
+  readonly key: string;
+  readonly rule: RuleName;
+  readonly subject: Subject;
+  /** Replaces the rule's delay, and is not shortened by `shoal.alert.delay`. */
+  readonly graceMs?: number | undefined;
+  readonly origin?: AlertOrigin;
+  readonly specVersion?: number;
+  /** Returns what the rule's own texts do not say. It is only called for a write. */
+  describe(): { readonly [K in keyof AlertText]?: AlertText[K] | null };
+}
+
+export class Findings {
+  readonly troubles: Trouble[] = [];
+  /** The keys whose state is unknown. Their alerts neither begin nor start to recover. */
+  readonly undecided: Set<string> = new Set();
+
+  /**
+   * Adds the troubles of one key. If a node explains them, they get a key of their own, so that
+   * they are reported anew if they outlast the node's trouble.
+   */
+  add(key: string, troubles: readonly Omit<Trouble, "key">[], cause: NodeCause = null): void {
+    if (troubles.length === 0) return;
+    const explainedKey = `${key}/node`;
+    if (cause !== null) this.undecided.add(key);
+    if (cause === null || cause === "planned") this.undecided.add(explainedKey);
+    if (cause === "planned") return;
+    for (const trouble of troubles) {
+      const explained = cause && { key: explainedKey, ...cause };
+      this.troubles.push({ key, ...trouble, ...explained });
+    }
+  }
+}
+
+/** What a node's state means for the services and volumes that depend on it. */
+export type NodeCause = Pick<Required<Trouble>, "origin" | "graceMs"> | "planned" | null;
+
+export function describeTrouble({ rule, subject, describe }: Trouble): AlertText {
+  const { summary, cause, advice, services } = describe();
+  return {
+    summary: toLine(summary ?? fillName(alertRules[rule].summary, subject.name)),
+    cause: toLine(cause ?? ""),
+    advice: toLine(advice ?? fillName(alertRules[rule].advice, subject.name)),
+    services: services ?? [],
+  };
+}

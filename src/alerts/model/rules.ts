@@ -1,0 +1,365 @@
+/**
+ * The list of alert rules. The managers evaluate it, and package/prometheus/rules.yml is generated
+ * from it. An alert is sent again only if it changes to a rule that is later in the list.
+ */
+import type { AlertSeverity } from "./status.ts";
+
+export interface AlertRule {
+  readonly severity: AlertSeverity;
+  /** How long the trouble must last. */
+  readonly delayMs: number;
+  /** `$name` stands for the name of the subject. */
+  readonly summary: string;
+  readonly advice: string;
+  /** The summary of the recovery. Absent if only Prometheus has the metrics for the rule. */
+  readonly recovery?: string;
+  readonly expression: string;
+  /** The label of the expression's result that contains the subject's name. */
+  readonly nameLabel: string;
+}
+
+const minuteMs = 60_000;
+/** Metrics about the whole swarm are taken from the leader, so that each alert fires once. */
+const onLeader = (expression: string) =>
+  `${expression} and on (instance) swarm_manager_leader == 1`;
+/** For trouble that has no metric of its own, Prometheus repeats the managers' alert. */
+const repeated = (rule: string) => ({
+  expression: onLeader(`shoal_alert_firing{rule="${rule}"}`),
+  nameLabel: "subject",
+});
+
+const service = {
+  advice: 'Run "shoal service explain $name".',
+  recovery: "Service $name has recovered",
+  nameLabel: "service_name",
+};
+const node = { recovery: "Node $name is ready again", nameLabel: "node_name" };
+const volume = { advice: 'Run "shoal volume inspect $name".', nameLabel: "volume_name" };
+const backup = { ...volume, recovery: "The backups of volume $name work again" };
+const host = {
+  advice: 'Run "shoal http ls".',
+  recovery: "$name has a valid certificate",
+  nameLabel: "host",
+};
+
+export type RuleName =
+  | "SwarmUpdateHeld"
+  | "SwarmJobSkipsRuns"
+  | "SwarmServiceUnreachable"
+  | "SwarmServiceShort"
+  | "SwarmUpdateRolledBack"
+  | "SwarmUpdatePaused"
+  | "SwarmServiceDown"
+  | "SwarmServiceCrashLoop"
+  | "SwarmServiceGivenUp"
+  | "SwarmNodeCondition"
+  | "SwarmNodeBlocked"
+  | "SwarmNodeDown"
+  | "SwarmManagerLost"
+  | "SwarmMaintenanceStopped"
+  | "SwarmStateFrozen"
+  | "SwarmWithoutLeader"
+  | "VolumeStandbyStale"
+  | "VolumeMoveStuck"
+  | "VolumeLost"
+  | "VolumeBackupFails"
+  | "VolumeBackupOverdue"
+  | "VolumeBackupCheckFailed"
+  | "HttpProxyNotServing"
+  | "CertificateFailing"
+  | "CertificateExpiresSoon"
+  | "AlertDeliveryFails";
+
+export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recovery: string }>> = {
+  SwarmUpdateHeld: {
+    ...service,
+    severity: "warning",
+    delayMs: 5 * minuteMs,
+    summary: "The update of service $name waits for an operator",
+    recovery: "The update of service $name is not held anymore",
+    expression: onLeader('shoal_service_state{state="held"} == 1'),
+  },
+  SwarmJobSkipsRuns: {
+    ...service,
+    severity: "warning",
+    delayMs: 10 * minuteMs,
+    summary: "Job $name has not ended, and its scheduled runs are skipped",
+    expression: onLeader("shoal_service_skipped_runs > 0"),
+  },
+  SwarmServiceUnreachable: {
+    ...service,
+    severity: "warning",
+    delayMs: 5 * minuteMs,
+    summary: "The network policy of service $name refuses its proxy",
+    expression: onLeader('shoal_service_state{state="unreachable"} == 1'),
+  },
+  SwarmServiceShort: {
+    ...service,
+    severity: "warning",
+    delayMs: 5 * minuteMs,
+    summary: "Service $name cannot run all of its tasks",
+    expression: onLeader("shoal_service_tasks_running < shoal_service_tasks_wanted"),
+  },
+  SwarmUpdateRolledBack: {
+    ...service,
+    ...repeated("SwarmUpdateRolledBack"),
+    severity: "warning",
+    delayMs: 0,
+    summary: "The update of service $name has failed and was rolled back",
+    advice: 'Read the output of the failed tasks with "docker service logs --since 1h $name".',
+    recovery: "Service $name is stable after its rollback",
+  },
+  SwarmUpdatePaused: {
+    ...service,
+    severity: "warning",
+    delayMs: 0,
+    summary: "The update of service $name is paused after a failure",
+    expression: onLeader("shoal_service_update_paused == 1"),
+  },
+  SwarmServiceDown: {
+    ...service,
+    severity: "critical",
+    delayMs: 5 * minuteMs,
+    summary: "Service $name has no running task",
+    expression: onLeader("shoal_service_tasks_running == 0 and shoal_service_tasks_wanted > 0"),
+  },
+  SwarmServiceCrashLoop: {
+    ...service,
+    severity: "critical",
+    delayMs: 0,
+    summary: "Service $name is in a crash loop",
+    expression: onLeader('shoal_service_state{state="crash-loop"} == 1'),
+  },
+  SwarmServiceGivenUp: {
+    ...service,
+    severity: "critical",
+    delayMs: 0,
+    summary: "A task of $name has failed and is not restarted",
+    expression: onLeader('shoal_service_state{state=~"given-up|failed"} == 1'),
+  },
+  SwarmNodeCondition: {
+    ...node,
+    severity: "warning",
+    delayMs: minuteMs,
+    summary: "Node $name has a condition",
+    advice: 'Run "docker info" on a manager.',
+    recovery: "The condition of node $name has ended",
+    expression: onLeader('max without (cause, effect) (shoal_node_condition{effect!="block"})'),
+  },
+  SwarmNodeBlocked: {
+    ...node,
+    severity: "critical",
+    delayMs: minuteMs,
+    summary: "Node $name cannot start tasks",
+    advice: 'Run "docker info" on a manager.',
+    recovery: "The condition of node $name has ended",
+    expression: onLeader('max without (cause, effect) (shoal_node_condition{effect="block"})'),
+  },
+  SwarmNodeDown: {
+    ...node,
+    severity: "warning",
+    delayMs: minuteMs,
+    summary: "Node $name is down",
+    advice: 'Start the node again. If it is gone for good, run "docker node rm $name".',
+    expression: onLeader('shoal_node_ready{availability!="drain"} == 0'),
+  },
+  SwarmManagerLost: {
+    ...node,
+    severity: "critical",
+    delayMs: minuteMs,
+    summary: "Manager $name is unreachable",
+    advice:
+      'Start the manager again, or unlock it. If it is gone for good, run "docker node demote $name" and promote another node.',
+    expression: "shoal_raft_peer_active == 0",
+    nameLabel: "peer",
+  },
+  SwarmMaintenanceStopped: {
+    ...repeated("SwarmMaintenanceStopped"),
+    severity: "critical",
+    delayMs: 0,
+    summary: "The upgrade or reboot of node $name needs an operator",
+    advice: 'Run "shoal alert explain $name".',
+    recovery: "The upgrade or reboot of node $name does not need an operator anymore",
+  },
+  SwarmStateFrozen: {
+    severity: "critical",
+    delayMs: minuteMs,
+    summary: "The managers cannot store changes",
+    advice: 'Run "docker info" on each manager, and free or repair the disk that it names.',
+    recovery: "The managers store changes again",
+    expression: "shoal_raft_frozen == 1",
+    nameLabel: "instance",
+  },
+  SwarmWithoutLeader: {
+    severity: "critical",
+    delayMs: minuteMs,
+    summary: "The swarm has no leader",
+    advice:
+      'Start or reconnect the other managers. Only if they are gone for good, run "shoal swarm recover".',
+    recovery: "The swarm has a leader again",
+    expression: "sum(swarm_manager_leader) == 0",
+    nameLabel: "instance",
+  },
+  VolumeStandbyStale: {
+    ...volume,
+    severity: "warning",
+    delayMs: 10 * minuteMs,
+    summary: "The standby copy of volume $name is outdated",
+    recovery: "The standby copy of volume $name is current again",
+    expression: onLeader(
+      "shoal_volume_standby_age_seconds > 3 * shoal_volume_standby_interval_seconds",
+    ),
+  },
+  VolumeMoveStuck: {
+    ...volume,
+    severity: "warning",
+    delayMs: 0,
+    summary: "The move or restore of volume $name makes no progress, or fails repeatedly",
+    recovery: "No move or restore of volume $name is stuck anymore",
+    expression: onLeader(
+      "(shoal_volume_transfer_stalled_seconds > 600 or shoal_volume_transfer_failures >= 3)",
+    ),
+  },
+  VolumeLost: {
+    ...volume,
+    ...repeated("VolumeLost"),
+    severity: "critical",
+    delayMs: 0,
+    summary: "The data of volume $name is unavailable",
+    recovery: "Volume $name can be used again",
+  },
+  VolumeBackupFails: {
+    ...backup,
+    severity: "warning",
+    delayMs: 0,
+    summary: "A backup of volume $name, or the cleanup of its repository, has failed",
+    expression: onLeader("shoal_volume_backup_failed == 1"),
+  },
+  VolumeBackupOverdue: {
+    ...backup,
+    severity: "critical",
+    delayMs: 0,
+    summary: "Volume $name has missed two scheduled backups",
+    expression: onLeader("shoal_volume_backup_overdue == 1"),
+  },
+  VolumeBackupCheckFailed: {
+    ...backup,
+    severity: "critical",
+    delayMs: 0,
+    summary: "The backups of volume $name may not restore",
+    expression: onLeader("shoal_volume_backup_check_failed == 1"),
+  },
+  HttpProxyNotServing: {
+    severity: "critical",
+    delayMs: 2 * minuteMs,
+    summary: "The HTTP proxy on $name does not serve",
+    advice: 'Run "shoal http nodes".',
+    recovery: "The HTTP proxy on $name has recovered",
+    expression: "shoal_http_proxy_serving == 0",
+    nameLabel: "instance",
+  },
+  CertificateFailing: {
+    ...host,
+    severity: "warning",
+    delayMs: minuteMs,
+    summary: "$name does not get a new certificate",
+    expression: onLeader("shoal_http_certificate_failures > 0"),
+  },
+  CertificateExpiresSoon: {
+    ...host,
+    severity: "critical",
+    delayMs: 15 * minuteMs,
+    summary: "$name has no certificate, or one that expires soon",
+    expression: onLeader("shoal_http_certificate_expiry_timestamp_seconds < time() + 7 * 86400"),
+  },
+  AlertDeliveryFails: {
+    ...repeated("AlertDeliveryFails"),
+    severity: "warning",
+    delayMs: 10 * minuteMs,
+    summary: "Alerts do not reach the receiver $name",
+    advice: 'Correct the cause, and run "shoal alert test $name".',
+    recovery: "Alerts reach the receiver $name again",
+  },
+};
+
+/** The rules on metrics that the managers do not collect. */
+export const prometheusOnlyRules: Readonly<Record<string, AlertRule>> = {
+  SwarmTaskWaits: {
+    severity: "warning",
+    delayMs: 0,
+    summary: "A task has waited {{ $value | humanizeDuration }} for a node",
+    advice: "No node has capacity for it, meets its constraints or has its volumes.",
+    expression: onLeader("shoal_tasks_longest_wait_seconds > 300"),
+    nameLabel: "instance",
+  },
+  SwarmTasksFail: {
+    severity: "warning",
+    delayMs: 0,
+    summary: "Tasks of $name fail repeatedly",
+    advice: 'Run "docker service ps --no-trunc $name".',
+    expression: onLeader("increase(shoal_task_failures_total[10m]) > 5"),
+    nameLabel: "service_name",
+  },
+  HttpRouteErrors: {
+    severity: "warning",
+    delayMs: 5 * minuteMs,
+    summary: "$name answers more than 5 % of its requests with a 5xx status",
+    advice: 'Run "shoal http logs --since 5m".',
+    expression:
+      'sum by (route) (rate(shoal_http_responses_total{code="5xx"}[5m])) > 0.05 * sum by (route) (rate(shoal_http_responses_total[5m]))',
+    nameLabel: "route",
+  },
+  ContainersUnhealthy: {
+    severity: "warning",
+    delayMs: 5 * minuteMs,
+    summary: "{{ $value }} containers on $name are unhealthy",
+    advice: 'Run "docker ps --filter health=unhealthy" on that node.',
+    expression: "shoal_containers_unhealthy > 0",
+    nameLabel: "instance",
+  },
+  ContainerNearMemoryLimit: {
+    severity: "warning",
+    delayMs: 5 * minuteMs,
+    summary: "$name has used 90 % of its memory limit",
+    advice: "The kernel kills it if it needs more.",
+    expression:
+      'container_memory_working_set_bytes{id!="/"} > 0.9 * (container_spec_memory_limit_bytes > 0)',
+    nameLabel: "name",
+  },
+  DataRootNearlyFull: {
+    severity: "warning",
+    delayMs: 5 * minuteMs,
+    summary: "$name has less than 10 % of its disk left",
+    advice: 'Run "shoal node df".',
+    expression: "shoal_data_root_available_bytes < 0.1 * shoal_data_root_size_bytes",
+    nameLabel: "instance",
+  },
+  DaemonStalls: {
+    severity: "warning",
+    delayMs: 2 * minuteMs,
+    summary: "The event loop of shoald on $name stalls for {{ $value | humanizeDuration }}",
+    advice:
+      "Requests and heartbeats are delayed, and a leader can lose its role. Check the node's CPU load and free memory.",
+    expression: "shoal_event_loop_delay_max_seconds > 0.5",
+    nameLabel: "instance",
+  },
+  AuditEntriesLost: {
+    severity: "warning",
+    delayMs: 0,
+    summary: "$name cannot write its audit log",
+    advice: 'Requests continue without being recorded. Run "docker info" on that node.',
+    expression: "increase(shoal_audit_entries_lost_total[10m]) > 0",
+    nameLabel: "instance",
+  },
+};
+
+const ranks = new Map(Object.keys(alertRules).map((name, index) => [name, index]));
+
+/** Returns the position of a rule in the list. A rule of a later release comes last. */
+export function rankOf(rule: string): number {
+  return ranks.get(rule) ?? ranks.size;
+}
+
+export function fillName(template: string, name: string): string {
+  return template.replaceAll("$name", () => name);
+}
