@@ -152,6 +152,7 @@ const packages = [
     modules: (id) => id in seldom,
   })),
   ...(await bundle("src/daemon/adapters/disk-usage/disk-usage-thread.ts", join(lib, "disk-usage-thread.cjs"))),
+  ...(await bundle("src/logs/node/scan/log-scan-thread.ts", join(lib, "log-scan-thread.cjs"))),
 ];
 for (const [id, file] of Object.entries(seldom)) packages.push(...(await bundle(id, join(lib, file))));
 const page = join(share, "dashboard");

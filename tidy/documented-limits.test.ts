@@ -138,6 +138,17 @@ const constants: Readonly<Record<string, string>> = {
   "Time in which a WebSocket carries no data": "http/node/limits.ts#webSocketIdleMs",
   "Connections to the proxy of one node": "http/node/limits.ts#connectionsMax",
 
+  "Lines of one log search": "logs/model/limits.ts#resultLinesMax",
+  "Text of one log search": "logs/model/limits.ts#resultBytesMax",
+  "Time of one node for a log search": "logs/model/limits.ts#scanMsMax",
+  "`shoal logs --tail`": "logs/model/limits.ts#tailLinesMax",
+  "Text of the lines of `--tail`": "logs/model/limits.ts#tailBytesMax",
+  "Services that a log search names": "logs/model/limits.ts#namedServicesMax",
+  "Log searches on one node at a time": "logs/model/limits.ts#nodeSearchesMax",
+  "Files in a node's log archive": "logs/model/limits.ts#archivedFilesMax",
+  "Log archive on a low disk": "logs/model/limits.ts#lowDiskBytesMax",
+  "Logs that a node copies in a second": "logs/model/limits.ts#copyBytesPerSecondMax",
+
   "Live views": "dashboard/limits.ts#viewersMax",
   "Events on the events page": "dashboard/limits.ts#eventRowsMax",
   "Tasks with usage samples on one node": "model/task-usage.ts#usageTasksMax",

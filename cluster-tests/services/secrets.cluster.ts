@@ -33,6 +33,8 @@ test("a task reads secrets, configs and templates, and the secret does not appea
     ...["--secret", "source=password,target=key,uid=65534,mode=0400", "--config", "plain"],
     ...["--config", "source=expanded,target=/etc/app/conf,mode=0440"],
     ...["--env", "USER={{.Service.Name}}-{{.Task.Slot}}", "--hostname", "{{.Task.Name}}"],
+    // The task prints the secret, which would stay in the log archive.
+    ...["--label", "shoal.logs=off"],
   ];
   const look =
     "cat /plain /etc/app/conf; stat -c %a:%u /run/secrets/key /etc/app/conf; hostname; exec sleep 1d";

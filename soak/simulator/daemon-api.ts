@@ -91,6 +91,7 @@ function createBackend({ cluster, node, repository, findNode }: ApiOptions): Ser
     localNetworks: partly({ all: () => [], listTaskNetworks: async () => [] }),
     listSnapshots: async ({ id }, { volumeName }, operation) =>
       dial(id, operation) && repository.list(volumeName),
+    connectToArchive: () => Promise.reject(failure("unavailable", "simulated tasks have no logs")),
     async askNode({ id }, { name, operation: kind }, operation) {
       const { volumes } = dial(id, operation);
       const probe = volumes.probe(name);

@@ -5,6 +5,7 @@ import { choreVerbs } from "./chores.ts";
 import { deploymentVerbs } from "./deployments.ts";
 import { faultVerbs } from "./faults.ts";
 import { imageVerbs } from "./images.ts";
+import { logVerbs } from "./logs.ts";
 import { nodeVerbs } from "./nodes.ts";
 import { proxyVerbs } from "./proxies.ts";
 import { rolloutVerbs } from "./rollouts.ts";
@@ -35,5 +36,6 @@ export const verbs: readonly Verb[] = [
   ...routeVerbs,
   ...proxyVerbs,
   ...alertVerbs,
+  ...logVerbs,
   ...faultVerbs,
 ];

@@ -15,6 +15,7 @@ import type { BuildBackend } from "./builds.ts";
 import type { ContainerBackend } from "./containers.ts";
 import type { HttpBackend } from "./http.ts";
 import type { ImageBackend } from "./images.ts";
+import type { LogBackend } from "./logs.ts";
 import type { ManagedVolumeBackend } from "./managed-volumes.ts";
 import type { NetworkBackend } from "./networks.ts";
 import type { NodeBackend, NodeDiskBackend } from "./nodes.ts";
@@ -57,6 +58,7 @@ export interface Backend {
   readonly managedVolumes: ManagedVolumeBackend;
   readonly volumeBackups: VolumeBackupBackend;
   readonly http: HttpBackend;
+  readonly logs: LogBackend;
   readonly plugins: PluginBackend;
   readonly dashboard: DashboardBackend;
   readonly users: UserBackend;

@@ -1,4 +1,6 @@
 /** The log query and log line types that are shared by containers, tasks and services. */
+import type { LogRecord, LogRemoval } from "../logs/model/search.ts";
+import type { LoggedTask } from "../logs/model/task-log.ts";
 
 export interface TaskLogLine {
   readonly taskId: string;
@@ -22,4 +24,26 @@ export interface LogsQuery {
   readonly sinceNs: bigint | null;
   readonly untilNs: bigint | null;
   readonly signal: AbortSignal;
+}
+
+/** The logs that a request names. An empty scope covers all that the caller may read. */
+export interface LogScope {
+  readonly stack: string | null;
+  readonly services: readonly string[];
+  readonly task: string | null;
+  readonly node: string | null;
+}
+export interface LogSearchQuery
+  extends LogScope,
+    Pick<LogsQuery, "follow" | "tail" | "sinceNs" | "untilNs"> {
+  readonly grep: string | null;
+  readonly ignoresCase: boolean;
+}
+/** The logs of existing and removed tasks. */
+export interface LogBackend {
+  /** Resolves once the nodes have accepted the search. */
+  search(query: LogSearchQuery, signal: AbortSignal): Promise<AsyncIterable<LogRecord>>;
+  remove(scope: LogScope): Promise<LogRemoval>;
+  /** Returns a task whose lines this manager has recently sent to `docker service logs`. */
+  findRemovedTask(taskId: string): LoggedTask | undefined;
 }

@@ -86,6 +86,8 @@ export type Resource =
   | "volume"
   /** HTTP routes, their certificates and the settings of the proxy. */
   | "http"
+  /** The archived logs of tasks. */
+  | "log"
   | "container"
   | "exec"
   | "image"

@@ -6,6 +6,7 @@ import { audit } from "../access/cli/audit.ts";
 import { quotaCommands } from "../access/cli/quota.ts";
 import { userCommands, whoami } from "../access/cli/user.ts";
 import { shoalVersion } from "../lib/version.ts";
+import { withLogSearch } from "../logs/cli/logs.ts";
 import { defaultDataRoot } from "../model/defaults.ts";
 import { type Cli, createOutputs, type Terminal } from "./cli.ts";
 import { EngineClient } from "./client.ts";
@@ -133,7 +134,7 @@ const groups: readonly (GroupSpec | LazyGroup)[] = [
   volumeGroup,
 ];
 const commands: readonly CommandSpec[] = [
-  ...containerCommands,
+  ...containerCommands.map((spec) => (spec.name === "logs" ? withLogSearch(spec) : spec)),
   ...imageCommands,
   ...systemCommands,
   audit,

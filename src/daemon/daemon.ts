@@ -68,6 +68,7 @@ import type { NodeMetrics, NodeMetricsOptions } from "./node-metrics.ts";
 import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./open-engine.ts";
 import { shutDownProxy } from "./open-http-proxy.ts";
 import { followWithIssuer } from "./open-issuer.ts";
+import { openLogs } from "./open-logs.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
 import { serveUsedImages } from "./retained-images.ts";
@@ -122,6 +123,7 @@ export async function startDaemon(
   nodeEngine.http.proxy.watchSession(node.worker);
   nodeEngine.http.address.start(node.worker);
   node.housekeeping.start();
+  node.logs.start();
   const closeShutdownSocket = await openShutdownSocket(config, shutdown, log);
   const tcpLimit = new ConnectionLimit(listenerCaps.tcpApi, log);
   const removeSocketLink = await openApiSockets(api, config, tcpLimit, log);
@@ -150,6 +152,7 @@ export async function startDaemon(
       node.alerts.close();
       node.conditions.stop();
       node.housekeeping.stop();
+      node.logs.stop();
       closeShutdownSocket();
       await removeSocketLink();
       await node.builtInRoutes.close();
@@ -199,7 +202,16 @@ async function openNode(
   const metrics = await createMetrics({ config, engine, proxy, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
   const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
+  const logs = await openLogs({
+    dataRoot: config.dataRoot,
+    engine,
+    swarm: () => swarm,
+    findTask: (taskId) => worker.findTask(taskId),
+    clock,
+    log,
+  });
   const housekeeping = new Housekeeping({
+    logArchive: logs.sweeper,
     config,
     nodeEngine,
     releaseBlobs: (imageId) => sources.blobs.release(imageId),
@@ -210,7 +222,8 @@ async function openNode(
   const { execRoot } = config;
   const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
   const conditions = await openConditions({ config, engine, disk: nodeEngine, clock, log });
-  const worker = createWorkerOpener({
+  const worker: WorkerOpener = createWorkerOpener({
+    logs,
     conditions,
     sockets: taskSockets,
     images: housekeeping.withCollection(sources.forTasks),
@@ -242,6 +255,7 @@ async function openNode(
       query.get("source") === accessLogSource
         ? serveAccessLog(join(dataRoot, accessLogPath), query, signal)
         : taskLogLines(engine, query, signal),
+    logArchive: logs,
     blobs: (...request) => sources.blobs.handleRequest(...request),
     findImage: sources.findImage,
     engine: (connection, { nodeId }) => serveApi(connection, { kind: "manager", nodeId }),
@@ -279,6 +293,7 @@ async function openNode(
     builtInRoutes,
     conditions,
     housekeeping,
+    logs,
     taskSockets,
     userListener,
     audit,
@@ -316,6 +331,7 @@ async function createBackend(
       ...[node.conditions, shutdown, userListener, audit, node.taskSockets].flatMap((component) =>
         component.warnings(),
       ),
+      ...node.logs.warnings(),
       ...engineWarnings,
       ...cdi.warnings,
       ...(await warnOfMissingRuntimes(config.containerDefaults)),
@@ -339,13 +355,15 @@ async function createBackend(
     log,
   });
   const local = createEngineBackend({ engine, images, files, commit, swarm, info });
+  const logs = createSwarmLogs(swarm, clock);
   const clusterOptions = {
     swarm,
     userListener,
     alerts: node.alerts,
     clock,
     random,
-    logs: createSwarmLogs(swarm, clock),
+    logs,
+    shownTasks: logs.shownTasks,
     localNetworks: openLocalNetworks(nodeEngine, worker, engineId, startedAtMs),
   };
   const backend: Backend = {

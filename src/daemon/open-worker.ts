@@ -15,6 +15,7 @@ import { createLoadMeter } from "../io/host/load.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
+import type { NodeLogs } from "../logs/node/node-logs.ts";
 import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts";
 import type { Network } from "../model/network.ts";
 import type { Proxies } from "../model/proxies.ts";
@@ -25,7 +26,7 @@ import type { BackupSnapshot } from "../volumes/model/backup-snapshot.ts";
 import { DiskVolumeHost } from "../volumes/node/adapters/volume-host.ts";
 import { handleVolumeRequest } from "../volumes/node/adapters/volume-requests.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
-import { clusterPaths } from "../wire/session.ts";
+import { type AssignedTask, clusterPaths } from "../wire/session.ts";
 import type { VolumeProbe, VolumeRequest } from "../wire/volumes.ts";
 import { readListeners, waitForNoClients } from "../worker/adapters/clients.ts";
 import { watchReadiness } from "../worker/adapters/readiness.ts";
@@ -42,6 +43,7 @@ export interface WorkerOpener {
   openAgent(options: AgentOptions): Promise<AgentHandle>;
   /** Returns the networks of this node's tasks. */
   networks(): Promise<readonly Network[]>;
+  findTask(taskId: string): AssignedTask | undefined;
   /** Returns true while the node has a session with the leader. */
   isConnected(): boolean;
   /** Sends the node's description to the managers if it has changed. */
@@ -61,6 +63,7 @@ export function createWorkerOpener(dependencies: {
   readonly engine: Engine;
   readonly images: TaskImages;
   readonly sockets: TaskSocketProvider;
+  readonly logs: NodeLogs;
   readonly roots: { readonly dataRoot: string; readonly execRoot: string };
   readonly corePath: string;
   readonly proxies: Proxies;
@@ -96,6 +99,7 @@ export function createWorkerOpener(dependencies: {
     serveVolumeCopy: (connection, peerNodeId) =>
       volumeHost.serve(connection, peerNodeId, (name) => agent?.volumes.holder(name)),
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
+    findTask: (taskId) => agent?.assignments.tasks.get(taskId),
     isConnected: () => agent?.connected === true,
     refreshDescription: () => agent?.describe(),
     async openAgent(options) {
@@ -117,6 +121,7 @@ export function createWorkerOpener(dependencies: {
           engine,
           images: dependencies.images,
           sockets: dependencies.sockets,
+          logArchive: dependencies.logs.archive,
           memoryBytes: dependencies.conditions.containerMemoryBytes,
           clock,
           corePath: dependencies.corePath,
@@ -126,6 +131,7 @@ export function createWorkerOpener(dependencies: {
         }),
         networks: withProxy(dependencies.networks.createTaskNetworks(), httpProxy, clock),
         httpProxy,
+        onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
         volumeHost,
         db,
         clock,
@@ -169,6 +175,7 @@ export function createWorkerOpener(dependencies: {
           await newAgent.leave();
           await httpProxy.leave();
           await newAgent.stop();
+          dependencies.logs.leave();
           await cleanUp();
         },
       };

@@ -22,6 +22,7 @@ const switchValues: Labels = {
   "shoal.sticky": "true",
   "shoal.alert": "off",
   "shoal.rebalance": "auto",
+  "shoal.logs": "off",
   "shoal.http.sticky": "true",
 };
 

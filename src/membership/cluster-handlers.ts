@@ -27,6 +27,7 @@ export function createClusterHandlers(options: {
   readonly taskApi: ClusterHandlers["taskApi"];
   readonly builtIn: ClusterHandlers["builtIn"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
+  readonly logArchive: ClusterHandlers["logArchive"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly disk: ClusterHandlers["disk"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
@@ -88,6 +89,7 @@ export function createClusterHandlers(options: {
     taskApi: options.taskApi,
     builtIn: options.builtIn,
     volumeCopy: options.volumeCopy,
+    logArchive: options.logArchive,
     networkCheck: options.networkCheck,
     disk: options.disk,
     registryLogins: options.registryLogins,

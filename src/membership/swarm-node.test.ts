@@ -81,6 +81,10 @@ function open(dataRoot: string): SwarmNode {
     taskApi: () => {},
     builtIn: () => () => {},
     volumeCopy: () => {},
+    logArchive: {
+      acceptManager: (socket) => socket.destroy(),
+      acceptCopies: (socket) => socket.destroy(),
+    },
     networkCheck: async () => ({}),
     disk: async () => ({}),
     registryLogins: async () => ({ logins: [] }),

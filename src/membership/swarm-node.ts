@@ -63,6 +63,7 @@ export interface SwarmNodeOptions
   readonly taskApi: ClusterHandlers["taskApi"];
   readonly builtIn: ClusterHandlers["builtIn"];
   readonly volumeCopy: ClusterHandlers["volumeCopy"];
+  readonly logArchive: ClusterHandlers["logArchive"];
   readonly networkCheck: ClusterHandlers["networkCheck"];
   readonly disk: ClusterHandlers["disk"];
   readonly registryLogins: ClusterHandlers["registryLogins"];
@@ -153,6 +154,7 @@ class DefaultSwarmNode implements SwarmNode {
         taskApi: options.taskApi,
         builtIn: options.builtIn,
         volumeCopy: options.volumeCopy,
+        logArchive: options.logArchive,
         networkCheck: options.networkCheck,
         disk: options.disk,
         registryLogins: options.registryLogins,

@@ -75,6 +75,8 @@ export interface Container {
   /** The reason why the container failed to start, or an empty string. */
   readonly error: string;
   readonly logPath: string;
+  /** The directory into which the monitor links the files of a task's log. */
+  readonly logArchiveDirectory?: string;
   /**
    * The directory for the container's files, such as `hosts`. Defaults to the directory of
    * `logPath`.

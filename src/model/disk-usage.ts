@@ -5,6 +5,7 @@ import type { DiskSpace } from "./disk-level.ts";
 export const diskUseKinds = [
   "images",
   "logs",
+  "archive",
   "layers",
   "volumes",
   "copies",
@@ -44,6 +45,7 @@ const namedUses: Readonly<Record<NamedDiskUse["kind"], string>> = {
 };
 const unnamedUses: readonly (readonly [DiskUseKind, string])[] = [
   ["images", "images"],
+  ["archive", "archived logs"],
   ["copies", "standby and old copies of volumes"],
   ["swarm", "the swarm's state"],
   ["foreign", "files that do not belong to Shoal"],

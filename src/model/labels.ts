@@ -19,6 +19,7 @@ import {
 } from "./label-definition.ts";
 import * as parse from "./label-parsers.ts";
 import { backupSecretName } from "./label-parsers.ts";
+import { type LogLabelValues, logLabels } from "./log-labels.ts";
 import { type ProbeAddress, probeAddress } from "./probe-address.ts";
 import type { Labels } from "./stored.ts";
 
@@ -27,7 +28,7 @@ export type { LabelChange, LabelDefinition, LabelTarget } from "./label-definiti
 const { secrets, stagedFailover } = featureLevels;
 
 /** The value of each label. The compiler checks the table against this type. */
-interface LabelValues {
+interface LabelValues extends LogLabelValues {
   affinity: readonly string[] | null;
   alert: boolean;
   alertCalm: number | null;
@@ -325,6 +326,7 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
   httpSticky: routeOption("shoal.http.sticky", parse.boolean, false),
   httpTimeout: routeOption("shoal.http.timeout", parse.responseTimeoutMs, 300_000),
   httpTls: routeOption("shoal.http.tls", http.tlsChoice, null),
+  ...logLabels,
   nodeGrace: label({
     key: "shoal.node-grace",
     targets: ["service", "swarm"],

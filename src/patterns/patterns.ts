@@ -59,6 +59,17 @@ export async function isValidPattern(option: string, text: string): Promise<bool
   return (await compile(option, text)) !== null;
 }
 
+/** Compiles the pattern of a log search. Throws ShoalError("invalid"). */
+export async function compileLinePattern(
+  text: string,
+  ignoresCase: boolean,
+): Promise<(line: string) => boolean> {
+  const pattern = await compile("grep", ignoresCase ? `(?i)${text}` : text);
+  if (pattern !== null && text.length <= patternLengthMax) return pattern.test;
+  const expected = `a regular expression (RE2 syntax) of at most ${patternLengthMax} characters`;
+  throw failure("invalid", `invalid grep '${abbreviate(text, 64)}': expected ${expected}`);
+}
+
 interface Pattern {
   /** The maximum number of steps per character of a value. */
   readonly instructions: number;

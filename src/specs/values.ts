@@ -90,7 +90,8 @@ export function parseTimestamp(text: string, nowMs: number): string {
   if (Number.isNaN(parsed)) {
     throw failure("invalid", `failed to parse value as time or duration: ${JSON.stringify(text)}`);
   }
-  return formatSeconds(parsed);
+  // A Date has only milliseconds.
+  return `${Math.floor(parsed / 1000)}.${(match[4] ?? "").slice(1).padEnd(9, "0")}`;
 }
 
 function formatSeconds(ms: number): string {

@@ -58,6 +58,8 @@ export interface NativeLog {
   readonly attributes?: Readonly<Record<string, string>>;
   /** Records are also sent to the systemd journal at this socket, with these fields. */
   readonly journal?: { readonly socket: string; readonly fields: Readonly<Record<string, string>> };
+  /** Each file is also linked into this directory, as `SEQUENCE.log`. Earlier cores ignore it. */
+  readonly archiveDirectory?: string;
 }
 /** The size of a terminal, in characters. */
 export interface NativeConsoleSize {

@@ -9,6 +9,7 @@ import type { Config, Secret } from "../model/secret.ts";
 import type { AttachedContainer, Attachment, Task, TaskStatus } from "../model/task.ts";
 import type { PolicyLabels } from "../policy/model/network-policy.ts";
 import type { HttpAssignment, TrafficSample } from "./http.ts";
+import type { LogAssignment } from "./logs.ts";
 import type { RightsSummary } from "./node-rights.ts";
 import type { VolumeAssignment, VolumeReport } from "./volumes.ts";
 
@@ -143,7 +144,13 @@ export type ToAgent =
        */
       readonly networkSecrets?: NetworkSecrets;
     }
-  | { readonly kind: "assign-all"; readonly revision: number; readonly set: AssignmentSet }
+  /** `logs` is absent if it is the default. */
+  | {
+      readonly kind: "assign-all";
+      readonly revision: number;
+      readonly set: AssignmentSet;
+      readonly logs?: LogAssignment;
+    }
   | {
       readonly kind: "assign-diff";
       /**
@@ -162,6 +169,8 @@ export type ToAgent =
   | { readonly kind: "suspects"; readonly nodeIds: readonly string[] }
   /** All volume assignments of the node. Earlier releases ignore it. */
   | { readonly kind: "volumes"; readonly volumes: readonly VolumeAssignment[] }
+  /** The node's log assignment has changed. Earlier releases ignore it. */
+  | { readonly kind: "logs"; readonly assignment: LogAssignment }
   /** Only entry nodes receive it. */
   | ({ readonly kind: "http" } & HttpAssignment)
   /** How far the node's clock is ahead of the swarm's. It answers heartbeats with `wallClockMs`. */
@@ -348,6 +357,16 @@ export const clusterPaths = {
   relay: "/shoal/v1/relay",
   /** GET ?task=ID&… on any node, with a manager's certificate. Streams one JSON object per line. */
   logs: "/shoal/v1/logs",
+  /**
+   * GET on any node, with a manager's certificate and `Upgrade: shoal-engine`. The client then sends
+   * an ArchiveRequest (see logs.ts). Earlier releases return 404.
+   */
+  logArchive: "/shoal/v1/log-archive",
+  /**
+   * GET on any node, with any node's certificate and `Upgrade: shoal-engine`. The client then sends
+   * its logs. The node serves only the clients that its log assignment names.
+   */
+  logCopy: "/shoal/v1/log-copy",
   /**
    * GET on any node, with a manager's certificate and `Upgrade: shoal-engine`. Serves the node's
    * API for task containers.

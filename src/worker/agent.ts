@@ -2,6 +2,7 @@
  * A node's agent receives assignments, runs their tasks and reports their statuses. Tasks keep
  * running while no manager is reachable.
  */
+
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -19,6 +20,7 @@ import { markSuspects } from "../overlay-net/plan/backends.ts";
 import { VolumeReconciler } from "../volumes/node/reconciler.ts";
 import type { VolumeHost } from "../volumes/node/volume-host.ts";
 import type { HttpAssignment, TrafficSample } from "../wire/http.ts";
+import { defaultLogAssignment, type LogAssignment } from "../wire/logs.ts";
 import {
   type AssignedTask,
   sessionVersion,
@@ -87,6 +89,7 @@ export interface AgentOptions {
   readonly volumeHost: VolumeHost;
   /** If absent, the node runs no HTTP proxy. */
   readonly httpProxy?: AgentProxy;
+  readonly onLogAssignment?: (assignment: LogAssignment) => void;
   readonly db: WorkerDb;
   readonly clock: Clock;
   readonly random: Random;
@@ -435,10 +438,14 @@ class WorkerAgent implements Agent {
         // A new session's routes wait for its tasks, which are sent next.
         if (this.#isAssigned) void this.#options.httpProxy?.apply();
         return;
+      case "logs":
+        this.#options.onLogAssignment?.(message.assignment);
+        return;
       case "status-stored":
         this.#reports.stored(message.taskIds);
         return;
       case "assign-all":
+        this.#options.onLogAssignment?.(message.logs ?? defaultLogAssignment);
         this.#revisionBase += this.#assignments.revision;
         this.#isAssigned = true;
         this.#apply(applyComplete(this.#assignments, message), true);

@@ -39,6 +39,12 @@ export interface EngineExecutorOptions {
   readonly engine: Engine;
   readonly images: TaskImages;
   readonly sockets: TaskSocketProvider;
+  /** If absent, a log ends with its container. Neither method rejects. */
+  readonly logArchive?: {
+    /** Returns the directory into which the task's log is linked, or null. */
+    register(task: AssignedTask): Promise<string | null>;
+    beforeRemoval(taskId: string): Promise<void>;
+  };
   readonly clock: Clock;
   /** The memory that all containers may use together. */
   readonly memoryBytes: number;
@@ -86,7 +92,12 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const request = await withSocket(toContainerRequest(task, networking, files), task, sockets);
       const spec = withHealthProbe(request.spec, task.serviceLabels, corePath);
       const oomScoreAdj = oomScore(task, options.memoryBytes);
-      const container = await engine.create({ ...request, spec: { ...spec, oomScoreAdj } });
+      const logArchiveDirectory = await options.logArchive?.register(task);
+      const container = await engine.create({
+        ...request,
+        spec: { ...spec, oomScoreAdj },
+        ...(logArchiveDirectory && { logArchiveDirectory }),
+      });
       return { containerId: container.id, hasEnded: ["exited", "dead"].includes(container.state) };
     },
     async start(taskId) {
@@ -160,6 +171,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       return await engine.wait(id, new AbortController().signal);
     },
     async remove(taskId) {
+      await options.logArchive?.beforeRemoval(taskId);
       await engine.remove(taskContainerId(taskId), true);
       await sockets.remove(taskId);
     },

@@ -23,6 +23,7 @@ const objects: Readonly<Record<Resource, string>> = {
   network: "networks",
   volume: "volumes",
   http: "the HTTP proxy",
+  log: "the archive",
   container: "containers",
   exec: "containers",
   image: "images",

@@ -93,6 +93,8 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
       "removeSilence",
     ]),
     http: restrictHttp(backend.http, scope),
+    // The log backend applies the user's rights itself.
+    logs: reserveForAdmins(user, "logs", backend.logs, ["search", "remove", "findRemovedTask"]),
     services: restrictServices(backend.services, scope),
     stacks: restrictServiceRevisions(backend.stacks, scope),
     tasks: restrictTasks(backend.tasks, scope),

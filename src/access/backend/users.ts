@@ -39,7 +39,7 @@ export function createUserBackend(
       return (await change(spec.name, (rows) => createUser(rows, spec, authority, random))).id;
     },
     async update(name, version, spec) {
-      await change(name, (rows) => ({ group: updateUser(rows, name, version, spec) }));
+      await change(name, (rows) => ({ group: updateUser(rows, name, version, spec, clock.now()) }));
     },
     async remove(name) {
       await change(name, (rows) => ({ group: removeUser(rows, name) }));

@@ -52,6 +52,11 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   httpSticky: "free",
   httpTimeout: "free",
   httpTls: checkTlsChoice,
+  logs: "free",
+  logCopies: "admin",
+  logPartners: "admin",
+  logRetention: "admin",
+  logSpace: "admin",
   nodeGrace: "free",
   placement: "free",
   policy: (text, context) => {

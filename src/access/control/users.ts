@@ -69,12 +69,18 @@ export function updateUser(
   reference: string,
   version: number,
   spec: UserSpec,
+  now: InstantMs,
 ): ActionGroup {
   const user = findUser(view, reference);
   if (user.meta.version !== version) throw failure("out-of-sequence", "update out of sequence");
   validateUserSpec(spec);
   if (spec.name !== user.spec.name) throw failure("invalid", "renaming users is not supported");
-  return [updateRow("users", user, { spec })];
+  const addedStacks = spec.stacks.flatMap((name) =>
+    user.spec.stacks.includes(name)
+      ? (user.addedStacks?.find((added) => added.name === name) ?? [])
+      : { name, addedAt: now },
+  );
+  return [updateRow("users", user, { spec, addedStacks })];
 }
 
 export function removeUser(view: View, reference: string): ActionGroup {

@@ -66,6 +66,8 @@ export interface User extends Stored {
    * replaces it. Users of earlier releases have none until then.
    */
   readonly delegationId?: string;
+  /** The entries of `spec.stacks` that were added after the user's creation. */
+  readonly addedStacks?: readonly { readonly name: string; readonly addedAt: InstantMs }[];
 }
 
 /** Returns the authorities whose certificates are accepted, with the current one first. */

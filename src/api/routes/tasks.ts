@@ -4,8 +4,10 @@
  */
 
 import type { Backend } from "../../backend/backend.ts";
+import { ShoalError } from "../../lib/errors.ts";
 import { filterInSteps } from "../../lib/steps.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
+import type { LoggedTask } from "../../logs/model/task-log.ts";
 import type { Network } from "../../model/network.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { taskStates } from "../../model/task-state.ts";
@@ -75,8 +77,16 @@ export function taskRoutes(routes: RouteTable, { closing }: ApiContext): void {
     { action: "inspect", resource: "task", role: "viewer" },
     async (request, reply) => {
       const backend = getBackend(request);
-      const task = await backend.tasks.get(pathParameter(request, "id"));
-      return sendJsonText(reply, serializeTask(task, await loadNetworks(backend, [task])));
+      const reference = pathParameter(request, "id");
+      try {
+        const task = await backend.tasks.get(reference);
+        return sendJsonText(reply, serializeTask(task, await loadNetworks(backend, [task])));
+      } catch (error) {
+        const isMissing = error instanceof ShoalError && error.code === "not-found";
+        const removed = isMissing ? backend.logs.findRemovedTask(reference) : undefined;
+        if (removed === undefined) throw error;
+        return sendJsonText(reply, serializeRemovedTask(removed));
+      }
     },
   );
 
@@ -96,6 +106,20 @@ export function taskRoutes(routes: RouteTable, { closing }: ApiContext): void {
       return reply;
     },
   );
+}
+
+/** Has the fields from which the Docker CLI builds the prefix of a log line. */
+function serializeRemovedTask({ id, serviceId, slot, nodeId, createdAtMs }: LoggedTask): string {
+  return JSON.stringify({
+    ID: id,
+    CreatedAt: new Date(createdAtMs).toISOString(),
+    Spec: { ContainerSpec: {} },
+    ServiceID: serviceId,
+    ...(slot > 0 && { Slot: slot }),
+    NodeID: nodeId,
+    Status: { State: "remove", Message: "the task has been removed, and only its log remains" },
+    DesiredState: "remove",
+  });
 }
 
 function taskMatches(task: Task, filters: Filters): boolean {

@@ -44,6 +44,14 @@ export function fakeBackend(state: FakeState): ServerBackend {
     volumeBackups: fakeVolumeBackups,
     stacks: fakeStacks,
     http: fakeHttp(state),
+    logs: {
+      search: async () =>
+        (async function* () {
+          yield { Type: "end", Truncated: "" } as const;
+        })(),
+      remove: async () => ({ Files: 0, Bytes: 0, Errors: [] }),
+      findRemovedTask: () => undefined,
+    },
     nodeDisks: { measure: async () => [], prune: async () => [] },
     listRetainedImages: async () => new Set(),
     dashboard: {

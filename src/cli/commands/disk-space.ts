@@ -21,7 +21,8 @@ interface NodeDiskJson extends NodeResultJson {
     readonly Available: number;
     readonly Level: string;
     readonly Complete: boolean;
-    readonly Used: Readonly<Record<DiskUseKind, number>>;
+    /** A node of an earlier release has no archive. */
+    readonly Used: Readonly<Partial<Record<DiskUseKind, number>>>;
     readonly Largest: readonly { Kind: NamedDiskUse["kind"]; Name: string; Size: number }[];
   };
 }
@@ -33,6 +34,7 @@ interface NodePruneJson extends NodeResultJson {
 const kindHeaders: Readonly<Record<DiskUseKind, string>> = {
   images: "IMAGES",
   logs: "LOGS",
+  archive: "ARCHIVED LOGS",
   layers: "CONTAINERS",
   volumes: "VOLUMES",
   copies: "COPIES",
@@ -124,7 +126,7 @@ function printDisks(cli: Cli, nodes: readonly NodeDiskJson[]): void {
     if (disk === undefined) return [];
     const free = humanSize(disk.Available) + (disk.Level === "enough" ? "" : ` (${disk.Level})`);
     const used = diskUseKinds.map((kind) =>
-      kind === "foreign" && !disk.Complete ? "unknown" : humanSize(disk.Used[kind]),
+      kind === "foreign" && !disk.Complete ? "unknown" : humanSize(disk.Used[kind] ?? 0),
     );
     return [[Hostname, humanSize(disk.Size), free, ...used]];
   });

@@ -1,4 +1,5 @@
 /** The `shoal swarm` commands: init, join, join-token, leave, update, ca, unlock-key and unlock. */
+
 import {
   checkHttpSettings,
   httpSettingFlags,
@@ -7,6 +8,7 @@ import {
 } from "../../http/cli/settings-flags.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
+import { logSettingFlags, withLogSettings } from "../../logs/cli/settings-flags.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
@@ -274,6 +276,7 @@ const updateFlags: readonly FlagSpec[] = [
     help: "Grace period in which an unresponsive node can return and keep its containers",
     default: "1m0s",
   },
+  ...logSettingFlags,
 ];
 
 const update: CommandSpec = {
@@ -308,6 +311,7 @@ async function updateSpec(cli: Cli, flags: Flags): Promise<boolean> {
     const label = `shoal.${name.replace("alert-", "alert.")}`;
     if (ns !== null) spec.Labels = { ...spec.Labels, [label]: formatGoDuration(ns) };
   }
+  spec.Labels = withLogSettings(spec.Labels ?? {}, flags);
   if (flags.has("autolock"))
     spec.EncryptionConfig = { AutoLockManagers: flags.isEnabled("autolock") };
   await postSpec(cli, swarm, spec, { worker: false, manager: false });

@@ -12,6 +12,9 @@ import { createHttpBackend } from "../../http/backend/http.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { filterInSteps } from "../../lib/steps.ts";
+import type { ArchiveConnector } from "../../logs/backend/archives.ts";
+import { createLogBackend } from "../../logs/backend/logs.ts";
+import type { ShownTasks } from "../../logs/backend/service-logs.ts";
 import { planRootChange } from "../../manager/ca/root-rotation.ts";
 import { isDirty } from "../../manager/common/dirty.ts";
 import { lookUp, requireCluster } from "../../manager/common/lookup.ts";
@@ -62,6 +65,8 @@ export interface ClusterBackendOptions {
   readonly listSnapshots?: SnapshotLister;
   readonly askNode?: VolumeRequester;
   readonly readAccessLog?: NodeLogReader;
+  readonly shownTasks?: ShownTasks;
+  readonly connectToArchive?: ArchiveConnector;
   /** Set for the backend of a single request. */
   readonly hooks?: RequestHooks;
 }
@@ -79,6 +84,7 @@ export function createClusterBackend(
   | "managedVolumes"
   | "volumeBackups"
   | "http"
+  | "logs"
   | "tasks"
   | "networks"
   | "secrets"
@@ -209,6 +215,7 @@ export function createClusterBackend(
     volumeBackups: createVolumeBackupBackend({ ...options, ...store }),
     http: createHttpBackend({ ...options, store }),
     alerts: createAlertBackend({ ...options, store }),
+    logs: createLogBackend({ ...options, store }),
     tasks,
     networks,
     ...secretAndConfigBackends,

@@ -5,8 +5,9 @@
 import { expect, test } from "vitest";
 import { parseTimestampNs } from "../../engine/rfc3339.ts";
 import { failure } from "../../lib/errors.ts";
+import { featureLevels } from "../../model/feature-level.ts";
 import type { TaskState } from "../../model/task-state.ts";
-import { aNode, aStatus, aTask, instant } from "../../model/testing/rows.ts";
+import { aDescription, aNode, aStatus, aTask, instant } from "../../model/testing/rows.ts";
 import { createStore } from "../../store/store.ts";
 import type { Action } from "../../store/types.ts";
 import { FakeClock } from "../../worker/testing/fake-clock.ts";
@@ -16,6 +17,7 @@ import { createSwarmLogs } from "./logs.ts";
 type Written = [second: number, text: string][];
 
 function cluster() {
+  const description = aDescription({ hostname: "n1", featureLevel: featureLevels.http });
   const store = createStore();
   const clock = new FakeClock();
   const containers = new Map<string, Written>();
@@ -25,7 +27,7 @@ function cluster() {
     index++;
     store.apply(index, { proposalId: `p${index}`, at: instant(index), groups: [[row]] });
   };
-  put({ table: "nodes", kind: "put", row: aNode("n1"), expect: null });
+  put({ table: "nodes", kind: "put", row: aNode("n1", { description }), expect: null });
   const versions = new Map<string, number>();
   const task = (id: string, state: TaskState) => {
     const row = aTask(id, { serviceId: "s1", nodeId: "n1", status: aStatus({ state }) });
@@ -44,14 +46,14 @@ function cluster() {
     }
     if (node.lost) throw failure("unavailable", "the node is lost");
   });
-  const read = (follow: boolean) =>
+  const read = (follow: boolean, sinceNs: bigint | null = null) =>
     logs
       .serviceLogs({ store }, "s1", {
         follow,
         stdout: true,
         stderr: true,
         tail: -1,
-        sinceNs: null,
+        sinceNs,
         untilNs: null,
         signal: new AbortController().signal,
       })
@@ -118,4 +120,14 @@ test("without follow, returns the lines of all started tasks and reports the one
   expect((await texts(read(false), 9)).sort()).toEqual(["a", "b"]);
   node.lost = true;
   await expect(texts(read(false), 9)).rejects.toThrow("the node is lost");
+});
+
+test("with a start time, a node of an earlier release still sends the logs of its containers", async () => {
+  const { containers, task, read } = cluster();
+  containers.set("t1", [
+    [1, "early"],
+    [3, "late"],
+  ]);
+  task("t1", "running");
+  expect(await texts(read(false, parseTimestampNs("2026-12-19T00:00:02Z")), 9)).toEqual(["late"]);
 });

@@ -2,11 +2,20 @@
  * Collects service and task logs from every node that runs a task, and merges the lines as they
  * arrive.
  */
+
 import type { LogsQuery, TaskLogLine } from "../../backend/logs.ts";
 import { parseTimestampNs } from "../../engine/rfc3339.ts";
 import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { createConnector, hasArchive, listNodes } from "../../logs/backend/archives.ts";
+import {
+  incompleteLogError,
+  interleave,
+  readArchivedLines,
+  ShownTasks,
+  usesArchives,
+} from "../../logs/backend/service-logs.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
@@ -35,21 +44,36 @@ export function createSwarmLogs(
   swarm: Pick<SwarmNode, "identity" | "state">,
   clock: Clock,
   read: typeof readLogs = readLogs,
-): SwarmLogs {
-  const dependencies = { swarm, clock, read };
+): SwarmLogs & { readonly shownTasks: ShownTasks } {
+  const shownTasks = new ShownTasks();
+  function readLines(
+    manager: ManagerStore,
+    serviceId: string,
+    taskId: string | null,
+    query: LogsQuery,
+  ): AsyncIterable<TaskLogLine> {
+    const view = () => manager.store.view();
+    const readContainers = (isOnNode: (nodeId: string) => boolean) => {
+      const includesTask = (task: Task): boolean =>
+        task.serviceId === serviceId &&
+        (taskId === null || task.id === taskId) &&
+        isOnNode(task.nodeId ?? "");
+      const tasks = [...view().table("tasks").by("service", serviceId)].filter(includesTask);
+      return new MergedLogs({ swarm, clock, read }, manager, query).lines(tasks, includesTask);
+    };
+    if (!usesArchives(query)) return readContainers(() => true);
+    const outdated = listNodes(view()).flatMap((node) => (hasArchive(node) ? [] : node.id));
+    const source = { view, connect: createConnector(swarm), shownTasks, nowMs: clock.now() };
+    const archived = readArchivedLines({ ...source, serviceId, taskId, outdated }, query);
+    if (outdated.length === 0) return archived;
+    return interleave([archived, readContainers((nodeId) => outdated.includes(nodeId))]);
+  }
   return {
-    serviceLogs(manager, serviceId, query) {
-      const tasks = [...manager.store.view().table("tasks").by("service", serviceId)];
-      const includesTask = (task: Task): boolean => task.serviceId === serviceId;
-      return new MergedLogs(dependencies, manager, query).lines(tasks, includesTask);
-    },
+    shownTasks,
+    serviceLogs: (manager, serviceId, query) => readLines(manager, serviceId, null, query),
     taskLogs(manager, taskId, query) {
-      const task = manager.store.view().table("tasks").get(taskId);
-      const includesTask = ({ id }: Task): boolean => id === taskId;
-      return new MergedLogs(dependencies, manager, query).lines(
-        task === undefined ? [] : [task],
-        includesTask,
-      );
+      const serviceId = manager.store.view().table("tasks").get(taskId)?.serviceId ?? "";
+      return readLines(manager, serviceId, taskId, query);
     },
   };
 }
@@ -97,10 +121,7 @@ class MergedLogs {
     try {
       yield* this.#drainBuffer();
       if (this.#failures.length > 0 && !stop.signal.aborted) {
-        throw failure(
-          "internal",
-          `incomplete log stream. some logs could not be retrieved for the following reasons: ${this.#failures.join(", ")}`,
-        );
+        throw incompleteLogError(this.#failures);
       }
     } finally {
       unwatch();

@@ -21,6 +21,7 @@ const namedUsesMax = 5;
 const ownEntries: readonly (readonly [RegExp, DiskUseKind])[] = [
   [/^(?:images?|layers)$/, "images"],
   [/^volumes$/, "volumes"],
+  [/^logs$/, "archive"],
   [/^swarm(?:-before-.*)?$/, "swarm"],
   [/^(?:containers|audit|plugins|base-layer|\.spare-files|.*\.json)$/, "other"],
 ];

@@ -6,6 +6,7 @@ import type { TaskImages } from "../../image/format/task-images.ts";
 import { after, type Clock, monotonic } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import type { Sweeper } from "../../logs/node/sweeper.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";
@@ -28,6 +29,7 @@ export interface HousekeepingOptions {
   readonly config: Pick<Config, "dataRoot" | "execRoot" | "collectsGarbage">;
   readonly nodeEngine: Pick<NodeEngine, "images" | "engine" | "measureDisk" | "largestDiskUse">;
   readonly releaseBlobs: (imageId: string) => Promise<void>;
+  readonly logArchive: Pick<Sweeper, "listGarbage" | "afterShortening">;
   readonly swarm: () => SwarmNode;
   readonly clock: Clock;
   readonly log: Log;
@@ -50,12 +52,19 @@ export class Housekeeping {
       releaseBlobs,
       clock,
     });
-    const logs = logGarbage(() => nodeEngine.engine.list());
+    const { logArchive } = options;
+    const logs = logGarbage(
+      () => nodeEngine.engine.list(),
+      (taskId) => logArchive.afterShortening(taskId),
+    );
     this.#collector = new GarbageCollector({
       sources: [
         downloadGarbage(nodeEngine.images.collection),
         images,
         cacheMountGarbage(this.cacheMounts),
+        async function* (scope) {
+          if (scope === "all") yield* logArchive.listGarbage();
+        },
         logs,
         ownLogGarbage(config.execRoot),
         layerGarbage(config.dataRoot, () => nodeEngine.engine.list()),

@@ -16,13 +16,19 @@ const daemonLogPath = "/var/log/shoald.log";
 
 type LoggedContainer = Pick<Container, "id" | "name" | "labels" | "logPath" | "finishedAt">;
 
-/** Yields the logs of finished tasks, oldest first, and then the rotated files of running ones. */
-export function logGarbage(containers: () => Promise<readonly LoggedContainer[]>): GarbageSource {
+/**
+ * Yields the logs of finished tasks, oldest first, and then the rotated files of running ones.
+ * `afterShortening` releases the archive's links to the removed files.
+ */
+export function logGarbage(
+  containers: () => Promise<readonly LoggedContainer[]>,
+  afterShortening: (taskId: string) => Promise<void> = async () => {},
+): GarbageSource {
   return async function* (scope) {
     if (scope !== "all") return;
     const endTime = ({ finishedAt }: LoggedContainer) => finishedAt ?? Number.MAX_SAFE_INTEGER;
     const tasks = (await containers()).filter(isTask).sort((a, b) => endTime(a) - endTime(b));
-    for (const { name, logPath, finishedAt } of tasks) {
+    for (const { name, labels, logPath, finishedAt } of tasks) {
       const files = await listLogFiles(logPath);
       const currentBytes = files.find(({ path }) => path === logPath)?.bytes ?? 0;
       const rotated = files.filter(({ path }) => path !== logPath);
@@ -36,6 +42,7 @@ export function logGarbage(containers: () => Promise<readonly LoggedContainer[]>
       const remove = async () => {
         for (const { path } of rotated) await rm(path, { force: true });
         if (excessBytes > 0) await keepEndOfLog(logPath, keptBytes).catch(ignoreIfRemoved);
+        await afterShortening(labels["com.docker.swarm.task.id"] ?? "");
         return true;
       };
       yield { kind: "log", name, bytes, reason, remove };

@@ -186,7 +186,12 @@ function withRuntimeDevices(
 async function buildLogConfig(container: Container, host: HostFacts): Promise<NativeLog | null> {
   const options = parseLogOptions(container.logDriver);
   if (options === null) return null;
-  const log = { path: container.logPath, ...options, ...(await buildLogAttributes(container)) };
+  const log = {
+    path: container.logPath,
+    ...options,
+    ...(await buildLogAttributes(container)),
+    ...(container.logArchiveDirectory && { archiveDirectory: container.logArchiveDirectory }),
+  };
   if (container.logDriver.name !== "journald") return log;
   if (!(await host.exists(journalSocket))) {
     throw failure(

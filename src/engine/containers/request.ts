@@ -47,6 +47,7 @@ export interface ContainerRequest {
   readonly labels: Labels;
   readonly limits: Limits | null;
   readonly logDriver: TaskSpec["logDriver"];
+  readonly logArchiveDirectory?: string;
   readonly networks: Container["networks"];
   /**
    * Returns the secrets and configs when the container is created. This is a function so that a
@@ -218,6 +219,7 @@ export function buildContainerRecord(
     directory: records.containerDirectory(request.id),
     declared: { exposedPorts: image.config.exposedPorts, volumes: image.config.volumes },
     logPath: keepsLog ? `${records.containerDirectory(request.id)}/${request.id}-json.log` : "",
+    ...(request.logArchiveDirectory && { logArchiveDirectory: request.logArchiveDirectory }),
     logDriver: {
       name: request.logDriver?.name || "json-file",
       options: request.logDriver?.options ?? {},

@@ -93,6 +93,10 @@ beforeAll(async () => {
       taskApi: () => {},
       builtIn: () => () => {},
       volumeCopy: () => {},
+      logArchive: {
+        acceptManager: (socket) => socket.destroy(),
+        acceptCopies: (socket) => socket.destroy(),
+      },
       networkCheck: async () => ({}),
       disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),

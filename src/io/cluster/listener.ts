@@ -73,6 +73,11 @@ export interface ClusterHandlers {
   builtIn(query: URLSearchParams): (connection: Duplex) => void;
   /** Accepts the connection of a node that copies a managed volume. */
   volumeCopy(connection: Duplex, peer: Identity): void;
+  /** Accepts a manager that searches the log archive, and a node that sends a copy of its logs. */
+  readonly logArchive: {
+    acceptManager(connection: Duplex): void;
+    acceptCopies(connection: Duplex, nodeId: string): void;
+  };
   /** Serves an image blob. `address` is the client's address. */
   blobs(
     digest: string,
@@ -114,6 +119,8 @@ const requiredRights: Readonly<Record<string, RequiredRight | "nothing">> = {
   [clusterPaths.raft]: "raft",
   [clusterPaths.relay]: "manager",
   [clusterPaths.logs]: "manager",
+  [clusterPaths.logArchive]: "manager",
+  [clusterPaths.logCopy]: "member",
   [clusterPaths.engine]: "manager",
   [clusterPaths.taskApi]: "node",
   [clusterPaths.builtIn]: "member",
@@ -129,6 +136,8 @@ const streamPaths: readonly string[] = [
   clusterPaths.taskApi,
   clusterPaths.builtIn,
   clusterPaths.volumeCopy,
+  clusterPaths.logArchive,
+  clusterPaths.logCopy,
 ];
 const upgradedPaths: readonly string[] = [
   clusterPaths.session,
@@ -415,6 +424,9 @@ class MutualTlsListener implements ClusterListener {
       if (serveBuiltIn !== null) serveBuiltIn(socket);
       else if (path === clusterPaths.engine) this.#handlers.engine(socket, peer);
       else if (path === clusterPaths.volumeCopy) this.#handlers.volumeCopy(socket, peer);
+      else if (path === clusterPaths.logArchive) this.#handlers.logArchive.acceptManager(socket);
+      else if (path === clusterPaths.logCopy)
+        this.#handlers.logArchive.acceptCopies(socket, peer.nodeId);
       else this.#handlers.taskApi(socket, peer, query.get("task") ?? "");
     } else if (path === clusterPaths.raft) {
       this.#managerServer.handleUpgrade(request, socket, head, (webSocket) =>

@@ -187,6 +187,10 @@ async function open(
       taskApi: () => {},
       builtIn: () => () => {},
       volumeCopy: () => {},
+      logArchive: {
+        acceptManager: (socket) => socket.destroy(),
+        acceptCopies: (socket) => socket.destroy(),
+      },
       networkCheck: async () => ({}),
       disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),

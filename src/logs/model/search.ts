@@ -66,3 +66,11 @@ export interface LogEndRecord {
 }
 
 export type LogRecord = LogLineRecord | LogWarningRecord | LogEndRecord;
+
+/** The answer to `DELETE /shoal/v1/logs`, which takes `stack`, `service` or `all=1`. */
+export interface LogRemoval {
+  readonly Files: number;
+  readonly Bytes: number;
+  /** One message for each node that may still have such logs. */
+  readonly Errors: readonly string[];
+}

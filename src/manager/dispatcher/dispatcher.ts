@@ -40,6 +40,7 @@ import {
   nodesOnNetworks,
 } from "./leaving-tasks.ts";
 import { arrivingMsMax, assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
+import { LogSessions } from "./log-sessions.ts";
 import { findCluster, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
 import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
@@ -117,6 +118,7 @@ class LeaderDispatcher implements Dispatcher {
   readonly #volumes: VolumeSessions;
   readonly #http = new HttpSessions(this.#sessions);
   readonly #httpTraffic: HttpTraffic;
+  readonly #logs = new LogSessions(this.#sessions);
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
   readonly #leavingTasks = new LeavingTasks();
@@ -301,6 +303,7 @@ class LeaderDispatcher implements Dispatcher {
       kind: "assign-all",
       revision: session.revision,
       set: toAssignmentSet(session.sent),
+      ...this.#logs.sessionOpened(session, view),
     });
     this.#heartbeats.sendSuspects(session);
     this.#storeStatuses(session, hello.statuses);
@@ -426,6 +429,7 @@ class LeaderDispatcher implements Dispatcher {
       }
       this.#volumes.observe(change);
       if (this.#http.observe(change, view)) this.#scheduleFlush();
+      if (this.#logs.observe(change, view)) this.#scheduleFlush();
       if (change.table === "nodes") this.#observeNode(change);
       if (change.table === "clusters") this.#markMembershipStale();
       if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);
@@ -540,6 +544,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#staleSessions.clear();
     // A node that confirms a revision has then also applied the routes of the same change.
     this.#http.flush(view);
+    this.#logs.flush(view);
     for (const session of stale) this.#sendDiff(session, view);
     this.#releaseTasks(this.#leavingTasks.markSent((nodeId) => this.#sessions.get(nodeId) ?? null));
     if (!this.#membershipStale) return;

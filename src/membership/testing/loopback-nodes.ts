@@ -98,6 +98,10 @@ export class LoopbackNodes {
       taskApi: () => {},
       builtIn: () => () => {},
       volumeCopy: () => {},
+      logArchive: {
+        acceptManager: (socket) => socket.destroy(),
+        acceptCopies: (socket) => socket.destroy(),
+      },
       networkCheck: async () => ({}),
       disk: async () => ({}),
       registryLogins: async () => ({ logins: [] }),

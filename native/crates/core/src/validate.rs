@@ -87,6 +87,9 @@ fn check_log(create: &Create) -> Result<(), Failure> {
         return Ok(());
     };
     rootfs_path::components("reading log.path", &log.path)?;
+    if let Some(directory) = &log.archive_directory {
+        rootfs_path::components("reading log.archiveDirectory", directory)?;
+    }
     if log.max_files == 0 || log.max_size_bytes == Some(0) {
         return Err(Failure::invalid(
             "reading log",

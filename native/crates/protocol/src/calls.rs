@@ -187,6 +187,9 @@ pub struct Log {
     /// Records are also sent to the systemd journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalLog>,
+    /// Each file of the log is also linked into this directory, as `SEQUENCE.log`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_directory: Option<String>,
 }
 
 /// The journal's socket, and the fields of every entry.

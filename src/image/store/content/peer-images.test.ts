@@ -103,6 +103,7 @@ async function listen(store: PeerStore): Promise<string> {
     taskApi: () => {},
     builtIn: () => () => {},
     volumeCopy: () => {},
+    logArchive: { acceptManager: () => {}, acceptCopies: () => {} },
     networkCheck: async () => ({}),
     disk: async () => ({}),
     registryLogins: async () => ({ logins: [] }),

@@ -1,5 +1,6 @@
 //! Appends a container's log records to a file, and rotates the file by renaming it.
 
+use super::archive::ArchiveLinks;
 use super::compress::lock;
 use super::framer::PIECE_BYTES_MAX;
 use super::journal::Journal;
@@ -40,6 +41,7 @@ pub struct LogFile {
     /// The `attrs` field of every record.
     attributes: String,
     journal: Option<Journal>,
+    archive: Option<ArchiveLinks>,
     /// Set after a rotation, and cleared by the caller that reads it.
     pub rotated: bool,
     /// The number of records that could not be written (for example, to a full disk) or sent to the
@@ -63,6 +65,7 @@ impl LogFile {
             compress: log.compress,
             attributes: record::attributes(&log.attributes),
             journal: log.journal.as_ref().map(Journal::new),
+            archive: ArchiveLinks::open(log),
             rotated: false,
             lost: 0,
             record: Vec::new(),
@@ -148,6 +151,9 @@ impl LogFile {
             let _lock = self.compress.then(|| lock(&self.path));
             self.rename_all()
         };
+        if let (Ok(()), Some(archive)) = (&rotated, &mut self.archive) {
+            archive.add(&self.path);
+        }
         // If the rotation failed, keep writing: exceeding the limit is better than losing records.
         // Rotation is retried after another `size_max` bytes.
         self.rotated |= rotated.is_ok();

@@ -21,6 +21,7 @@ fn write_rotates_by_rename_and_keeps_at_most_max_files() {
         compress: false,
         attributes: Default::default(),
         journal: None,
+        archive_directory: None,
     };
     let mut file = LogFile::open(&log).expect("open");
     for number in 0..20 {
@@ -60,5 +61,35 @@ fn write_rotates_by_rename_and_keeps_at_most_max_files() {
         numbers.windows(2).all(|pair| pair[1] == pair[0] + 1),
         "{numbers:?}"
     );
+    fs::remove_dir_all(&dir).expect("clean");
+}
+
+#[test]
+fn the_archive_keeps_a_limited_number_of_files_that_rotation_removes() {
+    let dir = std::env::temp_dir().join(format!("shoal-archive-{}", std::process::id()));
+    let archive = dir.join("archive");
+    fs::create_dir_all(&archive).expect("dir");
+    let log = Log {
+        path: dir.join("json.log").display().to_string(),
+        max_size_bytes: Some(1),
+        max_files: 1,
+        mode: LogMode::Blocking,
+        max_buffer_bytes: 0,
+        compress: false,
+        attributes: Default::default(),
+        journal: None,
+        archive_directory: Some(archive.display().to_string()),
+    };
+    drop(LogFile::open(&log).expect("open"));
+    let mut file = LogFile::open(&log).expect("open again");
+    for number in 1..=1_003 {
+        let line = format!("line {number}\n");
+        file.write(Stream::Stdout, &[line.as_bytes()], NOON);
+    }
+    assert_eq!(fs::read_dir(&archive).expect("list").count(), 1_001);
+    for number in 3..=1_003 {
+        let text = fs::read_to_string(archive.join(format!("{number}.log"))).expect("read");
+        assert!(text.contains(&format!("line {number}\\n")), "{text}");
+    }
     fs::remove_dir_all(&dir).expect("clean");
 }

@@ -1,0 +1,52 @@
+/** Selects the logs that a request covers. Managers and nodes apply the same selector. */
+import { ownsStack } from "../../access/model/user.ts";
+import type { LoggedTask } from "./task-log.ts";
+
+/** A null field selects everything. */
+export interface LogSelector {
+  readonly stack: string | null;
+  /** The IDs and lowercase names of services. */
+  readonly services: readonly string[] | null;
+  readonly taskId: string | null;
+  /** The ID or the host name of a node. */
+  readonly node: string | null;
+  readonly rights: LogRights | null;
+}
+
+/** What a user who is limited to some stacks may read. */
+export interface LogRights {
+  /** A service that exists is judged by its current stack, as for `docker service logs`. */
+  readonly visibleServiceIds: readonly string[];
+  readonly hiddenServiceIds: readonly string[];
+  /**
+   * The log of a removed service requires that the user had its stack when the task was created.
+   * Otherwise a new stack would inherit the logs of an earlier one with the same name.
+   */
+  readonly stacks: readonly { readonly pattern: string; readonly sinceMs: number }[];
+}
+
+export function createTaskFilter(selector: LogSelector): (task: LoggedTask) => boolean {
+  const { stack, services, taskId, node, rights } = selector;
+  const mayRead = rights === null ? () => true : createRightsFilter(rights);
+  return (task) =>
+    (stack === null || task.stack === stack) &&
+    (taskId === null || task.id === taskId) &&
+    (node === null || task.nodeId === node || task.nodeName === node) &&
+    (services === null || listReferences(task).some((name) => services.includes(name))) &&
+    mayRead(task);
+}
+
+/** Returns the values of `LogSelector.services` that select the task. */
+export function listReferences(task: LoggedTask): readonly string[] {
+  return [task.serviceId, task.serviceName.toLowerCase()];
+}
+
+function createRightsFilter(rights: LogRights): (task: LoggedTask) => boolean {
+  const [visible, hidden] = [new Set(rights.visibleServiceIds), new Set(rights.hiddenServiceIds)];
+  return ({ serviceId, stack, createdAtMs }) =>
+    visible.has(serviceId) ||
+    (!hidden.has(serviceId) &&
+      rights.stacks.some(
+        ({ pattern, sinceMs }) => createdAtMs >= sinceMs && ownsStack({ stacks: [pattern] }, stack),
+      ));
+}
