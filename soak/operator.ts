@@ -34,7 +34,7 @@ export class Operator {
   readonly themes: ReadonlySet<Theme>;
   readonly books: readonly StackBook[] = teams.map((team) => new StackBook(team));
   readonly requests: RequestJudge = new RequestJudge();
-  readonly alerts: AlertJudge = new AlertJudge();
+  readonly alerts: AlertJudge;
   /** The active fault of each sick node. */
   readonly faults: Map<string, Fault> = new Map();
   /** The commands so far, as a shell script. */
@@ -53,6 +53,7 @@ export class Operator {
   constructor(site: Site, themes: ReadonlySet<Theme>) {
     this.site = site;
     this.themes = themes;
+    this.alerts = new AlertJudge(!site.isSimulated);
   }
 
   get nodes(): readonly string[] {

@@ -45,12 +45,18 @@ export class AlertJudge {
   /** The rules that each receiver was told of, and "resolved", by receiver and alert ID. */
   readonly #told = new Map<string, Set<string>>();
 
+  readonly #hasIssuer: boolean;
+
+  /** A simulated swarm issues no certificates, so its host names really lack them. */
+  constructor(hasIssuer: boolean) {
+    this.#hasIssuer = hasIssuer;
+  }
+
   noteFault(now: number): void {
     this.#faultAt = now;
   }
 
-  /** Records trouble that the operator causes on purpose, and that no list shows. */
-  noteTrouble(kind: string, name: string, now: number): void {
+  #noteTrouble(kind: string, name: string, now: number): void {
     this.#seenAt.set(`${kind} ${name}`, now);
   }
 
@@ -58,15 +64,16 @@ export class AlertJudge {
     if (isDisturbed) this.noteFault(now);
     for (const service of state.services) {
       for (const kind of listTroubles(service, state))
-        this.noteTrouble(kind, service.Spec.Name, now);
+        this.#noteTrouble(kind, service.Spec.Name, now);
     }
     for (const { Description, Status } of state.nodes) {
-      if (Status.Conditions !== undefined) this.noteTrouble("condition", Description.Hostname, now);
+      if (Status.Conditions !== undefined)
+        this.#noteTrouble("condition", Description.Hostname, now);
     }
     for (const { Name, State, Notice } of state.volumes) {
-      if (/^(lost|missing|ambiguous)$/.test(State)) this.noteTrouble("lost", Name, now);
+      if (/^(lost|missing|ambiguous)$/.test(State)) this.#noteTrouble("lost", Name, now);
       const isFailing = /back(ed )?up.*(failed: (?!it was canceled)|secret)/.test(Notice);
-      if (isFailing) this.noteTrouble("backup", Name, now);
+      if (isFailing) this.#noteTrouble("backup", Name, now);
     }
   }
 
@@ -91,6 +98,7 @@ export class AlertJudge {
       throw broken("the receiver of a stack gets an alert about something else");
     }
     if (State === "resolved" && isKnown) return;
+    if (Rule === "CertificateExpiresSoon" && !this.#hasIssuer) return;
     const times = (justifications[Rule] ?? []).map((kind) =>
       this.#seenAt.get(`${kind} ${Subject.Name}`),
     );

@@ -1,0 +1,37 @@
+import { expect, test } from "vitest";
+import { anEntry } from "../../src/alerts/model/testing/rows.ts";
+import type { ReceivedEntry } from "../inbox.ts";
+import { type Service, SwarmState } from "../state.ts";
+import { AlertJudge } from "./alerts.ts";
+
+function judge(env: readonly string[], ...changes: readonly Partial<ReceivedEntry>[]): AlertJudge {
+  const TaskTemplate = { ContainerSpec: { Image: "", Env: env } };
+  const service: Service = { ID: "s", Spec: { Name: "web", Mode: {}, TaskTemplate } };
+  const alerts = new AlertJudge(true);
+  alerts.observe(
+    new SwarmState({ services: [service], tasks: [], nodes: [], volumes: [] }),
+    false,
+    0,
+  );
+  const delivery = { receiver: "all", messageId: "m", receivedAt: 1_000 };
+  alerts.check({ entries: changes.map((change) => ({ ...anEntry(), ...delivery, ...change })) });
+  return alerts;
+}
+
+const flawed = ["FLAW=crash"];
+
+test("the alert of a flawed service passes, and is open until its recovery arrives", () => {
+  expect(judge(flawed, {}).listUnresolved()).toHaveLength(1);
+  expect(judge(flawed, {}, { State: "resolved" }).listUnresolved()).toEqual([]);
+});
+
+test.for<[string[], Partial<ReceivedEntry>[], RegExp]>([
+  [[], [{}], /without trouble/],
+  [flawed, [{ Rule: "SwarmNodeDown" }], /without trouble/],
+  [flawed, [{ receivedAt: 600_000 }], /without trouble/],
+  [flawed, [{}, {}], /sent twice/],
+  [flawed, [{ State: "resolved" }, {}], /sent twice/],
+  [flawed, [{ receiver: "shop" }], /something else/],
+])("with the variables %j, the messages %j break the promise", ([env, entries, reason]) => {
+  expect(() => judge(env, ...entries)).toThrow(reason);
+});
