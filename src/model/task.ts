@@ -206,6 +206,12 @@ export interface TaskSpec {
 }
 /** The error of a task that fails its readiness check begins with this text. */
 export const notReadyPrefix = "not ready: ";
+/** The error of a task whose container was gone after a power failure or a reboot ends with this text. */
+export const unknownExitSuffix = ": the actual exit code is unknown";
+/** Returns true if the task has ended with its node, which says nothing about its program. */
+export function hasEndedWithNode({ status }: Pick<Task, "status">): boolean {
+  return status.state === "failed" && status.error?.endsWith(unknownExitSuffix) === true;
+}
 export interface TaskStatus {
   readonly state: TaskState;
   /** The current activity, e.g. "preparing"; shown to the user. */

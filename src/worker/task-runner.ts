@@ -14,7 +14,7 @@ import { defaultStopGraceNs } from "../model/defaults.ts";
 import { isExclusive } from "../model/exclusive.ts";
 import { isRouted } from "../model/http-routes.ts";
 import { readReadinessProbe } from "../model/probes.ts";
-import { notReadyPrefix, type TaskStatus, taskName } from "../model/task.ts";
+import { notReadyPrefix, type TaskStatus, taskName, unknownExitSuffix } from "../model/task.ts";
 import { isBefore, isTerminal, type TaskState } from "../model/task-state.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { VolumeReconciler } from "../volumes/node/reconciler.ts";
@@ -315,7 +315,7 @@ export class TaskRunner {
       return;
     }
     const detail = !exit.known
-      ? ": the actual exit code is unknown"
+      ? unknownExitSuffix
       : exit.oomKilled
         ? `: ${describeOomKill(this.#task, exit.atMemoryLimit)}`
         : "";

@@ -100,6 +100,22 @@ test.for([5, 0])(
   },
 );
 
+test("tasks that end with their node are not in a crash loop", async () => {
+  const { fixture, assess } = start({}, healthyPlan);
+  const error = "task: non-zero exit (137): the actual exit code is unknown";
+  for (let outage = 0; outage < 4; outage++) {
+    await fixture.clock.advance(30_000);
+    for (const task of [...fixture.store.view().table("tasks").all()]) {
+      if (task.status.state !== "running") continue;
+      const appliedAt = fixture.clock.now();
+      const status = { ...task.status, state: "failed", error, exitCode: 137, appliedAt } as const;
+      fixture.proposer.commit([updateRow("tasks", task, { status })]);
+    }
+  }
+  await fixture.clock.advance(10_000);
+  expect(assess()).toMatchObject({ state: "healthy", running: 2, recentFailures: 0 });
+});
+
 test("a crash loop shows its age, which survives scaling and ends with a recovery", async () => {
   const { fixture, assess } = start({}, ends("failed", 12_000));
   await fixture.clock.advance(10.5 * 60_000);

@@ -10,7 +10,7 @@ import type { View } from "../../store/types.ts";
 import { isDirty } from "../common/dirty.ts";
 import { groupBySlot, type Slot } from "../common/slots.ts";
 import { findAwaitedNode } from "../orchestrator/blocked-slots.ts";
-import { endedAt, isFinished } from "../orchestrator/restart.ts";
+import { endedAt, isFinished, isOwnFailure } from "../orchestrator/restart.ts";
 
 /** Failures that are older than this do not count. */
 const failureWindowMs = 15 * 60_000;
@@ -155,7 +155,7 @@ function noteFailures(
   const isRecent = (at: InstantMs) => now - at < failureWindowMs;
   // A service's task that exits with code 0 and is restarted is in a loop as well.
   const hasExited = (task: Task) =>
-    isFailure(task) || (task.status.state === "complete" && !isJob(service.spec));
+    isOwnFailure(task) || (task.status.state === "complete" && !isJob(service.spec));
   const failed = tasks.filter(
     (task) => hasExited(task) && isRecent(endedAt(task)) && !isDirty(task, service, view),
   );

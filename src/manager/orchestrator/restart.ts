@@ -7,7 +7,7 @@ import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { defaultRestart } from "../../model/defaults.ts";
 import { restartDelayMs } from "../../model/restart-delay.ts";
 import { compareCreation } from "../../model/stored.ts";
-import type { PastFailure, Task } from "../../model/task.ts";
+import { hasEndedWithNode, type PastFailure, type Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { failureWindowMs, isFailure } from "../../scheduler/node-view.ts";
 import { checkRow, updateRow } from "../../store/actions.ts";
@@ -123,7 +123,7 @@ function inheritedFailures(
 ): readonly PastFailure[] {
   if (task === null || task.specVersion !== service.specVersion) return [];
   const { nodeId, pastFailures = [] } = task;
-  const ownFailure = nodeId !== null && isFailure(task) ? [{ nodeId, at: endedAt(task) }] : [];
+  const ownFailure = nodeId !== null && isOwnFailure(task) ? [{ nodeId, at: endedAt(task) }] : [];
   return [...pastFailures, ...ownFailure]
     .filter(({ at }) => after(at, failureWindowMs) > now)
     .slice(-pastFailuresMax);
@@ -133,10 +133,15 @@ function inheritedFailures(
 function findFailingSince(task: Task | null, context: ReconcileContext): InstantMs | undefined {
   if (task === null || context.isDirty(task)) return undefined;
   const hasExited =
-    isFailure(task) || (task.status.state === "complete" && task.jobIteration === undefined);
+    isOwnFailure(task) || (task.status.state === "complete" && task.jobIteration === undefined);
   const end = hasExited ? endedAt(task) : context.now;
   const hasRecovered = end - (task.runningAt ?? end) > failureWindowMs;
   return (hasRecovered ? undefined : task.failingSince) ?? (hasExited ? end : undefined);
+}
+
+/** Returns true if the task has failed, and not because its node lost power or was rebooted. */
+export function isOwnFailure(task: Task): boolean {
+  return isFailure(task) && !hasEndedWithNode(task);
 }
 
 /** Returns when a task ended, preferring the time at which a manager stored the status. */
