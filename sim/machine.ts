@@ -8,7 +8,7 @@ import { errorMessage } from "../src/lib/errors.ts";
 import { silentLog } from "../src/lib/log.ts";
 import { Timeouts } from "../src/lib/timeouts.ts";
 import { currentLevel } from "../src/model/feature-level.ts";
-import type { NodeDescription } from "../src/model/node.ts";
+import type { BootStatus, NodeDescription } from "../src/model/node.ts";
 import type { PeerId } from "../src/raft/types.ts";
 import { clusterPaths, type ToAgent, type ToManager } from "../src/wire/session.ts";
 import {
@@ -45,7 +45,10 @@ export interface MachineOptions {
 }
 
 /** The parts of a node that the agent acts through. */
-export type NodeParts = Pick<AgentOptions, "executor" | "networks" | "volumeHost" | "httpProxy">;
+export type NodeParts = Pick<
+  AgentOptions,
+  "executor" | "networks" | "volumeHost" | "httpProxy" | "onReboot"
+>;
 
 /** The swarm membership that the daemon persists across restarts. */
 interface SavedMembership {
@@ -68,6 +71,8 @@ export class Machine {
   adaptParts: (parts: NodeParts, process: Process) => NodeParts = (parts) => parts;
   /** Called for each manager that the daemon starts, and with null at a demotion. */
   onManager: (manager: SimManager | null, process: Process) => void = () => {};
+  /** Set for a machine that the swarm can reboot. */
+  describeBoot: (() => BootStatus) | null = null;
   #powered = true;
   readonly #options: MachineOptions;
   readonly #db: SimWorkerDb;
@@ -277,7 +282,10 @@ export class Machine {
       random: random.fork(`agent ${this.#startCount}`),
       log: silentLog,
       timeouts: present(this.#timeouts, "a running daemon's timeouts"),
-      describe: async () => describeNode(host, this.#issuerKey),
+      describe: async () => ({
+        ...describeNode(host, this.#issuerKey),
+        ...(this.describeBoot && { boot: this.describeBoot() }),
+      }),
       onMembership: (membership) =>
         this.#enqueue(process, () => this.#applyMembership(process, membership)),
     });

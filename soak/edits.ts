@@ -59,6 +59,7 @@ function drawServerLabels({ random, team }: EditContext): Labels {
     { "shoal.node-grace": "20s" },
     { "shoal.publish": "keep" },
     { "shoal.drain": "start-first" },
+    { "shoal.reboot": "allow" },
     team.user === "root" ? { "shoal.api": "discover" } : { "shoal.api": `user:${team.user}` },
   ]);
 }

@@ -203,7 +203,7 @@ export class Operator {
 export function isReading(line: string): boolean {
   const verbs =
     /^\S+ (\S+ )?(ls|ps|inspect|explain|logs|history|export|plan|snapshots|reach|doctor|df|info|whoami|version|events|audit|images|top|exec|simulate|nodes|receivers|silences)( |$)/;
-  return verbs.test(line) || line.includes("--dry-run") || line.endsWith(" http ca");
+  return verbs.test(line) || /--dry-run|--status/.test(line) || line.endsWith(" http ca");
 }
 
 function lastLine({ out, err }: Outcome): string {

@@ -16,6 +16,7 @@ export const promises = {
   canaries: "A canary gets its share of a route's requests, and is aborted if it fails them.",
   alerts: "Each trouble that lasts raises an alert, and nothing else does.",
   logs: "The log of a removed task has each of its lines once, until it expires or is removed.",
+  maintenance: "Maintenance takes at most one node at a time.",
   isolation: "A user sees and changes nothing of another stack.",
   quotas: "A user stays within the stack's quota.",
   leftovers:

@@ -89,6 +89,12 @@ export interface Site {
   killTask(task: PlacedTask): Promise<void>;
   killProxy(node: string): Promise<void>;
   restartDaemon(node: string): Promise<void>;
+  /** Creates or removes the file with which the operating system asks for a reboot. */
+  setRebootRequired(node: string, isRequired: boolean): Promise<void>;
+  /** Returns the nodes that have run their reboot command, which only leaves a mark. */
+  listRebootOrders(): Promise<readonly string[]>;
+  /** Shuts a node down as its init system would, and starts it again. */
+  reboot(node: string): Promise<void>;
   inject(node: string, fault: Fault): Promise<void>;
   heal(node: string, fault: Fault): Promise<void>;
   /** Describes what the nodes hold beyond an empty swarm. */

@@ -148,6 +148,10 @@ const constants: Readonly<Record<string, string>> = {
   "Files in a node's log archive": "logs/model/limits.ts#archivedFilesMax",
   "Log archive on a low disk": "logs/model/limits.ts#lowDiskBytesMax",
   "Logs that a node copies in a second": "logs/model/limits.ts#copyBytesPerSecondMax",
+  "Package of an upgrade": "maintenance/cli/package-file.ts#packageBytesMax",
+  "Nodes that an upgrade checks at a time": "maintenance/cli/upgrade.ts#concurrentChecksMax",
+  "Nodes that wait for the reboot window": "maintenance/model/limits.ts#pendingRebootsMax",
+  "Run time of the reboot command": "maintenance/node/adapters/host.ts#commandMsMax",
 
   "Live views": "dashboard/limits.ts#viewersMax",
   "Events on the events page": "dashboard/limits.ts#eventRowsMax",

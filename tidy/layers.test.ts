@@ -37,6 +37,7 @@ const packageOwners: Readonly<Record<string, string>> = {
   fastify: "api */api",
   "find-my-way": "api",
   level: "worker/adapters",
+  "modern-tar": "maintenance/cli",
   msgpackr: "wire",
   nodemailer: "alerts/notifier/adapters",
   pino: "io",

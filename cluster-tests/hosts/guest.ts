@@ -61,6 +61,15 @@ export class Guest {
     return await must("sh", ["-c", `exec ${ssh} < "$0"`, file], { timeoutMs: stepMs });
   }
 
+  /** Returns the address of a local socket that leads to the guest's daemon until the guest reboots. */
+  async forwardApi(): Promise<string> {
+    const socket = join(storage, "machines", this.name, "api.sock");
+    const forward = ["-L", `${socket}:/run/shoal/shoal.sock`];
+    await this.sh("true");
+    await must("ssh", ["-O", "forward", ...forward, ...this.#sshArguments()]);
+    return `unix://${socket}`;
+  }
+
   /** Reboots the guest and returns when systemd has finished the next boot. */
   async reboot(): Promise<void> {
     const readBootId = "cat /proc/sys/kernel/random/boot_id";
@@ -79,7 +88,8 @@ export class Guest {
     const options = [
       ...[`IdentityFile=${folder}/id_ed25519`, `UserKnownHostsFile=${folder}/known_hosts`],
       ...["IdentitiesOnly=yes", "BatchMode=yes", "LogLevel=ERROR", "ConnectTimeout=30"],
-      ...["ControlMaster=auto", `ControlPath=${folder}/ssh.sock`, "ControlPersist=60"],
+      ...["ControlMaster=auto", `ControlPath=${folder}/ssh.sock`, "ControlPersist=600"],
+      "StreamLocalBindUnlink=yes",
       ...["ServerAliveInterval=5", "ServerAliveCountMax=12"],
     ];
     return ["-F", "/dev/null", ...options.flatMap((one) => ["-o", one]), `root@${this.address}`];

@@ -3,7 +3,7 @@
  * running. If its node was silent for less than the grace period, the original task must be kept.
  */
 import { readLabel, shoalLabels } from "../../src/model/labels.ts";
-import type { Node } from "../../src/model/node.ts";
+import { isShuttingDown, type Node } from "../../src/model/node.ts";
 import type { Service } from "../../src/model/service.ts";
 import { isSuspended, slotKey, type Task } from "../../src/model/task.ts";
 import { isTerminal } from "../../src/model/task-state.ts";
@@ -161,6 +161,9 @@ export class StopChecker {
     const tracked = this.#tasks.get(task.id);
     const isHealthy = task.status.state === "running" && this.#isRunning(task.id);
     if (tracked === undefined || tracked.mayBeStopped || !isHealthy) return;
+    // The task would end with its host anyway.
+    if (task.stopReason === "node-shutdown" || isShuttingDown(this.#nodes.get(task.nodeId ?? "")))
+      return;
     const others = [...this.#tasks.values()].filter(
       ({ row }) =>
         row.id !== task.id && row.serviceId === task.serviceId && slotKey(row) === slotKey(task),

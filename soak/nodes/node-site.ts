@@ -49,6 +49,9 @@ export interface NodeSiteOptions {
   readonly omittedFaults?: RegExp;
 }
 
+/** Each machine has its own /run, which a restart empties. */
+const rebootMark = "/run/reboot-ordered";
+
 export class NodeSite implements Site {
   readonly isSimulated = false;
   readonly isEarlierBuild: boolean;
@@ -84,6 +87,7 @@ export class NodeSite implements Site {
       "--memory",
       "700m",
       ...(hasClockFault ? ["--fake-clock"] : []),
+      ...(this.isEarlierBuild ? [] : ["--engine-opt", `reboot-command=touch ${rebootMark}`]),
     );
     this.#addresses = await swarm.addresses();
     this.#receiver = await listenForWebhooks(
@@ -286,6 +290,23 @@ export class NodeSite implements Site {
 
   async restartDaemon(node: string): Promise<void> {
     await this.swarm.machine("ssh", node, "kill -9 $(pgrep -f 'bin/[s]hoald' | tail -1)");
+  }
+
+  async setRebootRequired(node: string, isRequired: boolean): Promise<void> {
+    await this.swarm.machine("ssh", node, `${isRequired ? "touch" : "rm -f"} /run/reboot-required`);
+  }
+
+  async listRebootOrders(): Promise<readonly string[]> {
+    const lists = this.swarm.machines.map(async (node) => {
+      const mark = await this.swarm.machine("ssh", node, `ls ${rebootMark} 2>/dev/null || true`);
+      return mark === "" ? [] : [node];
+    });
+    return (await Promise.all(lists)).flat();
+  }
+
+  async reboot(node: string): Promise<void> {
+    await this.swarm.machine("ssh", node, `${programs}/shoald`, "--host-shutdown");
+    await this.swarm.machine("restart", node);
   }
 
   async inject(node: string, fault: Fault): Promise<void> {

@@ -28,6 +28,7 @@ export const simulatedFaults: Readonly<Record<string, Injector>> = {
   kill(node) {
     node.machine.powerOff();
     node.routes = null;
+    node.host.boot();
     return () => node.machine.start();
   },
   partition: cut(true),

@@ -4,6 +4,8 @@ import type { Machine, NodeParts } from "../../sim/machine.ts";
 import type { Process } from "../../sim/world.ts";
 import { present } from "../../src/lib/assert.ts";
 import { failure } from "../../src/lib/errors.ts";
+import { silentLog } from "../../src/lib/log.ts";
+import { Rebooter } from "../../src/maintenance/node/rebooter.ts";
 import type { NetworkAssignment } from "../../src/overlay-net/node/networks.ts";
 import { findOwnerConflict } from "../../src/volumes/model/volume-owner.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
@@ -11,6 +13,7 @@ import type { Executor } from "../../src/worker/executor.ts";
 import type { Inbox } from "../inbox.ts";
 import { images } from "../stack-file.ts";
 import { SimAlerts } from "./alerts.ts";
+import { SimHost } from "./host.ts";
 import { SimProxy } from "./proxy.ts";
 import type { Files, SimRepository } from "./repository.ts";
 import { openVolumeHost } from "./volume-host.ts";
@@ -36,6 +39,7 @@ export class SimNode {
   routes: NetworkAssignment | null = null;
   readonly proxy: SimProxy = new SimProxy();
   readonly alerts: SimAlerts;
+  readonly host: SimHost = new SimHost();
   readonly #cluster: Cluster;
   readonly #apps = new Map<string, App>();
 
@@ -60,9 +64,12 @@ export class SimNode {
         : null;
     });
     const random = cluster.random.fork(`volumes of ${machine.host}`);
+    const rebooter = new Rebooter(this.host, silentLog, () => machine.agent?.describe());
+    machine.describeBoot = () => rebooter.describe();
     machine.adaptParts = ({ executor, networks }, process): NodeParts => ({
       executor: this.#wrapExecutor(executor, process),
       httpProxy: this.proxy,
+      onReboot: (order) => void rebooter.obey(order),
       networks: {
         ...networks,
         assign: (assignment) => {

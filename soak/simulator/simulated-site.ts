@@ -30,9 +30,11 @@ import { SimNode } from "./node.ts";
 import { SimRepository } from "./repository.ts";
 
 const readMsMax = 10_000;
+const stopMsMax = 30_000;
+const bootMs = 8_000;
 const certificateMs = 12 * 3_600_000;
 /** The tables that have rows in an empty swarm. */
-const lastingTables = ["alerts", "clusters", "nodes", "networks", "http"];
+const lastingTables = ["alerts", "clusters", "nodes", "networks", "reboots", "http"];
 /** The lists that depend on the store alone. */
 const storedLists = ["/services", "/tasks"];
 
@@ -257,6 +259,26 @@ export class SimulatedSite implements Site {
     machine.crash();
     await this.sleep(1_000);
     machine.start();
+  }
+
+  async setRebootRequired(name: string, isRequired: boolean): Promise<void> {
+    const { host, machine } = this.#node(name);
+    host.isRequired = isRequired;
+    machine.agent?.describe();
+  }
+
+  async listRebootOrders(): Promise<readonly string[]> {
+    return this.#nodes.filter(({ host }) => host.isOrdered).map(({ name }) => name);
+  }
+
+  async reboot(name: string): Promise<void> {
+    const { machine } = this.#node(name);
+    const shutdown = present(machine.agent, `the agent of ${name}`).hostShutdown;
+    await shutdown.handOver();
+    await shutdown.stopTasks(stopMsMax);
+    await this.inject(name, "kill");
+    await this.sleep(bootMs);
+    await this.heal(name);
   }
 
   async inject(name: string, fault: Fault): Promise<void> {

@@ -6,6 +6,7 @@ import { deploymentVerbs } from "./deployments.ts";
 import { faultVerbs } from "./faults.ts";
 import { imageVerbs } from "./images.ts";
 import { logVerbs } from "./logs.ts";
+import { maintenanceVerbs } from "./maintenance.ts";
 import { nodeVerbs } from "./nodes.ts";
 import { proxyVerbs } from "./proxies.ts";
 import { rolloutVerbs } from "./rollouts.ts";
@@ -26,6 +27,7 @@ export const verbs: readonly Verb[] = [
   ...volumeVerbs,
   ...backupVerbs,
   ...nodeVerbs,
+  ...maintenanceVerbs,
   ...teamVerbs,
   ...choreVerbs,
   ...updatePlanVerbs,

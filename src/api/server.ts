@@ -17,6 +17,7 @@ import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import { shoalVersion } from "../lib/version.ts";
 import { logRoutes } from "../logs/api/logs.ts";
+import { rebootRoutes } from "../maintenance/api/reboots.ts";
 import { serviceRevisionRoutes, stackRoutes } from "../stacks/api/stacks.ts";
 import { managedVolumeRoutes } from "../volumes/api/managed-volumes.ts";
 import { volumeBackupRoutes } from "../volumes/api/volume-backups.ts";
@@ -83,6 +84,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   rolloutRoutes,
   managedVolumeRoutes,
   volumeBackupRoutes,
+  rebootRoutes,
   httpRoutes,
   logRoutes,
   taskRoutes,

@@ -20,6 +20,7 @@ import type { ManagedVolumeBackend } from "./managed-volumes.ts";
 import type { NetworkBackend } from "./networks.ts";
 import type { NodeBackend, NodeDiskBackend } from "./nodes.ts";
 import type { PluginBackend } from "./plugins.ts";
+import type { RebootBackend } from "./reboots.ts";
 import type { RegistryBackend } from "./registry.ts";
 import type { SecretBackend } from "./secrets.ts";
 import type {
@@ -43,6 +44,7 @@ export interface Backend {
   readonly swarm: SwarmBackend;
   readonly nodes: NodeBackend;
   readonly nodeDisks: NodeDiskBackend;
+  readonly reboots: RebootBackend;
   readonly services: ServiceBackend;
   readonly placement: PlacementBackend;
   readonly stacks: StackBackend;

@@ -22,6 +22,8 @@ export interface Terminal {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Milliseconds since the epoch. */
   now(): number;
+  /** Keeps the command running if its terminal or its reader goes away. Its output is then lost. */
+  outliveTerminal?(): void;
   /** Replaces the connections to the daemon. The simulator has no sockets. */
   readonly agent?: Agent;
 }

@@ -12,8 +12,10 @@ process.on("SIGINT", () => {
   abort.abort();
   setTimeout(() => process.exit(130), interruptGraceMs).unref();
 });
+let outlivesTerminal = false;
 // Exit quietly if the reader closes the pipe (`| head`), as other Unix commands do.
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
+  if (outlivesTerminal) return;
   if (error.code === "EPIPE") process.exit(0);
   throw error;
 });
@@ -36,6 +38,11 @@ void runShoal(
     input: () => process.stdin,
     env: process.env,
     now: () => Date.now(),
+    outliveTerminal() {
+      outlivesTerminal = true;
+      process.on("SIGHUP", () => {});
+      process.stderr.on("error", () => {});
+    },
   },
   abort.signal,
 ).then((code) => {

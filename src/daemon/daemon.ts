@@ -35,6 +35,8 @@ import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { shoalVersion } from "../lib/version.ts";
+import { openHost } from "../maintenance/node/adapters/host.ts";
+import { Rebooter } from "../maintenance/node/rebooter.ts";
 import { AutoJoin } from "../membership/auto-join.ts";
 import { createSwarmNode, type SwarmNode } from "../membership/swarm-node.ts";
 import { listSafetyCopies, swarmFiles } from "../membership/swarm-state.ts";
@@ -222,7 +224,11 @@ async function openNode(
   const { execRoot } = config;
   const taskSockets = new TaskSockets({ execRoot, engine, swarm: () => swarm, log });
   const conditions = await openConditions({ config, engine, disk: nodeEngine, clock, log });
+  const rebooter = new Rebooter(openHost(config.reboot, clock), log, () =>
+    worker.refreshDescription(),
+  );
   const worker: WorkerOpener = createWorkerOpener({
+    rebooter,
     logs,
     conditions,
     sockets: taskSockets,
@@ -249,6 +255,7 @@ async function openNode(
     describe: async (place) => ({
       ...(await describeNode(config, host, place, encryption, nodeEngine)),
       reservedMemoryBytes: host.memoryBytes - conditions.containerMemoryBytes,
+      boot: rebooter.describe(),
     }),
     openAgent: (options) => worker.openAgent(sources.withImageLookup(options)),
     taskLogs: (query, signal) =>

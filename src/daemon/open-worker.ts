@@ -16,6 +16,7 @@ import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { NodeLogs } from "../logs/node/node-logs.ts";
+import type { Rebooter } from "../maintenance/node/rebooter.ts";
 import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts";
 import type { Network } from "../model/network.ts";
 import type { Proxies } from "../model/proxies.ts";
@@ -60,6 +61,7 @@ export function createWorkerOpener(dependencies: {
   readonly conditions: ConditionMonitor;
   readonly networks: NodeNetworks;
   readonly httpProxy: HttpProxy;
+  readonly rebooter: Rebooter;
   readonly engine: Engine;
   readonly images: TaskImages;
   readonly sockets: TaskSocketProvider;
@@ -132,6 +134,7 @@ export function createWorkerOpener(dependencies: {
         networks: withProxy(dependencies.networks.createTaskNetworks(), httpProxy, clock),
         httpProxy,
         onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
+        onReboot: (order) => void dependencies.rebooter.obey(order),
         volumeHost,
         db,
         clock,

@@ -6,6 +6,8 @@
 import { assert } from "../lib/assert.ts";
 import { after } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import { abandonedUpgradeController } from "../maintenance/control/abandoned-upgrade.ts";
+import { createRebootController } from "../maintenance/control/controller.ts";
 import type { Proposer, Store } from "../store/types.ts";
 import type { CertificateAuthority, Identity } from "../wire/authority.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -33,6 +35,7 @@ import { nextMembershipStep } from "./raft-membership.ts";
 import type { RaftNode } from "./raft-node.ts";
 import { ManagerSessions } from "./relay/manager-sessions.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
+import { createSwarmProbes } from "./swarm-probes.ts";
 
 export interface Manager {
   readonly store: Store;
@@ -85,7 +88,12 @@ class ClusterManager implements Manager {
     this.authority = options.authority;
     this.#options = options;
     this.#sessions = new ManagerSessions({ ...options, leaderAddress: () => this.leaderAddress() });
-    this.#controllers = createControllers(options.clock, () => raftMembers(this.raft));
+    this.#controllers = [
+      ...createControllers(options.clock, () => raftMembers(this.raft)),
+      // No rehearsal runs these. One of them starts rehearsals itself.
+      createRebootController(createSwarmProbes(this.raft, options.clock, options.random)),
+      abandonedUpgradeController,
+    ];
   }
 
   start(): void {

@@ -66,8 +66,8 @@ export function routeOption<T>(
   return label<T>({ key, targets: ["service"], parser, fallback, change: "live", ...support });
 }
 
-/** Defines a label that only the managers' alerts apply. */
-export function alertOption<T>(
+/** Defines a label for alerts or reboots, which only the managers apply. */
+export function operationsOption<T>(
   key: string,
   target: LabelTarget,
   parser: LabelParser<NonNullable<NoInfer<T>>>,

@@ -11,10 +11,10 @@ import { type DeviceReservation, deviceReservations } from "./device-reservation
 import { featureLevels } from "./feature-level.ts";
 import * as http from "./http-labels.ts";
 import {
-  alertOption,
   type LabelDefinition,
   type LabelTarget,
   label,
+  operationsOption,
   routeOption,
 } from "./label-definition.ts";
 import * as parse from "./label-parsers.ts";
@@ -70,6 +70,7 @@ interface LabelValues extends LogLabelValues {
   ready: ProbeAddress | null;
   readyInterval: number;
   rebalance: "auto" | "off" | null;
+  reboot: "allow" | "wait";
   renew: "auto" | "off";
   reserveDevices: readonly DeviceReservation[] | null;
   restartDelayMax: number | null;
@@ -99,9 +100,9 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "warning",
     nodeLevel: null,
   }),
-  alert: alertOption("shoal.alert", "service", parse.boolean, true),
-  alertCalm: alertOption("shoal.alert.calm", "swarm", parse.durationMs, null),
-  alertDelay: alertOption("shoal.alert.delay", "swarm", parse.durationMs, null),
+  alert: operationsOption("shoal.alert", "service", parse.boolean, true),
+  alertCalm: operationsOption("shoal.alert.calm", "swarm", parse.durationMs, null),
+  alertDelay: operationsOption("shoal.alert.delay", "swarm", parse.durationMs, null),
   allowFrom: label({
     key: "shoal.allow-from",
     targets: ["service"],
@@ -410,6 +411,7 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "warning",
     nodeLevel: null,
   }),
+  reboot: operationsOption("shoal.reboot", "service", parse.oneOf("allow", "wait"), "wait"),
   renew: label({
     key: "shoal.renew",
     targets: ["secret", "config"],

@@ -82,6 +82,18 @@ export interface NodeDescription {
   readonly reservedMemoryBytes?: number;
   /** Absent unless the node is an entry node. */
   readonly httpProxy?: HttpProxyStatus;
+  /** Absent in earlier releases. */
+  readonly boot?: BootStatus;
+}
+export interface BootStatus {
+  /** Changes with each boot of the host. */
+  readonly id: string;
+  /** Why the daemon cannot reboot its host. Absent if it can. */
+  readonly problem?: string;
+  /** True if an update of the operating system requires a reboot. */
+  readonly isRebootRequired?: true;
+  /** The last order to reboot that the node could not carry out. */
+  readonly failedOrder?: { readonly id: string; readonly error: string } | undefined;
 }
 export interface HttpProxyStatus {
   /** True if the proxy runs and has both of its ports. */

@@ -171,8 +171,12 @@ function matchesDay({ days, months, weekdays }: Schedule, date: Date): boolean {
     : matchesMonthDay || matchesWeekday;
 }
 
-/** Returns the time zone's offset from UTC, in milliseconds. */
 function offsetMs({ timeZone }: Schedule, at: number): number {
+  return getUtcOffsetMs(timeZone, at);
+}
+
+/** Returns the time zone's offset from UTC, in milliseconds. */
+export function getUtcOffsetMs(timeZone: string, at: number): number {
   if (timeZone === "UTC") return 0;
   const parts = /GMT(?:([+-])(\d+):(\d+))?/.exec(getFormatter(timeZone).format(at));
   const minutes = Number(parts?.[2] ?? 0) * 60 + Number(parts?.[3] ?? 0);
@@ -192,18 +196,20 @@ function getFormatter(timeZone: string): Intl.DateTimeFormat {
   return formatter;
 }
 
-function validateTimeZone(name: string): string {
+export function isTimeZone(name: string): boolean {
   try {
     getFormatter(name);
-    return name;
+    return true;
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
-    throw invalidLabel(
-      shoalLabels.scheduleTimeZone.key,
-      name,
-      "expected a time zone such as Europe/Berlin",
-    );
+    return false;
   }
+}
+
+function validateTimeZone(name: string): string {
+  if (isTimeZone(name)) return name;
+  const { key } = shoalLabels.scheduleTimeZone;
+  throw invalidLabel(key, name, "expected a time zone such as Europe/Berlin");
 }
 
 /** Parses a comma-separated list of `*`, `N` or `N-M`, each with an optional `/STEP`. */

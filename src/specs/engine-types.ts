@@ -215,6 +215,8 @@ export interface NodeJson {
     readonly State: string;
     readonly Addr?: string;
     readonly Message?: string;
+    /** An extension of Shoal. */
+    readonly RebootRequired?: boolean;
     readonly Conditions?: readonly { readonly Kind: string; readonly Effect: string }[];
   };
   readonly ManagerStatus?: {

@@ -171,6 +171,8 @@ export type ToAgent =
   | { readonly kind: "volumes"; readonly volumes: readonly VolumeAssignment[] }
   /** The node's log assignment has changed. Earlier releases ignore it. */
   | { readonly kind: "logs"; readonly assignment: LogAssignment }
+  /** Sent only to a node that reports its boot ID. */
+  | ({ readonly kind: "reboot" } & RebootOrder)
   /** Only entry nodes receive it. */
   | ({ readonly kind: "http" } & HttpAssignment)
   /** How far the node's clock is ahead of the swarm's. It answers heartbeats with `wallClockMs`. */
@@ -194,6 +196,12 @@ export type ToAgent =
       /** The leader's `host:port`, if known. */
       readonly leader: string | null;
     };
+export interface RebootOrder {
+  /** It stays the same when the order is repeated. */
+  readonly id: string;
+  /** The boot that the order ends. */
+  readonly bootId: string;
+}
 /** The root certificate that a node must trust, and the expected issuer of its certificate. */
 export interface TrustedRoot {
   readonly certificatePem: string;

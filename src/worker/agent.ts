@@ -23,6 +23,7 @@ import type { HttpAssignment, TrafficSample } from "../wire/http.ts";
 import { defaultLogAssignment, type LogAssignment } from "../wire/logs.ts";
 import {
   type AssignedTask,
+  type RebootOrder,
   sessionVersion,
   type ToAgent,
   type ToManager,
@@ -90,6 +91,7 @@ export interface AgentOptions {
   /** If absent, the node runs no HTTP proxy. */
   readonly httpProxy?: AgentProxy;
   readonly onLogAssignment?: (assignment: LogAssignment) => void;
+  readonly onReboot?: (order: RebootOrder) => void;
   readonly db: WorkerDb;
   readonly clock: Clock;
   readonly random: Random;
@@ -440,6 +442,9 @@ class WorkerAgent implements Agent {
         return;
       case "logs":
         this.#options.onLogAssignment?.(message.assignment);
+        return;
+      case "reboot":
+        this.#options.onReboot?.(message);
         return;
       case "status-stored":
         this.#reports.stored(message.taskIds);

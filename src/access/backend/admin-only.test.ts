@@ -24,7 +24,7 @@ test("a user's backend does not contain the parts from which another backend cou
   ).toEqual(["access", "taskContainers"]);
 });
 
-test.each(["swarm", "nodeDisks", "builds", "plugins", "users", "audit"] as const)(
+test.each(["swarm", "nodeDisks", "reboots", "builds", "plugins", "users", "audit"] as const)(
   "a user's backend refuses every method of %s, whichever route calls it",
   (part) => {
     const methods: (() => unknown)[] = Object.values(backend[part]);

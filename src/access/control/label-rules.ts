@@ -70,6 +70,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   ready: "free",
   readyInterval: "free",
   rebalance: "free",
+  reboot: "free",
   renew: "free",
   reserveDevices: (_text, context) => requireGrant(context, "devices", "reserve devices"),
   restartDelayMax: "free",

@@ -74,6 +74,7 @@ export function writeNode(
         // The Docker CLI shows no field that it does not know, so the message lists the conditions.
         Message: node.stateMessage || conditions.map(describeCondition).join(". "),
         Addr: node.address,
+        RebootRequired: node.description?.boot?.isRebootRequired ?? false,
         Conditions: conditions.map(({ kind, effect, message, cause = "" }) => ({
           Kind: kind,
           Effect: effect,

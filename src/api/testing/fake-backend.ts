@@ -15,6 +15,7 @@ import { fakeHttp } from "./fake-http.ts";
 import { fakeImages } from "./fake-images.ts";
 import { fakeManagedVolumes, fakeVolumeBackups } from "./fake-managed-volumes.ts";
 import { fakePlugins } from "./fake-plugins.ts";
+import { fakeReboots } from "./fake-reboots.ts";
 import { fakeRegistry } from "./fake-registry.ts";
 import { fakeStacks } from "./fake-stacks.ts";
 import { type FakeState, ids, now } from "./fake-state.ts";
@@ -52,6 +53,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
       remove: async () => ({ Files: 0, Bytes: 0, Errors: [] }),
       findRemovedTask: () => undefined,
     },
+    reboots: fakeReboots,
     nodeDisks: { measure: async () => [], prune: async () => [] },
     listRetainedImages: async () => new Set(),
     dashboard: {

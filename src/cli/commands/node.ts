@@ -1,6 +1,7 @@
-/** The `shoal node` commands: ls, ps, inspect, update, drain, fence, promote, demote and rm. */
+/** The `shoal node` commands: ls, ps, inspect, update, drain, fence, reboot, promote, demote and rm. */
 
 import { failure } from "../../lib/errors.ts";
+import { createRebootCommand } from "../../maintenance/cli/commands.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { type Cli, printLine } from "../cli.ts";
@@ -241,7 +242,19 @@ const rm: CommandSpec = {
 export const nodeGroup: GroupSpec = {
   name: "node",
   summary: "Manage Swarm nodes",
-  commands: [demote, nodeDf, drain, fence, inspect, ls, promote, ps, rm, update],
+  commands: [
+    demote,
+    nodeDf,
+    drain,
+    fence,
+    inspect,
+    ls,
+    promote,
+    ps,
+    createRebootCommand(resolveSelf),
+    rm,
+    update,
+  ],
 };
 
 async function resolveSelf(cli: Cli, reference: string): Promise<string> {
@@ -316,6 +329,7 @@ function layout(
   // dockerd and Shoal 0.1.0 report no levels.
   const hasLevels = nodes.some((node) => level(node) !== "");
   const hasConditions = nodes.some(({ Status }) => Status.Conditions !== undefined);
+  const hasReboots = nodes.some(({ Status }) => Status.RebootRequired === true);
   return {
     columns: {
       ID: {
@@ -337,6 +351,12 @@ function layout(
               : capitalize(manager.Reachability ?? ""),
       },
       ...(hasConditions && { Conditions: { header: "CONDITIONS", value: listConditions } }),
+      ...(hasReboots && {
+        Reboot: {
+          header: "REBOOT",
+          value: ({ Status }: NodeJson) => (Status.RebootRequired === true ? "Required" : ""),
+        },
+      }),
       TLSStatus: { header: "TLS STATUS", value: () => "Ready" },
       EngineVersion: {
         header: "ENGINE VERSION",
@@ -352,6 +372,7 @@ function layout(
       "ManagerStatus",
       "EngineVersion",
       ...(hasLevels ? ["FeatureLevel"] : []),
+      ...(hasReboots ? ["Reboot"] : []),
       ...(hasConditions ? ["Conditions"] : []),
     ],
     quiet: "ID",

@@ -1,5 +1,4 @@
-/** The `shoal swarm` commands: init, join, join-token, leave, update, ca, unlock-key and unlock. */
-
+/** The `shoal swarm` commands: init, join, join-token, leave, update, upgrade, ca, unlock-key and unlock. */
 import {
   checkHttpSettings,
   httpSettingFlags,
@@ -9,6 +8,12 @@ import {
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { logSettingFlags, withLogSettings } from "../../logs/cli/settings-flags.ts";
+import {
+  readRebootWindow,
+  rebootWindowFlag,
+  updateRebootWindow,
+  upgradeCommand,
+} from "../../maintenance/cli/commands.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
@@ -284,12 +289,15 @@ const update: CommandSpec = {
   usage: "[OPTIONS]",
   summary: "Update the swarm",
   arguments: [0, 0],
-  flags: [...updateFlags, ...httpSettingFlags],
+  flags: [...updateFlags, ...httpSettingFlags, rebootWindowFlag],
   run: async ({ cli, flags }) => {
     const http = readHttpSettingFlags(flags);
-    const hasSpecChange = http === null || updateFlags.some(({ name }) => flags.has(name));
+    const window = await readRebootWindow(flags);
+    const hasSpecChange =
+      (http ?? window) === null || updateFlags.some(({ name }) => flags.has(name));
     // The HTTP settings are a second request, and a mistake in them must not leave half a change.
-    if (http !== null && hasSpecChange) await checkHttpSettings(cli, http);
+    if (http !== null && (hasSpecChange || window !== null)) await checkHttpSettings(cli, http);
+    if (window !== null) await updateRebootWindow(cli, window);
     const isNewlyLocked = hasSpecChange && (await updateSpec(cli, flags));
     try {
       if (http !== null) await updateHttpSettings(cli, http);
@@ -377,6 +385,7 @@ export const swarmGroup: GroupSpec = {
     unlock,
     unlockKey,
     update,
+    upgradeCommand,
   ],
 };
 

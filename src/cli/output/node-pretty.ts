@@ -23,6 +23,7 @@ export function nodePretty(rawNode: NodeJson): string {
     ` Availability:         \t${capitalize(node.Spec.Availability)}`,
     ` Address:\t\t${node.Status.Addr ?? ""}`,
   );
+  if (node.Status.RebootRequired === true) lines.push(" Reboot:\t\tRequired");
   if (node.ManagerStatus) {
     lines.push(
       "Manager Status:",

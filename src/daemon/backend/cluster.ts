@@ -15,6 +15,7 @@ import { filterInSteps } from "../../lib/steps.ts";
 import type { ArchiveConnector } from "../../logs/backend/archives.ts";
 import { createLogBackend } from "../../logs/backend/logs.ts";
 import type { ShownTasks } from "../../logs/backend/service-logs.ts";
+import { createRebootBackend } from "../../maintenance/backend/reboots.ts";
 import { planRootChange } from "../../manager/ca/root-rotation.ts";
 import { isDirty } from "../../manager/common/dirty.ts";
 import { lookUp, requireCluster } from "../../manager/common/lookup.ts";
@@ -78,6 +79,7 @@ export function createClusterBackend(
   Backend,
   | "swarm"
   | "nodes"
+  | "reboots"
   | "services"
   | "placement"
   | "stacks"
@@ -205,6 +207,7 @@ export function createClusterBackend(
   return {
     swarm: swarmBackend,
     nodes,
+    reboots: createRebootBackend(store, clock, random),
     services,
     placement,
     stacks: createStackBackend({ store, clock, random, localNetworks, networks }),

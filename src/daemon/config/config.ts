@@ -87,6 +87,7 @@ export interface Config {
   /** The number of layers of one image that are pushed concurrently. 0 selects the default. */
   readonly maxConcurrentUploads: number;
   readonly collectsGarbage: boolean;
+  readonly reboot: { readonly command: string | null; readonly requiredFile: string | null };
   /**
    * The pools from which local networks get their subnets. If empty, the default pools are used.
    */
@@ -237,6 +238,10 @@ function buildConfig(settings: Settings): Config {
     proxies: readProxies((key) => settings.text(key), process.env),
     maxConcurrentDownloads: settings.count("max-concurrent-downloads") || defaultDownloads,
     collectsGarbage: settings.switch("garbage-collection") ?? true,
+    reboot: {
+      command: settings.text("reboot-command") || null,
+      requiredFile: settings.text("reboot-required-file") || null,
+    },
     maxConcurrentUploads: settings.count("max-concurrent-uploads") ?? 0,
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
     bridge: readBridgeSettings(settings),

@@ -145,6 +145,11 @@ const settings: readonly Setting[] = [
   ),
   text("node-name", "Name of this node (default: the hostname)"),
   { ...text("pidfile", "Path of the daemon's PID file"), short: "p" },
+  text("reboot-command", 'Shell command that reboots this host (default "systemctl reboot")'),
+  text(
+    "reboot-required-file",
+    'File that exists while a reboot is required (default "/run/reboot-required")',
+  ),
   text("registry", "Serve an image registry at ADDRESS:PORT (default: off)"),
   text("registry-htpasswd", "Registry users, created with htpasswd -B (default: anyone may push)"),
   {

@@ -1,4 +1,5 @@
 /** Reads and writes the rows of upgrades and reboots. */
+import type { Node } from "../../model/node.ts";
 import type { Config } from "../../model/secret.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
@@ -7,7 +8,13 @@ import { readUpgradeRecord, type UpgradeRecord, upgradeConfigName } from "../mod
 
 export type RebootFields = Omit<RebootState, "id" | "meta">;
 
-const initialState: RebootFields = { window: null, current: null, pending: [], recent: [] };
+const initialState: RebootFields = {
+  window: null,
+  current: null,
+  pending: [],
+  recent: [],
+  lastCompletedId: null,
+};
 
 export function getRebootState(view: View): RebootFields {
   return view.table("reboots").get(rebootStateId) ?? initialState;
@@ -25,4 +32,16 @@ export function findUpgrade(
   const [config] = view.table("configs").by("name", upgradeConfigName);
   const record = config === undefined ? null : readUpgradeRecord(config.spec.labels);
   return config === undefined || record === null ? null : { config, record };
+}
+
+/** Returns the nodes that require a reboot: followers, the leader, and then workers. */
+export function listNodesToReboot(view: View, leader: string | null): readonly Node[] {
+  const rank = ({ manager }: Node) => (manager === null ? 2 : manager.raftId === leader ? 1 : 0);
+  return [...view.table("nodes").all()]
+    .filter(({ description }) => description?.boot?.isRebootRequired === true)
+    .sort((a, b) => rank(a) - rank(b));
+}
+
+export function getHostname({ id, description }: Node): string {
+  return description?.hostname || id;
 }

@@ -1,8 +1,14 @@
-/** The time limits of upgrades and reboots. */
+/** The limits of upgrades and reboots. */
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 
+/** How long a node may stay ready after its reboot has begun. */
+export const shutdownStartMsMax: number = 5 * minuteMs;
+/** The order to reboot is repeated at this interval until the node shuts down. */
+export const orderRepeatMs = 15_000;
+/** The number of nodes that the window considers at a time. */
+export const pendingRebootsMax = 200;
 /** How long a node may take to stop its containers, reboot and become ready. */
 export const rebootMsMax: number = 30 * minuteMs;
 /** How long the services may take to recover after a node has come back. */

@@ -16,6 +16,8 @@ export interface RebootState extends Stored {
   readonly pending: readonly PendingReboot[];
   /** The reboots of the last hours that the window began. */
   readonly recent: readonly { readonly nodeId: string; readonly at: InstantMs }[];
+  /** The last reboot that ended well. */
+  readonly lastCompletedId: string | null;
 }
 
 export interface Reboot {
@@ -26,9 +28,15 @@ export interface Reboot {
   readonly hostname: string;
   /** The node's boot ID before the reboot. */
   readonly bootId: string;
+  /** True if an admin has accepted the risks to the quorum and the services. */
+  readonly isForced: boolean;
   readonly startedAt: InstantMs;
+  /** When the leader last ordered the node to reboot. */
+  readonly orderedAt: InstantMs | null;
   /** When the node was first ready with another boot ID. */
   readonly returnedAt: InstantMs | null;
+  /** Since when the node and the services have been well again. */
+  readonly wellSince: InstantMs | null;
   readonly shortfalls: Shortfalls;
   /** Why the reboot has not ended well. Only an admin clears a failed reboot. */
   readonly failure: string | null;

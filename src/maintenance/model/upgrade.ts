@@ -27,7 +27,7 @@ export interface UpgradedNode {
   readonly id: string;
   readonly hostname: string;
   readonly shortfalls: Shortfalls;
-  /** True once the node has come back well. */
+  /** False from the start of the installation until the node has come back well. */
   readonly isDone: boolean;
 }
 

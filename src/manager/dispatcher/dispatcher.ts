@@ -9,6 +9,7 @@ import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts
 import type { Log } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import { Timeouts } from "../../lib/timeouts.ts";
+import { findRebootOrder } from "../../maintenance/control/orders.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
@@ -430,6 +431,8 @@ class LeaderDispatcher implements Dispatcher {
       this.#volumes.observe(change);
       if (this.#http.observe(change, view)) this.#scheduleFlush();
       if (this.#logs.observe(change, view)) this.#scheduleFlush();
+      const reboot = findRebootOrder(change);
+      if (reboot !== null) this.#sessions.get(reboot.nodeId)?.channel.send(reboot.message);
       if (change.table === "nodes") this.#observeNode(change);
       if (change.table === "clusters") this.#markMembershipStale();
       if (change.table === "tasks" && isStopRequest(change)) leaving.push(change.after);

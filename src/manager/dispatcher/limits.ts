@@ -89,5 +89,7 @@ export const portsMax = 1_024;
 export const descriptionLengthMax = 65_536;
 /** The maximum delay of a task's start while nodes that enforce a policy do not know its address. */
 export const arrivingMsMax = 5_000;
+/** The maximum length of each text in the boot status of a node. */
+export const bootTextLengthMax = 512;
 /** The maximum number of conditions in a node's description. */
 export const conditionsMax = 32;

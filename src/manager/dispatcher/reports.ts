@@ -11,6 +11,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action } from "../../store/types.ts";
 import type { StatusReport } from "../../wire/session.ts";
 import {
+  bootTextLengthMax,
   conditionsMax,
   descriptionLengthMax,
   idLengthMax,
@@ -106,7 +107,19 @@ export function isDescription(value: unknown): value is NodeDescription {
     isDevices(value["devices"] ?? []) &&
     isConditions(value["conditions"] ?? []) &&
     isNumber(value["reservedMemoryBytes"] ?? 0) &&
+    (value["boot"] === undefined || isBootStatus(value["boot"])) &&
     JSON.stringify(value).length <= descriptionLengthMax
+  );
+}
+
+function isBootStatus(value: unknown): boolean {
+  if (!isRecord(value)) return false;
+  const failed = value["failedOrder"] ?? { id: "", error: "" };
+  const isShortText = (text: unknown) =>
+    typeof text === "string" && text.length <= bootTextLengthMax;
+  return (
+    isRecord(failed) &&
+    [value["id"], value["problem"] ?? "", failed["id"], failed["error"]].every(isShortText)
   );
 }
 
