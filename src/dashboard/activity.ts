@@ -9,6 +9,7 @@ import type { EngineEvent } from "../model/event.ts";
 import type { Node } from "../model/node.ts";
 import { isTerminal } from "../model/task-state.ts";
 import { type TaskUsageJson, usageResponseTasksMax } from "../model/task-usage.ts";
+import { groupRepeatedExits } from "./event-groups.ts";
 import { eventCacheMsPerNode, eventRowsMax, eventWindowMs } from "./limits.ts";
 import type { EventRow, EventsResponse, MissingNode, UsageResponse } from "./page/activity.ts";
 
@@ -86,7 +87,8 @@ export class SwarmActivity {
           now - Time <= eventWindowMs &&
           (isAdmin || serviceIds.has(Attributes[serviceIdLabel] ?? "")),
       );
-      events = selectNewest([...events, ...visible.map((event) => toTaskEventRow(node, event))]);
+      const rows = groupRepeatedExits(visible.map((event) => toTaskEventRow(node, event)));
+      events = selectNewest([...events, ...rows]);
     };
     await runInSlices(eachInSteps(results, merge));
     return { events: selectNewest(events), missingNodes };

@@ -16,6 +16,7 @@ import {
 } from "../http/model/format.ts";
 import type { RouteStatus } from "../http/model/status.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
+import { currentTraffic } from "../model/canary.ts";
 import { describedLevel } from "../model/feature-level.ts";
 import { isWildcard } from "../model/http-labels.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
@@ -23,11 +24,12 @@ import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
 import { currentConditions, describeCondition } from "../model/node-conditions.ts";
 import type { Secret } from "../model/secret.ts";
-import { isJob, type RolloutOperation, type Service } from "../model/service.ts";
+import { isJob, type RolloutOperation, type Service, type ServiceSpec } from "../model/service.ts";
 import { healthStates, type ServiceHealth } from "../model/service-health.ts";
 import { formatSlot, type Task } from "../model/task.ts";
 import { errorWithNotice } from "../model/task-notice.ts";
 import { isTerminal } from "../model/task-state.ts";
+import { volumeCheckIntervalMs } from "../volumes/model/managed-volume.ts";
 import {
   type FileRow,
   type HealthRow,
@@ -188,8 +190,9 @@ function loadRow([id, { cpuShare, memoryShare }]: readonly [string, NodeLoad]): 
 }
 
 function serviceRow(service: Service): ServiceRow {
-  const { spec } = service;
+  const { spec, canary, updateStatus } = service;
   const { mode } = spec;
+  const traffic = currentTraffic(service);
   return {
     id: service.id,
     name: spec.name,
@@ -201,7 +204,7 @@ function serviceRow(service: Service): ServiceRow {
         : mode.kind === "replicated-job"
           ? mode.totalCompletions
           : null,
-    image: spec.task.container.image.replace(/@sha256:.*$/, ""),
+    image: formatImage(spec),
     ports: (service.endpoint?.ports ?? []).map(
       (port) => `${port.published}:${port.target}/${port.protocol}`,
     ),
@@ -217,8 +220,21 @@ function serviceRow(service: Service): ServiceRow {
     rolloutOperations: listRolloutOperations(service),
     updatedAt: service.meta.updatedAt,
     canRollBack: service.previousSpec !== null,
+    isUpdated: service.previousSpec !== null && !updateStatus?.state.startsWith("rollback"),
+    canary:
+      canary == null
+        ? null
+        : {
+            stableImage: formatImage(canary.stableSpec),
+            requests: traffic?.served ?? 0,
+            comparison: traffic?.comparison ?? "",
+          },
     specVersion: service.specVersion,
   };
+}
+
+function formatImage({ task }: ServiceSpec): string {
+  return task.container.image.replace(/@sha256:.*$/, "");
 }
 
 /** Returns the operations that apply to the update's current state. The manager validates them again. */
@@ -262,7 +278,7 @@ function fileRow({ id, spec, meta }: Secret): FileRow {
   return { id, name: spec.name, updatedAt: meta.updatedAt };
 }
 
-function volumeRow({ volume, state, notice, services }: ManagedVolumeView): VolumeRow {
+function volumeRow({ volume, state, notice, services, stack }: ManagedVolumeView): VolumeRow {
   return {
     id: volume.id,
     name: volume.name,
@@ -271,6 +287,8 @@ function volumeRow({ volume, state, notice, services }: ManagedVolumeView): Volu
     state,
     notice: notice ?? "",
     sizeBytes: volume.sizeBytes,
+    sizeIntervalMs: volumeCheckIntervalMs,
+    stack,
     services,
     lastBackupAt: volume.backup?.last?.snapshot.time ?? null,
   };

@@ -1,6 +1,6 @@
 /** The access rules of the API: which caller may perform which operation. */
 
-import type { DiscoverySource, RouteDeclaration } from "../../api/route-table.ts";
+import type { DiscoverySource, Route, RouteDeclaration } from "../../api/route-table.ts";
 import type { Backend } from "../../backend/backend.ts";
 import type { Action, Caller, Principal, Resource } from "../../backend/requests.ts";
 import { assert } from "../../lib/assert.ts";
@@ -15,12 +15,12 @@ export interface AccessRequest {
   /** The method and path, for error messages. */
   readonly description: string;
   /** Null if no route matches the request. */
-  readonly operation: RouteDeclaration | null;
+  readonly operation: (RouteDeclaration & Partial<Pick<Route, "method" | "path">>) | null;
   /** The name or ID in the path, or an empty string if the operation has no single target. */
   readonly reference: string;
 }
 
-/** The operations that the dashboard's page needs. They exclude images, volumes and standalone containers. */
+/** The operations that the dashboard's page needs. They exclude images and standalone containers. */
 const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> = {
   self: ["inspect"],
   swarm: ["watch"],
@@ -31,11 +31,26 @@ const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> =
   task: ["list", "logs", "stats"],
   container: ["exec"],
   exec: ["exec", "attach", "inspect"],
-  network: ["list", "inspect", "create"],
-  secret: ["list", "create", "update"],
-  config: ["list", "create", "update"],
+  network: ["list", "inspect", "create", "delete"],
+  secret: ["list", "create", "update", "delete"],
+  config: ["list", "create", "update", "delete"],
   registry: ["resolve"],
+  user: ["list", "create", "delete"],
+  quota: ["list", "update", "delete"],
+  audit: ["list"],
 };
+/** Other routes with the same operations issue certificates or delete data, which the page never does. */
+const dashboardRoutes: ReadonlySet<string> = new Set([
+  "GET /shoal/v1/nodes/df",
+  "GET /shoal/v1/users/:name",
+  "POST /shoal/v1/users/:name/revoke",
+  "GET /shoal/v1/volumes/:name",
+  "GET /shoal/v1/volumes/:name/snapshots",
+  "POST /shoal/v1/volumes/:name/backup",
+  "POST /shoal/v1/volumes/:name/cancel",
+  "POST /shoal/v1/volumes/:name/move",
+  "POST /shoal/v1/volumes/:name/restore",
+]);
 
 /** Rejects with the error for the client if the request is not allowed. */
 export async function authorize(
@@ -86,6 +101,7 @@ async function authorizeDashboard(
   { description, operation, reference }: AccessRequest,
   { containers }: Pick<Backend, "containers">,
 ): Promise<void> {
+  if (dashboardRoutes.has(`${operation?.method} ${operation?.path}`)) return;
   if (!operation || !dashboardActions[operation.resource]?.includes(operation.action)) {
     throw failure("not-found", `no such route in the dashboard: ${description}`);
   }

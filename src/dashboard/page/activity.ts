@@ -31,6 +31,8 @@ export interface EventRow {
   readonly action: string;
   readonly actorId: string;
   readonly attributes: Readonly<Record<string, string>>;
+  /** Set if the event stands for several containers of one slot that ended in the same way. */
+  readonly repeats?: { readonly count: number; readonly since: number };
 }
 
 export interface EventsResponse {

@@ -3,24 +3,26 @@ import { Component, type ComponentChild, createRef, h } from "preact";
 import {
   compareNames,
   formatCountsByService,
+  formatCpus,
   formatTime,
   gibibytes,
   percent,
   plural,
   serviceHue,
+  serviceLetter,
 } from "./format.ts";
-import { attentionPanel, formatTaskCount, healthBadge } from "./health.ts";
+import { attentionPanel, formatTaskCount, healthBadge, needsAttention } from "./health.ts";
 import { hasRole } from "./identity.ts";
+import { meter } from "./meter.ts";
 import { conditionsPanel } from "./node-conditions.ts";
-import type { LoadRow, NodeRow, Overview, TaskRow } from "./overview.ts";
+import { formatReservations } from "./node-resources.ts";
+import type { LoadRow, NodeRow, Overview, ServiceRow, TaskRow } from "./overview.ts";
 import { routesPanel } from "./routes-view.ts";
 import { TaskGrid } from "./squares.ts";
 import { type ClusterState, unassignedKey } from "./state.ts";
 
 /** The maximum number of services listed with pending tasks. */
 const pendingServicesMax = 20;
-/** The utilization above which a node's usage bar shows a warning. */
-const usageWarningThreshold = 0.9;
 /** The number of node cards in the first render. The rest are added after the first paint. */
 const initialCardCount = 40;
 
@@ -39,12 +41,18 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
     { isWhole: showsAllNodes }: { isWhole: boolean },
   ): ComponentChild {
     const { services } = overview;
-    const unassignedTasks = state.byNode.get(unassignedKey) ?? [];
+    const unassignedTasks = (state.byNode.get(unassignedKey) ?? []).filter(
+      ({ serviceId }) => !needsAttention(overview.health[serviceId]),
+    );
     return h("div", { class: "cluster" }, [
       conditionsPanel(Object.values(overview.nodes)),
       attentionPanel(overview),
       routesPanel(overview),
-      h("ul", { class: "legend", key: "legend", "aria-label": "Services" }, legend(overview)),
+      h(
+        "ul",
+        { class: "legend", key: "legend", "aria-label": "Services" },
+        legend(overview, state),
+      ),
       Object.keys(services).length === 0 &&
         h("p", { class: "empty", key: "empty" }, [
           "There are no services yet. ",
@@ -103,7 +111,7 @@ function pendingSection(tasks: readonly TaskRow[], services: Overview["services"
         .map(({ serviceId, error }) =>
           h("li", { key: serviceId }, [
             h("a", { href: `#/services/${serviceId}` }, [
-              h("i", { class: "task waiting", style: `--hue:${serviceHue(serviceId)}` }),
+              swatch(services[serviceId], "task waiting"),
               services[serviceId]?.name ?? "a removed service",
             ]),
             h(
@@ -118,8 +126,21 @@ function pendingSection(tasks: readonly TaskRow[], services: Overview["services"
 }
 const noTasks: readonly TaskRow[] = [];
 
-function legend(overview: Overview): ComponentChild[] {
+function swatch(service: ServiceRow | undefined, classes: string): ComponentChild {
+  const style = `--hue:${serviceHue(service?.id ?? "")}`;
+  return h("i", {
+    class: classes,
+    style,
+    "aria-hidden": "true",
+    "data-letter": serviceLetter(service),
+  });
+}
+
+/** A waiting service that has no square is already listed among those that need attention. */
+function legend(overview: Overview, state: ClusterState): ComponentChild[] {
+  const hasSquare = (id: string) => state.byService.get(id)?.some(({ nodeId }) => nodeId !== null);
   return Object.values(overview.services)
+    .filter(({ id }) => overview.health[id]?.state !== "waiting" || hasSquare(id))
     .sort((a, b) => compareNames(a.name, b.name))
     .map((service) => {
       const health = overview.health[service.id];
@@ -127,7 +148,7 @@ function legend(overview: Overview): ComponentChild[] {
         "li",
         { key: service.id },
         h("a", { href: `#/services/${service.id}`, title: health?.summary }, [
-          h("i", { class: "task", style: `--hue:${serviceHue(service.id)}` }),
+          swatch(service, "task"),
           h("span", null, service.name),
           h("b", null, formatTaskCount(service, health)),
           health?.state !== "healthy" && healthBadge(health),
@@ -212,35 +233,19 @@ class NodeCard extends Component<CardProps, { isNear: boolean }> {
       isNearViewport &&
         isHealthy &&
         h("footer", null, [
-          usageBar("CPU", load?.cpu, `${reservedCpus(tasks)} of ${node.nanoCpus / 1e9} reserved`),
-          usageBar(
-            "memory",
-            load?.memory,
-            `${gibibytes(sum(tasks, "memoryBytes"))} of ${gibibytes(node.memoryBytes)} reserved`,
-          ),
+          usageBar("CPU", load?.cpu, formatCpus(node.nanoCpus)),
+          usageBar("Memory", load?.memory, gibibytes(node.memoryBytes)),
+          tasks.some(({ nanoCpus, memoryBytes }) => nanoCpus + memoryBytes > 0) && [
+            h("span", null, "Reserved"),
+            h("span", null, formatReservations(tasks)),
+          ],
         ]),
     ]);
   }
 }
 
-function sum(tasks: readonly TaskRow[], field: "nanoCpus" | "memoryBytes"): number {
-  return tasks.reduce((total, task) => total + task[field], 0);
-}
-
-export function reservedCpus(tasks: readonly TaskRow[]): string {
-  return String(Math.round(sum(tasks, "nanoCpus") / 1e8) / 10);
-}
-
-/** Renders a bar for a node's total resource usage. `reserved` appears in the tooltip. */
-function usageBar(label: string, fraction: number | undefined, reserved: string): ComponentChild {
-  const usageText = fraction === undefined ? "usage not known yet" : `${percent(fraction)} in use`;
-  const title = `${label}: ${usageText}, ${reserved}`;
-  return h("span", { class: "use", title, role: "img", "aria-label": title }, [
-    label,
-    h(
-      "span",
-      { class: fraction !== undefined && fraction > usageWarningThreshold ? "bar full" : "bar" },
-      h("i", { style: `width:${percent(fraction ?? 0)}` }),
-    ),
-  ]);
+/** Renders a bar for a node's total usage of a resource. */
+function usageBar(label: string, fraction: number | undefined, capacity: string): ComponentChild {
+  const text = fraction === undefined ? "unknown" : `${percent(fraction)} of ${capacity}`;
+  return [h("span", null, label), meter(fraction ?? 0, text)];
 }

@@ -1,6 +1,7 @@
 /** A confirmation dialog that previews a change and shows the error if the change fails. */
 import { Component, type ComponentChild, h } from "preact";
 import { errorText } from "./format.ts";
+import { reloadPolledData } from "./loader.ts";
 
 export interface PreparedChange {
   /** A description of what the change will do. */
@@ -43,11 +44,14 @@ export class Dialog extends Component<Props, State> {
 
   #run(change: PreparedChange): void {
     this.setState({ isBusy: true, error: "" });
-    change.run().then(
-      (warnings = []) =>
-        warnings.length === 0 ? this.props.close() : this.setState({ isBusy: false, warnings }),
-      (error: unknown) => this.setState({ isBusy: false, error: errorText(error) }),
-    );
+    change
+      .run()
+      .finally(reloadPolledData)
+      .then(
+        (warnings = []) =>
+          warnings.length === 0 ? this.props.close() : this.setState({ isBusy: false, warnings }),
+        (error: unknown) => this.setState({ isBusy: false, error: errorText(error) }),
+      );
   }
 
   #renderBody(): ComponentChild {

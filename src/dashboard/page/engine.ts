@@ -5,7 +5,7 @@ import { request } from "./session.ts";
 export interface NodeJson {
   ID: string;
   Version: { Index: number };
-  Spec: { Availability: string; [field: string]: unknown };
+  Spec: { Availability: string; Labels?: Record<string, string>; [field: string]: unknown };
 }
 export interface TaskJson {
   ID: string;

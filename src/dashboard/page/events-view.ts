@@ -4,13 +4,14 @@ import { describeMissingNodes, type EventRow, type EventsResponse } from "./acti
 import { jsonRequest } from "./engine.ts";
 import { formatAge, shortId, withoutDigest } from "./format.ts";
 import { loader } from "./loader.ts";
+import type { Overview } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
 import { type SearchableRow, SearchableTable } from "./table.ts";
 
 const refreshIntervalMs = 3_000;
 const attributesShownMax = 4;
 
-export function eventsView(): ComponentChild {
+export function eventsView(overview: Overview): ComponentChild {
   return loader("events", {
     load: () => jsonRequest<EventsResponse>("GET", "/events"),
     intervalMs: refreshIntervalMs,
@@ -18,15 +19,22 @@ export function eventsView(): ComponentChild {
       warningList(describeMissingNodes(missingNodes)),
       h(SearchableTable, {
         headers: ["Time", "Event", "Object", "Node", "Details"],
-        rows: events.map(toRow),
+        rows: events.map((event) => toRow(event, overview)),
         emptyText: "There were no events in the last hour.",
       }),
     ],
   });
 }
 
-function toRow({ key, time, node, type, action, actorId, attributes }: EventRow): SearchableRow {
-  const name = attributes["name"]?.replace(/(\.[a-z0-9]{25})+$/, "") ?? shortId(actorId);
+function toRow(event: EventRow, { nodes, services }: Overview): SearchableRow {
+  const { key, time, node, type, action, actorId, attributes, repeats } = event;
+  const name =
+    attributes["name"]?.replace(/(\.[a-z0-9]{25})+$/, "") ||
+    nodes[actorId]?.name ||
+    shortId(actorId);
+  const service = services[attributes["com.docker.swarm.service.id"] ?? actorId];
+  const href = service ? `#/services/${service.id}` : nodes[actorId] && `#/nodes/${actorId}`;
+  const isFailure = action === "oom" || (action === "die" && attributes["exitCode"] !== "0");
   const details = Object.entries(attributes)
     .filter(
       ([label, value]) => label !== "name" && value !== "" && !label.startsWith("com.docker."),
@@ -45,8 +53,11 @@ function toRow({ key, time, node, type, action, actorId, attributes }: EventRow)
     facets: { Type: type, Node: node },
     cells: [
       h("span", { class: "when", title }, `${formatAge(time)} ago`),
-      `${type} ${action}`,
-      name,
+      [
+        h("span", { class: isFailure ? "short" : "" }, `${type} ${action}`),
+        repeats && ` (${repeats.count} times in ${formatAge(repeats.since, time)})`,
+      ],
+      href === undefined ? name : h("a", { href }, name),
       node,
       details,
     ],

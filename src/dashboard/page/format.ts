@@ -1,5 +1,5 @@
 /** Formats values for display. */
-import type { NodeRow, Overview, TaskRow } from "./overview.ts";
+import type { NodeRow, Overview, ServiceRow, TaskRow } from "./overview.ts";
 
 /** Red and orange are missing, because they are reserved for problems. */
 const palette = [255, 145, 320, 95, 195, 290, 120, 225, 170, 345];
@@ -10,6 +10,25 @@ export function serviceHue(serviceId: string): number {
   const hue = hues.get(serviceId) ?? palette[hues.size % palette.length] ?? 0;
   hues.set(serviceId, hue);
   return hue;
+}
+
+const letters = new Map<string, string>();
+
+/**
+ * Returns the letter that marks a service's tasks, for those who cannot tell the colors apart. It
+ * is the first one of the name, without the stack, that no other service has.
+ */
+export function serviceLetter(service: ServiceRow | undefined): string {
+  if (service === undefined) return "";
+  const known = letters.get(service.id);
+  if (known !== undefined) return known;
+  const { id, name, stack } = service;
+  const ownName = name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
+  const candidates = ownName.toUpperCase().match(/[A-Z0-9]/g) ?? [];
+  const taken = new Set(letters.values());
+  const letter = candidates.find((candidate) => !taken.has(candidate)) ?? candidates[0] ?? "";
+  letters.set(id, letter);
+  return letter;
 }
 
 /** A simplified task state, which determines how the task is drawn. */
@@ -51,6 +70,16 @@ export function formatAge(since: number | string, now: number = Date.now()): str
           ? [Math.floor(seconds / 3600), "h"]
           : [Math.floor(seconds / 86_400), "d"];
   return `${count} ${unit}`;
+}
+
+/** Formats a time that should be in the future, such as `in 3 h`. */
+export function formatTimeLeft(until: string): string {
+  const [now, end] = [Date.now(), Date.parse(until)];
+  return end <= now ? "now" : `in ${formatAge(now, end)}`;
+}
+
+export function formatCpus(nanoCpus: number): string {
+  return String(Math.round(nanoCpus / 1e6) / 1e3);
 }
 
 /** Formats a time to the minute in UTC, as the manager's verdicts do. */

@@ -1,10 +1,15 @@
 /** Renders the manager's verdict on a service. */
 import { type ComponentChild, h } from "preact";
+import { apiRequest, type ExplanationJson } from "./engine.ts";
 import { compareNames, plural } from "./format.ts";
+import { loader } from "./loader.ts";
 import type { HealthRow, Overview, ServiceRow } from "./overview.ts";
 
 /** The maximum number of services that the first page lists as needing attention. */
 const attentionRowsMax = 20;
+/** The number of services on the first page for which the scheduler's reasons are requested. */
+export const explainedServicesMax = 5;
+const placementReasonsMax = 3;
 
 export function formatState({ state }: HealthRow): string {
   return state.replaceAll("-", " ");
@@ -27,21 +32,44 @@ export function healthCell(health: HealthRow | undefined): ComponentChild {
   return [healthBadge(health), hasDetails && h("span", { class: "why" }, ` ${health.summary}`)];
 }
 
-/** Renders the verdict with the last error and the next step. */
-export function verdictPanel(health: HealthRow | undefined): ComponentChild {
-  if (health === undefined) return null;
-  const { severity, summary, error, advice } = health;
-  return h("section", { class: `verdict ${severity}`, "aria-label": "Status" }, [
-    h("p", null, [healthBadge(health), " ", summary]),
-    error !== null && h("p", null, [h("b", null, "Last error: "), h("code", null, error)]),
-    advice !== null && h("p", null, [h("b", null, "Next step: "), advice]),
-  ]);
+/** Names what keeps each node from running a task that cannot be placed, such as a constraint. */
+export function placementReasons({ id, state, error }: HealthRow): ComponentChild {
+  if (state !== "waiting" || !error?.startsWith("no suitable node")) return null;
+  return loader("placement", {
+    load: () => apiRequest<{ Tasks: ExplanationJson[] }>("GET", `/shoal/v1/services/${id}/explain`),
+    dependencies: [error],
+    render({ Tasks }) {
+      const nodes =
+        Tasks.find(({ State, NodeName }) => State === "pending" && NodeName === null)?.Nodes ?? [];
+      // What follows the colon is specific to one node.
+      const byCause = new Map<string, (typeof nodes)[number][]>();
+      for (const node of nodes.filter(({ Fits }) => !Fits)) {
+        const [cause = ""] = node.Reason.split(": ");
+        byCause.set(cause, [...(byCause.get(cause) ?? []), node]);
+      }
+      return [...byCause]
+        .slice(0, placementReasonsMax)
+        .map(([cause, [first, ...others]]) =>
+          h(
+            "p",
+            { class: "reason" },
+            others.length === 0
+              ? `On ${first?.NodeName}: ${first?.Reason}`
+              : `On ${plural(others.length + 1, "node")}: ${cause}`,
+          ),
+        );
+    },
+  });
+}
+
+export function needsAttention(health: HealthRow | undefined): boolean {
+  return health?.severity === "problem" || health?.state === "held";
 }
 
 /** Lists the services that will not recover or continue without an operator. */
 export function attentionPanel({ services, health }: Overview): ComponentChild {
   const rows = Object.values(health)
-    .filter(({ severity, state }) => severity === "problem" || state === "held")
+    .filter(needsAttention)
     .map((verdict) => ({ verdict, name: services[verdict.id]?.name ?? verdict.id }))
     .sort((a, b) => compareNames(a.name, b.name));
   if (rows.length === 0) return null;
@@ -50,12 +78,13 @@ export function attentionPanel({ services, health }: Overview): ComponentChild {
     : "notice";
   const items = rows
     .slice(0, attentionRowsMax)
-    .map(({ verdict, name }) =>
+    .map(({ verdict, name }, index) =>
       h("li", { key: verdict.id }, [
         h("a", { href: `#/services/${verdict.id}` }, name),
         healthBadge(verdict),
         h("span", null, verdict.summary),
         verdict.error !== null && h("code", { class: "why" }, verdict.error),
+        index < explainedServicesMax && placementReasons(verdict),
       ]),
     );
   return h("section", { class: `verdict attention ${severity}`, key: "attention" }, [

@@ -1,7 +1,7 @@
 /** The signed-in user. The page offers only the actions of the user's role, which the manager enforces. */
 import { apiRequest } from "./engine.ts";
 
-const roles = ["viewer", "operator", "deployer", "admin"] as const;
+export const roles = ["viewer", "operator", "deployer", "admin"] as const;
 type Role = (typeof roles)[number];
 
 interface Identity {

@@ -5,9 +5,11 @@ import { byName, formatAge, formatNodeState, gibibytes, percent } from "./format
 import { formatState, formatTaskCount, healthCell } from "./health.ts";
 import { hasRole } from "./identity.ts";
 import { conditionBadges } from "./node-conditions.ts";
+import { disksTable, formatReservations } from "./node-resources.ts";
 import type { Overview, ServiceRow } from "./overview.ts";
 import type { ClusterState } from "./state.ts";
 import { SearchableTable } from "./table.ts";
+import { sectionTabs } from "./tabs.ts";
 
 export function servicesView(overview: Overview): ComponentChild {
   const openForm = (path: string) => () => location.assign(path);
@@ -26,13 +28,18 @@ export function servicesTable(
   overview: Overview,
   emptyText: string,
 ): ComponentChild {
+  const hasSeveralStacks = services.some(({ stack }) => stack !== services[0]?.stack);
   const rows = services.toSorted(byName).map((service) => {
     const health = overview.health[service.id];
     const { id, name, image, ports, stack, mode, updatedAt } = service;
     return {
       key: id,
       keywords: [name, image, ...ports],
-      facets: { State: health === undefined ? "" : formatState(health), Stack: stack, Mode: mode },
+      facets: {
+        State: health === undefined ? "" : formatState(health),
+        ...(hasSeveralStacks && { Stack: stack }),
+        Mode: mode,
+      },
       cells: [
         h("a", { href: `#/services/${id}` }, name),
         healthCell(health),
@@ -59,7 +66,21 @@ export function portLinks({ ports, meshPorts }: ServiceRow): ComponentChild {
   });
 }
 
-export function nodesView(state: ClusterState, overview: Overview): ComponentChild {
+export function nodesView(
+  state: ClusterState,
+  overview: Overview,
+  section: string,
+): ComponentChild {
+  if (!hasRole("admin")) return nodesTable(state, overview);
+  return [
+    sectionTabs("#/nodes", ["Nodes", "Disks"], section),
+    section === "disks" ? disksTable() : nodesTable(state, overview),
+  ];
+}
+
+function nodesTable(state: ClusterState, overview: Overview): ComponentChild {
+  // Other users see only the reservations of their own stacks.
+  const isAdmin = hasRole("admin");
   const rows = Object.values(overview.nodes)
     .sort(byName)
     .map((node) => {
@@ -84,6 +105,7 @@ export function nodesView(state: ClusterState, overview: Overview): ComponentChi
           String(state.byNode.get(node.id)?.length ?? 0),
           formatUsage(String(node.nanoCpus / 1e9), overview.loads[node.id]?.cpu),
           formatUsage(gibibytes(node.memoryBytes), overview.loads[node.id]?.memory),
+          ...(isAdmin ? [formatReservations(state.byNode.get(node.id) ?? [])] : []),
           node.featureLevel === null ? "" : `${node.engineVersion} (level ${node.featureLevel})`,
         ],
       };
@@ -97,6 +119,7 @@ export function nodesView(state: ClusterState, overview: Overview): ComponentChi
     "Tasks",
     "CPUs",
     "Memory",
+    ...(isAdmin ? ["Reserved"] : []),
     "Version",
   ];
   return h(SearchableTable, { key: "nodes", headers, rows, emptyText: "There are no nodes." });

@@ -9,12 +9,20 @@ interface Props<T> {
   readonly dependencies?: readonly unknown[];
   /** If set, the data is also loaded again after this time. */
   readonly intervalMs?: number;
+  /** If set, a failed request is repeated only when the user asks for it. */
+  readonly isExpensive?: boolean;
 }
 interface State<T> {
   result: { readonly value: T; readonly loadedAt: number } | null;
   error: string;
 }
 const retryDelayMs = 5_000;
+const reloadEvent = "shoal-reload";
+
+/** Makes every loader with an interval load its data now. */
+export function reloadPolledData(): void {
+  dispatchEvent(new Event(reloadEvent));
+}
 
 class Loader<T> extends Component<Props<T>, State<T>> {
   override state: State<T> = { result: null, error: "" };
@@ -23,7 +31,10 @@ class Loader<T> extends Component<Props<T>, State<T>> {
   #isOutdated = false;
   #isMounted = true;
 
+  readonly #reload = () => void this.#load();
+
   override componentDidMount(): void {
+    if (this.props.intervalMs !== undefined) addEventListener(reloadEvent, this.#reload);
     void this.#load();
   }
   override componentDidUpdate({ dependencies = [] }: Props<T>): void {
@@ -33,6 +44,7 @@ class Loader<T> extends Component<Props<T>, State<T>> {
   }
   override componentWillUnmount(): void {
     this.#isMounted = false;
+    removeEventListener(reloadEvent, this.#reload);
     clearTimeout(this.#timer);
   }
 
@@ -48,7 +60,7 @@ class Loader<T> extends Component<Props<T>, State<T>> {
       this.setState({ result: { value, loadedAt: Date.now() }, error: "" });
     } catch (error) {
       this.setState({ error: errorText(error) });
-      delayMs = retryDelayMs;
+      if (!this.props.isExpensive) delayMs = retryDelayMs;
     }
     this.#isLoading = false;
     if (this.#isOutdated) delayMs = 0;
@@ -57,10 +69,11 @@ class Loader<T> extends Component<Props<T>, State<T>> {
     }
   }
 
-  override render({ render }: Props<T>, { result, error }: State<T>): ComponentChild {
+  override render({ render, isExpensive }: Props<T>, { result, error }: State<T>): ComponentChild {
     const age = result === null ? "" : `This section is ${formatAge(result.loadedAt)} old: `;
     return [
       error !== "" && h("p", { class: "error", role: "alert" }, age + error),
+      error !== "" && isExpensive && h("button", { onClick: this.#reload }, "Try again"),
       result === null
         ? error === "" && h("p", { class: "empty" }, "Loading…")
         : render(result.value),

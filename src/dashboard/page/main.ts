@@ -27,6 +27,7 @@ const tabs = [
   ["#/networks", "Networks"],
   ["#/storage", "Storage"],
   ["#/events", "Events"],
+  ["#/access", "Access"],
 ] as const;
 /** The interval at which the page is rendered again, so that the ages on it advance. */
 const ageRefreshIntervalMs = 5_000;

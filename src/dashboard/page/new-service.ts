@@ -4,6 +4,7 @@ import type { PlanJson } from "../../stacks/model/stack-plan.ts";
 import type { Proposal } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
 import { plural } from "./format.ts";
+import { field } from "./forms.ts";
 import { getIdentity, hasRole } from "./identity.ts";
 import type { Overview } from "./overview.ts";
 import { planView, unschedulableNotice } from "./plan-view.ts";
@@ -158,8 +159,6 @@ export class NewService extends Component<Props, { error: string }> {
 
   override render({ overview }: Props, { error }: { error: string }): ComponentChild {
     const networks = Object.values(overview.networks).filter((network) => !network.isIngress);
-    const field = (label: string, input: ComponentChild) =>
-      h("label", null, [h("span", null, label), input]);
     return h(
       "form",
       { class: "new", ref: this.#form, onSubmit: (event: Event) => this.#submit(event) },

@@ -1,4 +1,4 @@
-/** Changes the availability of a node. The preview of a drain comes from the manager's simulation. */
+/** Changes the availability or the labels of a node. The preview of a drain comes from the manager's simulation. */
 import { type ComponentChild, h } from "preact";
 import type { Proposal } from "./dialog.ts";
 import { apiRequest, type NodeJson } from "./engine.ts";
@@ -33,13 +33,39 @@ export function proposeAvailability(
       preview: isDrain ? await previewDrain(node, overview) : effects[availability],
       action: isDrain ? "Drain" : "Change",
       isDangerous: isDrain,
-      async run() {
-        const current = await apiRequest<NodeJson>("GET", `/nodes/${node.id}`);
-        const spec = { ...current.Spec, Availability: availability };
-        await apiRequest("POST", `/nodes/${node.id}/update?version=${current.Version.Index}`, spec);
-      },
+      run: () => updateNode(node, (spec) => ({ ...spec, Availability: availability })),
     }),
   };
+}
+
+/** A null value removes the label. */
+export function proposeLabel(node: NodeRow, key: string, value: string | null): Proposal {
+  const change = value === null ? `Remove label ${key} from` : `Set label ${key}=${value} on`;
+  return {
+    title: `${change} ${node.name}`,
+    prepare: async () => ({
+      preview:
+        "Tasks on this node are stopped if it does not meet their constraints afterward. They are replaced only if another node does.",
+      action: value === null ? "Remove" : "Set label",
+      isDangerous: Object.hasOwn(node.labels, key),
+      run: () =>
+        updateNode(node, (spec) => {
+          const others = Object.entries(spec.Labels ?? {}).filter(([name]) => name !== key);
+          return {
+            ...spec,
+            Labels: Object.fromEntries(value === null ? others : [...others, [key, value]]),
+          };
+        }),
+    }),
+  };
+}
+
+async function updateNode(
+  { id }: NodeRow,
+  change: (spec: NodeJson["Spec"]) => NodeJson["Spec"],
+): Promise<undefined> {
+  const { Spec, Version } = await apiRequest<NodeJson>("GET", `/nodes/${id}`);
+  await apiRequest("POST", `/nodes/${id}/update?version=${Version.Index}`, change(Spec));
 }
 
 async function previewDrain(node: NodeRow, { nodes }: Overview): Promise<ComponentChild> {

@@ -1,10 +1,12 @@
 /** The node page, which shows a node's details, tasks and availability controls. */
 import { type ComponentChild, h } from "preact";
 import type { Propose } from "./dialog.ts";
-import { formatAge, formatNodeState, formatTaskState, gibibytes, percent } from "./format.ts";
+import { formatAge, formatNodeState, formatTaskState } from "./format.ts";
+import { field, onSubmit } from "./forms.ts";
 import { hasRole } from "./identity.ts";
 import { conditionsPanel } from "./node-conditions.ts";
-import { type Availability, proposeAvailability } from "./node-proposals.ts";
+import { type Availability, proposeAvailability, proposeLabel } from "./node-proposals.ts";
+import { diskSection, formatReservations, resourcesSection } from "./node-resources.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
 import { table } from "./table.ts";
 
@@ -29,12 +31,6 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
       h("span", null, node.isLeader ? "leader" : node.role),
       h("span", null, node.availability),
       h("span", null, node.address),
-      h("span", null, [
-        `${node.nanoCpus / 1e9} CPUs`,
-        load !== undefined && ` (${percent(load.cpu)} in use)`,
-        `, ${gibibytes(node.memoryBytes)}`,
-        load !== undefined && ` (${percent(load.memory)} in use)`,
-      ]),
       h("span", null, node.platform),
       ...Object.entries(node.labels).map(([key, value]) =>
         h("span", { class: "chip" }, `${key}=${value}`),
@@ -59,10 +55,12 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
             ),
           ),
       ),
+    resourcesSection(node, tasks, load),
+    h("h2", null, "Tasks"),
     tasks.length === 0
       ? h("p", { class: "empty" }, "There are no tasks on this node.")
       : table(
-          ["Service", "Task", "State", "Note", "Duration"],
+          ["Service", "Task", "State", "Reserved", "Note", "Duration"],
           tasks.map((task) => ({
             key: task.id,
             cells: [
@@ -73,10 +71,32 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
               ),
               task.place === node.id ? "" : task.place,
               formatTaskState(task, overview),
+              task.nanoCpus + task.memoryBytes > 0 && formatReservations([task]),
               task.error,
               formatAge(task.since),
             ],
           })),
         ),
+    hasRole("admin") && [diskSection(node), h("h2", null, "Labels"), labelForm(node, propose)],
   ]);
+}
+
+function labelForm(node: NodeRow, propose: Propose): ComponentChild {
+  const labels = Object.entries(node.labels).map(([key, value]) => ({
+    key,
+    cells: [
+      key,
+      value,
+      h("button", { onClick: () => propose(proposeLabel(node, key, null)) }, "Remove"),
+    ],
+  }));
+  const submit = onSubmit(({ key = "", value = "" }) => propose(proposeLabel(node, key, value)));
+  return [
+    labels.length > 0 && table(["Key", "Value", ""], labels),
+    h("form", { class: "fields", onSubmit: submit }, [
+      field("Key", h("input", { name: "key", required: true })),
+      field("Value", h("input", { name: "value" })),
+      h("button", null, "Set label"),
+    ]),
+  ];
 }

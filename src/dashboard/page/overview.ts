@@ -64,6 +64,14 @@ export interface ServiceRow {
   readonly specVersion: number;
   /** Whether the service has a previous spec. */
   readonly canRollBack: boolean;
+  /** Whether the current spec comes from an update, instead of the creation or a rollback. */
+  readonly isUpdated: boolean;
+  /** Set while the service has canaries. `comparison` is empty unless they have more errors. */
+  readonly canary: {
+    readonly stableImage: string;
+    readonly requests: number;
+    readonly comparison: string;
+  } | null;
 }
 /** The verdict on the service with this ID. */
 export interface HealthRow extends ServiceHealth {
@@ -108,6 +116,9 @@ export interface VolumeRow {
   /** What an operator should know about the volume, or an empty string. */
   readonly notice: string;
   readonly sizeBytes: number | null;
+  /** The interval at which the volume's node measures it. */
+  readonly sizeIntervalMs: number;
+  readonly stack: string;
   readonly services: readonly string[];
   readonly lastBackupAt: number | null;
 }

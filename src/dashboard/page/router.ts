@@ -1,5 +1,6 @@
 /** Selects the view for the path in the URL's fragment. */
 import { type ComponentChild, h } from "preact";
+import { accessView } from "./access-view.ts";
 import { ClusterView } from "./cluster-view.ts";
 import type { Propose } from "./dialog.ts";
 import { eventsView } from "./events-view.ts";
@@ -14,6 +15,7 @@ import { StackForm } from "./stack-form.ts";
 import { StackView, stacksView } from "./stack-view.ts";
 import type { ClusterState } from "./state.ts";
 import { storageView } from "./storage-view.ts";
+import { VolumeView } from "./volume-view.ts";
 
 export interface RoutedView {
   /** The title of the browser tab. */
@@ -22,11 +24,13 @@ export interface RoutedView {
 }
 
 export function route(
-  path: string,
+  url: string,
   cluster: ClusterState,
   overview: Overview,
   propose: Propose,
 ): RoutedView {
+  const [path = ""] = url.split("?");
+  const query = new URLSearchParams(url.slice(path.length));
   const [, view = "", id = "", section = "", taskId = ""] = path.split("/").map(decodeSegment);
   const isStackForm = view === "deploy" || path === "/services/stack";
   if (isStackForm || path === "/services/new") {
@@ -36,7 +40,10 @@ export function route(
       : { title: "New service", content: h(NewService, { overview, propose }) };
   }
   if (view === "stacks" && id !== "") {
-    return { title: id, content: h(StackView, { key: id, name: id, section, overview, propose }) };
+    return {
+      title: id,
+      content: h(StackView, { key: id, name: id, section, cluster, overview, propose }),
+    };
   }
   if (view === "services" && id !== "") {
     const service = Object.hasOwn(overview.services, id) ? overview.services[id] : undefined;
@@ -45,19 +52,25 @@ export function route(
     const props = { key: `${id}/${taskId}`, service, tasks, overview, section, taskId, propose };
     return { title: service.name, content: h(ServiceView, props) };
   }
-  if (view === "nodes" && id !== "") {
+  if (view === "nodes" && id !== "" && id !== "disks") {
     const node = Object.hasOwn(overview.nodes, id) ? overview.nodes[id] : undefined;
     if (node === undefined) return notice("This node does not exist.");
     const tasks = cluster.byNode.get(id) ?? noTasks;
     return { title: node.name, content: h(NodeView, { key: id, node, overview, propose, tasks }) };
   }
+  if (view === "storage" && id !== "") {
+    const row = Object.values(overview.volumes).find(({ name }) => name === id);
+    if (row === undefined) return notice("This managed volume does not exist.");
+    return { title: id, content: h(VolumeView, { key: id, row, overview, propose }) };
+  }
   if (view === "stacks") return { title: "Stacks", content: stacksView(overview) };
   if (view === "services") return { title: "Services", content: servicesView(overview) };
   if (view === "routes") return { title: "Routes", content: routesView(overview) };
-  if (view === "nodes") return { title: "Nodes", content: nodesView(cluster, overview) };
+  if (view === "nodes") return { title: "Nodes", content: nodesView(cluster, overview, id) };
   if (view === "networks") return { title: "Networks", content: networksView(overview) };
   if (view === "storage") return { title: "Storage", content: storageView(cluster, overview) };
-  if (view === "events") return { title: "Events", content: eventsView() };
+  if (view === "events") return { title: "Events", content: eventsView(overview) };
+  if (view === "access") return { title: "Access", content: accessView(id, query, propose) };
   return { title: "Cluster", content: h(ClusterView, { state: cluster, overview }) };
 }
 

@@ -27,6 +27,13 @@ export function serviceRoutes(overview: Overview, id: string): ComponentChild {
   return rows.length > 0 && h("section", { "aria-label": "Routes" }, table(headers, rows));
 }
 
+export function stackRoutes(overview: Overview, name: string): ComponentChild {
+  const rows = listRoutes(overview)
+    .filter(({ stack }) => stack === name)
+    .map((route) => ({ key: route.id, cells: renderCells(route) }));
+  return rows.length > 0 && [h("h2", null, "Domains"), table(headers, rows)];
+}
+
 /** Lists the routes that wait or are degraded. */
 export function routesPanel(overview: Overview): ComponentChild {
   const routes = listRoutes(overview).filter(({ state }) => state !== "serving");

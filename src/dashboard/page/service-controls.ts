@@ -1,5 +1,6 @@
 /** The forms and buttons that change a service or control its update. */
 import { type ComponentChild, h } from "preact";
+import { splitAdvice } from "./advice-parts.ts";
 import { taskPhase } from "./format.ts";
 import { hasRole } from "./identity.ts";
 import type { ServicePageProps } from "./service-page.ts";
@@ -65,15 +66,25 @@ function inlineForm(
 }
 
 /** Renders the progress of an unfinished update, with the operations that it currently accepts. */
-export function rolloutControls({ service, tasks, propose }: ServicePageProps): ComponentChild {
+export function rolloutControls({
+  service,
+  tasks,
+  overview,
+  propose,
+}: ServicePageProps): ComponentChild {
   const { rolloutOperations, specVersion } = service;
   if (rolloutOperations.length === 0) return null;
   const active = tasks.filter((task) => taskPhase(task) !== "stopping");
   const updated = active.filter((task) => task.specVersion === specVersion).length;
+  // The verdict above already has buttons for the operations that it advises.
+  const advised = splitAdvice(overview.health[service.id]?.advice ?? "", service.name);
+  const operations = rolloutOperations.filter(
+    (name) => !advised.some(({ action }) => action === name),
+  );
   return h("div", { class: "controls rollout" }, [
     h("span", null, `Tasks with the new version: ${updated} of ${active.length}`),
     hasRole("operator") &&
-      rolloutOperations.map((operation) =>
+      operations.map((operation) =>
         h(
           "button",
           {

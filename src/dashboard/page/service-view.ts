@@ -2,7 +2,6 @@
 import { type ComponentChild, h } from "preact";
 import type { RevisionJson } from "../../stacks/model/stack-plan.ts";
 import { apiRequest } from "./engine.ts";
-import { verdictPanel } from "./health.ts";
 import { historyTable } from "./history-table.ts";
 import { hasRole } from "./identity.ts";
 import { portLinks } from "./lists.ts";
@@ -17,6 +16,7 @@ import { shellSection } from "./shell-view.ts";
 import { stackLink } from "./stack-proposals.ts";
 import { sectionTabs } from "./tabs.ts";
 import { usageSection } from "./usage-view.ts";
+import { verdictPanel } from "./verdict-panel.ts";
 
 export function ServiceView(props: ServicePageProps): ComponentChild {
   const { service, overview, section } = props;
@@ -30,7 +30,7 @@ export function ServiceView(props: ServicePageProps): ComponentChild {
       h("code", null, service.image),
       portLinks(service),
     ]),
-    verdictPanel(overview.health[service.id]),
+    verdictPanel(service, overview, props.propose, { showsOutput: section === "" }),
     rolloutControls(props),
     section === "" && serviceRoutes(overview, service.id),
     sectionTabs(`#/services/${service.id}`, labels, section),

@@ -1,12 +1,16 @@
-/** Draws a node's tasks as a grid of squares, with one SVG path per service and state. */
+/** Draws a node's tasks as a grid of squares, with one SVG path and text per service and state. */
 import { Component, type ComponentChild, h } from "preact";
-import { serviceHue, taskPhase } from "./format.ts";
+import { serviceHue, serviceLetter, taskPhase } from "./format.ts";
 import type { Overview, TaskRow } from "./overview.ts";
 
-const columns = 12;
+const columns = 11;
 /** The width of a square plus the gap after it. */
-const cellSize = 17;
+const cellSize = 19;
 
+interface Cell {
+  readonly x: number;
+  readonly y: number;
+}
 interface Props {
   readonly tasks: readonly TaskRow[];
   readonly services: Overview["services"];
@@ -41,14 +45,16 @@ export class TaskGrid extends Component<Props> {
     if (task !== undefined) location.hash = `#/services/${task.serviceId}`;
   };
 
-  override render({ tasks }: Props): ComponentChild {
-    const paths = new Map<string, { readonly task: TaskRow; d: string }>();
+  override render({ tasks, services }: Props): ComponentChild {
+    const groups = new Map<string, { readonly task: TaskRow; readonly cells: Cell[] }>();
     tasks.forEach((task, index) => {
-      const phase = taskPhase(task);
-      const key = `${phase} ${task.serviceId}`;
-      const path = paths.get(key) ?? { task, d: "" };
-      path.d += `M${(index % columns) * cellSize + 1} ${Math.floor(index / columns) * cellSize + 1}${phase === "starting" ? halfSquare : square}`;
-      paths.set(key, path);
+      const key = `${taskPhase(task)} ${task.serviceId}`;
+      const group = groups.get(key) ?? { task, cells: [] };
+      group.cells.push({
+        x: (index % columns) * cellSize + 1,
+        y: Math.floor(index / columns) * cellSize + 1,
+      });
+      groups.set(key, group);
     });
     const viewBox = `0 0 ${columns * cellSize} ${Math.ceil(tasks.length / columns) * cellSize}`;
     return h(
@@ -62,25 +68,36 @@ export class TaskGrid extends Component<Props> {
       h(
         "svg",
         { viewBox },
-        [...paths].map(([key, { task, d }]) =>
-          h("path", {
-            key,
-            class: taskPhase(task),
-            style: `--hue:${serviceHue(task.serviceId)}`,
-            d,
-          }),
-        ),
+        [...groups].map(([key, { task, cells }]) => drawSquares(key, task, cells, services)),
       ),
     );
   }
 }
 
-const square = "h12v12h-12z";
+function drawSquares(
+  key: string,
+  task: TaskRow,
+  cells: readonly Cell[],
+  services: Overview["services"],
+): ComponentChild {
+  const phase = taskPhase(task);
+  const shape = phase === "starting" ? halfSquare : square;
+  const positions = {
+    x: cells.map(({ x }) => x + 7).join(" "),
+    y: cells.map(({ y }) => y + 11).join(" "),
+  };
+  return h("g", { key, class: phase, style: `--hue:${serviceHue(task.serviceId)}` }, [
+    h("path", { d: cells.map(({ x, y }) => `M${x} ${y}${shape}`).join("") }),
+    h("text", positions, serviceLetter(services[task.serviceId]).repeat(cells.length)),
+  ]);
+}
+
+const square = "h14v14h-14z";
 /**
  * A square with only its lower half filled. The upper half is traced in both directions, so it
  * encloses no area.
  */
-const halfSquare = "m0 6h12v6h-12zv-6h12v6";
+const halfSquare = "m0 7h14v7h-14zv-7h14v7";
 
 function taskTooltip(task: TaskRow, services: Overview["services"]): string {
   const name = services[task.serviceId]?.name ?? "";

@@ -3,6 +3,7 @@ import { type ComponentChild, h } from "preact";
 import type { StackSource } from "../stack-plan.ts";
 import type { Propose } from "./dialog.ts";
 import { Editor } from "./editor.ts";
+import { field } from "./forms.ts";
 import { proposeDeployment } from "./stack-proposals.ts";
 
 interface Props {
@@ -13,8 +14,6 @@ interface Props {
 }
 
 export function StackForm({ name, text, propose }: Props): ComponentChild {
-  const field = (label: string, input: ComponentChild) =>
-    h("label", null, [h("span", null, label), input]);
   const submit = (event: Event) => {
     event.preventDefault();
     const values = new FormData(event.currentTarget as HTMLFormElement);

@@ -3,7 +3,7 @@ import { type ComponentChild, h } from "preact";
 import type { RevisionJson, StackFileJson } from "../../stacks/model/stack-plan.ts";
 import type { Propose } from "./dialog.ts";
 import { apiRequest } from "./engine.ts";
-import { compareNames, formatAge } from "./format.ts";
+import { byName, compareNames, formatAge } from "./format.ts";
 import { formatState } from "./health.ts";
 import { historyTable } from "./history-table.ts";
 import { hasRole } from "./identity.ts";
@@ -11,16 +11,16 @@ import { servicesTable } from "./lists.ts";
 import { loader } from "./loader.ts";
 import type { HealthRow, Overview, ServiceRow } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
+import { stackQuota } from "./quotas-view.ts";
+import { stackRoutes } from "./routes-view.ts";
+import { canariesSection } from "./stack-canaries.ts";
 import { StackForm } from "./stack-form.ts";
-import {
-  proposeStackAbort,
-  proposeStackPromotion,
-  proposeStackRollback,
-  stackApiPath,
-  stackLink,
-} from "./stack-proposals.ts";
+import { proposeStackRollback, stackApiPath, stackLink } from "./stack-proposals.ts";
+import { proposeStackRemoval } from "./stack-removal.ts";
+import type { ClusterState } from "./state.ts";
 import { SearchableTable } from "./table.ts";
 import { sectionTabs } from "./tabs.ts";
+import { volumeLink } from "./volume-proposals.ts";
 
 const historyIntervalMs = 3_000;
 
@@ -73,14 +73,14 @@ function stateCounts(verdicts: readonly HealthRow[]): ComponentChild {
 interface Props {
   readonly name: string;
   readonly section: string;
+  readonly cluster: ClusterState;
   readonly overview: Overview;
   readonly propose: Propose;
 }
 
 export function StackView(props: Props): ComponentChild {
-  const { name, section, overview } = props;
+  const { name, section } = props;
   const labels = ["Services", ...(hasRole("operator") ? ["File", "Export"] : []), "History"];
-  const services = Object.values(overview.services).filter(({ stack }) => stack === name);
   return h("article", null, [
     h("h1", null, name),
     sectionTabs(stackLink(name), labels, section),
@@ -88,23 +88,33 @@ export function StackView(props: Props): ComponentChild {
       ? fileSection(props)
       : section === "history"
         ? historySection(props)
-        : [
-            rolloutControls(props, services),
-            servicesTable(services, overview, "This stack has no services."),
-          ],
+        : servicesSection(props),
   ]);
 }
 
-/** Renders the buttons for a deployment whose canaries wait for a decision. */
-function rolloutControls({ name, propose }: Props, services: readonly ServiceRow[]) {
-  const operations = services.flatMap(({ rolloutOperations }) => rolloutOperations);
-  if (!operations.includes("abort") || !hasRole("operator")) return null;
-  return h("p", { class: "controls rollout" }, [
-    operations.includes("promote") &&
-      h("button", { onClick: () => propose(proposeStackPromotion(name)) }, "Promote"),
+function servicesSection(props: Props): ComponentChild {
+  const { name, overview, propose } = props;
+  const services = Object.values(overview.services).filter(({ stack }) => stack === name);
+  const volumes = Object.values(overview.volumes).filter(({ stack }) => stack === name);
+  const remove = () => propose(proposeStackRemoval(name, overview));
+  return [
+    canariesSection(props, services),
+    servicesTable(services, overview, "This stack has no services."),
+    stackRoutes(overview, name),
+    volumes.length > 0 && [
+      h("h2", null, "Managed volumes"),
+      volumes
+        .sort(byName)
+        .map((volume) => h("a", { class: "chip", href: volumeLink(volume.name) }, volume.name)),
+    ],
+    stackQuota(name),
     hasRole("deployer") &&
-      h("button", { class: "bad", onClick: () => propose(proposeStackAbort(name)) }, "Abort"),
-  ]);
+      h(
+        "p",
+        { class: "controls last" },
+        h("button", { class: "bad", onClick: remove }, "Remove stack"),
+      ),
+  ];
 }
 
 /** The file is loaded only once, so that a reload never discards what the user has typed. */

@@ -5,6 +5,7 @@ import { serviceLinks } from "./lists.ts";
 import type { Overview, ServiceRow } from "./overview.ts";
 import type { ClusterState } from "./state.ts";
 import { type SearchableRow, SearchableTable } from "./table.ts";
+import { volumeLink } from "./volume-proposals.ts";
 
 /** Lists the names of volumes, secrets and configs, with the services that use them. */
 export function storageView(state: ClusterState, overview: Overview): ComponentChild {
@@ -49,7 +50,7 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
         key: volume.id,
         keywords: [volume.name, volume.mode, volume.node, volume.state, ...volume.services],
         cells: [
-          volume.name,
+          h("a", { href: volumeLink(volume.name) }, volume.name),
           volume.mode,
           volume.node,
           volume.sizeBytes === null ? "" : formatSize(volume.sizeBytes),

@@ -24,6 +24,14 @@ export function table(headers: readonly string[], rows: readonly TableRow[]): Co
   );
 }
 
+/** Renders labeled values. It omits those that are null, undefined or false. */
+export function factList(facts: Readonly<Record<string, ComponentChild>>): ComponentChild {
+  const items = Object.entries(facts)
+    .filter(([, value]) => value != null && value !== false)
+    .map(([label, value]) => [h("dt", null, label), h("dd", null, value)]);
+  return h("dl", { class: "details" }, items);
+}
+
 export interface SearchableRow extends TableRow {
   /** The values that the search field matches. */
   readonly keywords: readonly string[];
@@ -80,6 +88,8 @@ interface Props {
   readonly rows: readonly SearchableRow[];
   /** The text that replaces a table without any rows. */
   readonly emptyText: string;
+  /** Only this many of the matching rows are shown. */
+  readonly rowsMax?: number;
 }
 interface State {
   query: string;
@@ -89,7 +99,10 @@ interface State {
 export class SearchableTable extends Component<Props, State> {
   override state: State = { query: "", filters: {} };
 
-  override render({ headers, rows, emptyText }: Props, { query, filters }: State): ComponentChild {
+  override render(
+    { headers, rows, emptyText, rowsMax }: Props,
+    { query, filters }: State,
+  ): ComponentChild {
     if (rows.length === 0) return h("p", { class: "empty" }, emptyText);
     const labels = Object.keys(rows[0]?.facets ?? {});
     const matching = rows.filter(
@@ -97,6 +110,7 @@ export class SearchableTable extends Component<Props, State> {
         matchesSearch([...keywords, ...Object.values(facets)].join(" "), query) &&
         labels.every((label) => !filters[label] || facets[label] === filters[label]),
     );
+    const shown = matching.slice(0, rowsMax);
     return h("div", null, [
       h("div", { class: "filters" }, [
         searchField(query, (value) => this.setState({ query: value })),
@@ -108,12 +122,12 @@ export class SearchableTable extends Component<Props, State> {
             (value) => this.setState({ filters: { ...filters, [label]: value } }),
           ),
         ),
-        matching.length < rows.length &&
-          h("span", { class: "why" }, `${matching.length} of ${rows.length}`),
+        shown.length < rows.length &&
+          h("span", { class: "why" }, `${shown.length} of ${rows.length}`),
       ]),
       matching.length === 0
         ? h("p", { class: "empty" }, "No rows match the search and filters.")
-        : table(headers, matching),
+        : table(headers, shown),
     ]);
   }
 }

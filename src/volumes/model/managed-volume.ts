@@ -8,6 +8,9 @@ import type { Labels, Stored } from "../../model/stored.ts";
 import type { KeptFrom } from "../../model/volume.ts";
 import { isStoppedForBackup, type RestoreSource, type VolumeBackup } from "./volume-backup.ts";
 
+/** How often a node verifies and measures a volume, and removes expired copies. */
+export const volumeCheckIntervalMs: number = 5 * 60_000;
+
 export type ManagedVolumeState =
   /**
    * The nodes are asked whether they have a volume of this name. If the row names a node, the swarm

@@ -46,6 +46,9 @@ export interface SnapshotJson {
 }
 
 export interface VolumeBackupJson {
+  readonly Schedule?: string;
+  readonly Mode?: string;
+  readonly DueAt?: string | null;
   readonly QueuedJobID: string | null;
   readonly Job: {
     readonly ID: string;

@@ -15,13 +15,11 @@ import type {
   VolumeReport,
 } from "../../wire/volumes.ts";
 import { BackupJobs } from "../backup/backup-jobs.ts";
-import type { TransferProgress } from "../model/managed-volume.ts";
+import { type TransferProgress, volumeCheckIntervalMs } from "../model/managed-volume.ts";
 import type { VolumeHost } from "./volume-host.ts";
 
 /** The delay before a failed operation on the local disk is repeated. */
 const retryMs = 5_000;
-/** How often a volume is verified and measured, and expired copies are removed. */
-const recheckMs = 5 * 60_000;
 /** The minimum time between two progress reports, each of which is a Raft entry. */
 const progressIntervalMs = 2_000;
 /** The minimum time between two lists of the node's volumes, each of which may be a Raft entry. */
@@ -284,7 +282,7 @@ export class VolumeReconciler {
           .catch(() => null);
         report({ ...result, sizeBytes });
       }
-      await this.#pause(problem === null ? recheckMs : retryMs, signal);
+      await this.#pause(problem === null ? volumeCheckIntervalMs : retryMs, signal);
     }
   }
 
@@ -372,7 +370,9 @@ export class VolumeReconciler {
   #cleanUp(): void {
     const { host, clock } = this.#options;
     this.#cancelCleanUp();
-    this.#cancelCleanUp = clock.wakeAt(after(clock.now(), recheckMs), () => this.#cleanUp());
+    this.#cancelCleanUp = clock.wakeAt(after(clock.now(), volumeCheckIntervalMs), () =>
+      this.#cleanUp(),
+    );
     const isAssigned = (copyId: string) =>
       this.#isStopped ||
       this.#jobs.has(copyId) ||
