@@ -1,5 +1,7 @@
 /** The cluster view, which shows each node with its tasks, colored by service. */
+
 import { Component, type ComponentChild, createRef, h } from "preact";
+import { alertsPanel, listFiring, type OpenAlerts } from "./alerts.ts";
 import {
   compareNames,
   formatCountsByService,
@@ -29,6 +31,7 @@ const initialCardCount = 40;
 interface ClusterProps {
   readonly state: ClusterState;
   readonly overview: Overview;
+  readonly alerts: OpenAlerts;
 }
 export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
   override state: { isWhole: boolean } = { isWhole: false };
@@ -37,16 +40,18 @@ export class ClusterView extends Component<ClusterProps, { isWhole: boolean }> {
     requestAnimationFrame(() => setTimeout(() => this.setState({ isWhole: true })));
   }
   override render(
-    { state, overview }: ClusterProps,
+    { state, overview, alerts }: ClusterProps,
     { isWhole: showsAllNodes }: { isWhole: boolean },
   ): ComponentChild {
     const { services } = overview;
     const unassignedTasks = (state.byNode.get(unassignedKey) ?? []).filter(
       ({ serviceId }) => !needsAttention(overview.health[serviceId]),
     );
+    const alerted = new Set(listFiring(alerts.Alerts).map(({ Subject }) => Subject.ID));
     return h("div", { class: "cluster" }, [
+      alertsPanel(alerts, overview),
       conditionsPanel(Object.values(overview.nodes)),
-      attentionPanel(overview),
+      attentionPanel(overview, alerted),
       routesPanel(overview),
       h(
         "ul",

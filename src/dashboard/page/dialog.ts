@@ -8,6 +8,8 @@ export interface PreparedChange {
   readonly preview: ComponentChild;
   readonly action: string;
   readonly isDangerous?: boolean;
+  /** Shown afterward, for a change whose result is not visible on the page. */
+  readonly success?: string;
   /** Applies the change and returns its warnings. Throws an Error whose message is shown. */
   run(): Promise<readonly string[] | undefined>;
 }
@@ -28,12 +30,12 @@ interface State {
   change: PreparedChange | null;
   isBusy: boolean;
   error: string;
-  /** The warnings of a change that has been applied. */
-  warnings: readonly string[];
+  /** The warnings of the change, or null until it has been applied. */
+  warnings: readonly string[] | null;
 }
 
 export class Dialog extends Component<Props, State> {
-  override state: State = { change: null, isBusy: false, error: "", warnings: [] };
+  override state: State = { change: null, isBusy: false, error: "", warnings: null };
 
   override componentDidMount(): void {
     this.props.proposal.prepare().then(
@@ -49,16 +51,18 @@ export class Dialog extends Component<Props, State> {
       .finally(reloadPolledData)
       .then(
         (warnings = []) =>
-          warnings.length === 0 ? this.props.close() : this.setState({ isBusy: false, warnings }),
+          warnings.length === 0 && change.success === undefined
+            ? this.props.close()
+            : this.setState({ isBusy: false, warnings }),
         (error: unknown) => this.setState({ isBusy: false, error: errorText(error) }),
       );
   }
 
   #renderBody(): ComponentChild {
     const { change, error, warnings } = this.state;
-    if (warnings.length > 0) {
+    if (warnings !== null) {
       return [
-        h("p", null, "The change was applied with warnings."),
+        h("p", null, change?.success ?? "The change was applied with warnings."),
         warnings.map((warning) => h("p", { class: "warning" }, warning)),
       ];
     }
@@ -68,7 +72,7 @@ export class Dialog extends Component<Props, State> {
 
   override render({ proposal, close }: Props): ComponentChild {
     const { change, isBusy, error, warnings } = this.state;
-    const isApplied = warnings.length > 0;
+    const isApplied = warnings !== null;
     return h(
       "dialog",
       {

@@ -158,3 +158,11 @@ export function formatCountsByService(
     .map(([id, count]) => `${services[id]?.name ?? shortId(id)} ${count}`)
     .join(", ");
 }
+
+/** Formats a time in the browser's time zone. The date is included unless it is today. */
+export function formatLogTime(text: string): string {
+  const time = new Date(text);
+  const date = time.toDateString();
+  const prefix = date === new Date().toDateString() ? "" : `${date.slice(4, 10)} `;
+  return prefix + time.toTimeString().slice(0, 8);
+}

@@ -66,10 +66,13 @@ export function needsAttention(health: HealthRow | undefined): boolean {
   return health?.severity === "problem" || health?.state === "held";
 }
 
-/** Lists the services that will not recover or continue without an operator. */
-export function attentionPanel({ services, health }: Overview): ComponentChild {
+/** Lists the services that will not recover or continue without an operator, and have no alert yet. */
+export function attentionPanel(
+  { services, health }: Overview,
+  alerted: ReadonlySet<string>,
+): ComponentChild {
   const rows = Object.values(health)
-    .filter(needsAttention)
+    .filter((verdict) => needsAttention(verdict) && !alerted.has(verdict.id))
     .map((verdict) => ({ verdict, name: services[verdict.id]?.name ?? verdict.id }))
     .sort((a, b) => compareNames(a.name, b.name));
   if (rows.length === 0) return null;

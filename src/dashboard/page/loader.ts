@@ -24,17 +24,24 @@ export function reloadPolledData(): void {
   dispatchEvent(new Event(reloadEvent));
 }
 
+/** Returns a function that removes the listener. */
+export function onReload(listener: () => void): () => void {
+  addEventListener(reloadEvent, listener);
+  return () => removeEventListener(reloadEvent, listener);
+}
+
 class Loader<T> extends Component<Props<T>, State<T>> {
   override state: State<T> = { result: null, error: "" };
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isLoading = false;
   #isOutdated = false;
   #isMounted = true;
+  #stopListening = () => {};
 
   readonly #reload = () => void this.#load();
 
   override componentDidMount(): void {
-    if (this.props.intervalMs !== undefined) addEventListener(reloadEvent, this.#reload);
+    if (this.props.intervalMs !== undefined) this.#stopListening = onReload(this.#reload);
     void this.#load();
   }
   override componentDidUpdate({ dependencies = [] }: Props<T>): void {
@@ -44,7 +51,7 @@ class Loader<T> extends Component<Props<T>, State<T>> {
   }
   override componentWillUnmount(): void {
     this.#isMounted = false;
-    removeEventListener(reloadEvent, this.#reload);
+    this.#stopListening();
     clearTimeout(this.#timer);
   }
 

@@ -71,7 +71,7 @@ function parseLine(entry: string, frameType: number): LogLine | null {
     taskId: /com\.docker\.swarm\.task\.id=([^,]*)/.exec(details)?.[1] ?? "",
     nodeId: /com\.docker\.swarm\.node\.id=([^,]*)/.exec(details)?.[1] ?? "",
     stream: frameType === frameTypes.stderr ? "stderr" : "stdout",
-    text: text.replace(escapeSequence, "").replace(/\r?\n$/, ""),
+    text: stripEscapes(text).replace(/\r?\n$/, ""),
   };
 }
 
@@ -80,4 +80,8 @@ export function mergeByTime(lines: readonly LogLine[], linesMax: number): LogLin
   return lines
     .toSorted((a, b) => (a.time < b.time ? -1 : a.time > b.time ? 1 : 0))
     .slice(-linesMax);
+}
+
+export function stripEscapes(text: string): string {
+  return text.replace(escapeSequence, "");
 }

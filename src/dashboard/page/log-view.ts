@@ -1,7 +1,9 @@
 /** Follows the logs of a service or of one task, with search and download. */
+
 import { Component, type ComponentChild, createRef, h } from "preact";
 import { listTasks, requireSuccess } from "./engine.ts";
-import { errorText, formatTaskName, plural, shortId } from "./format.ts";
+import { errorText, formatLogTime, formatTaskName, plural, shortId } from "./format.ts";
+import { linkWithQuery } from "./forms.ts";
 import { type LogLine, LogParser, mergeByTime } from "./log-lines.ts";
 import type { ServicePageProps } from "./service-page.ts";
 import { request } from "./session.ts";
@@ -122,7 +124,7 @@ export class LogView extends Component<ServicePageProps, State> {
     saveFile(`${this.props.service.name}.log`, new Blob(texts, { type: "text/plain" }));
   }
 
-  override render({ taskId }: ServicePageProps, state: State): ComponentChild {
+  override render({ service, taskId }: ServicePageProps, state: State): ComponentChild {
     const { lines, query, stream, notice, isDownloading } = state;
     const matching = this.#filter(lines);
     const shown = matching.slice(-shownLinesMax);
@@ -141,6 +143,11 @@ export class LogView extends Component<ServicePageProps, State> {
         ),
         h("button", { disabled: isDownloading, onClick: () => void this.#download() }, "Download"),
         h(
+          "a",
+          { href: linkWithQuery("#/logs", { service: service.name, task: taskId }) },
+          "Search by time and pattern",
+        ),
+        h(
           "span",
           { class: "why" },
           `${shown.length} of ${plural(lines.length, "loaded line")}${scope}`,
@@ -154,14 +161,6 @@ export class LogView extends Component<ServicePageProps, State> {
       ),
     ];
   }
-}
-
-/** Formats a time in the browser's time zone. The date is included unless it is today. */
-function formatLogTime(text: string): string {
-  const time = new Date(text);
-  const date = time.toDateString();
-  const prefix = date === new Date().toDateString() ? "" : `${date.slice(4, 10)} `;
-  return prefix + time.toTimeString().slice(0, 8);
 }
 
 function saveFile(name: string, content: Blob): void {

@@ -5,11 +5,13 @@
 /// <reference lib="dom" />
 /// <reference lib="dom.iterable" />
 /// <reference lib="dom.asynciterable" />
+
 import { Component, type ComponentChild, h, render } from "preact";
 import type { FeedMessage } from "../feed.ts";
+import { alertCount, noAlerts, type OpenAlerts, watchAlerts } from "./alerts.ts";
 import { Dialog, type Proposal } from "./dialog.ts";
 import { plural } from "./format.ts";
-import { getIdentity } from "./identity.ts";
+import { getIdentity, hasRole } from "./identity.ts";
 import { outageBanner } from "./outage-banner.ts";
 import type { Outage, Overview } from "./overview.ts";
 import { route } from "./router.ts";
@@ -20,9 +22,11 @@ import { findUnsavedText, proposeDiscard } from "./unsaved-edits.ts";
 
 const tabs = [
   ["#/", "Cluster"],
+  ["#/alerts", "Alerts"],
   ["#/stacks", "Stacks"],
   ["#/services", "Services"],
   ["#/routes", "Routes"],
+  ["#/logs", "Logs"],
   ["#/nodes", "Nodes"],
   ["#/networks", "Networks"],
   ["#/storage", "Storage"],
@@ -40,6 +44,7 @@ interface State {
   staleSince: number | null;
   signOutError: string;
   proposal: Proposal | null;
+  alerts: OpenAlerts;
 }
 
 class Page extends Component<object, State> {
@@ -50,6 +55,7 @@ class Page extends Component<object, State> {
     staleSince: null,
     signOutError: "",
     proposal: null,
+    alerts: noAlerts,
   };
   readonly #cluster = new ClusterState();
   /** The edits that were in the editor when the session ended. */
@@ -66,6 +72,10 @@ class Page extends Component<object, State> {
     });
     onSessionChange(() => location.reload());
     setInterval(() => this.forceUpdate(), ageRefreshIntervalMs);
+    void watchAlerts(
+      () => this.state.connection !== "signed-out",
+      (alerts) => this.setState({ alerts }),
+    );
     void subscribe(
       (message) => this.#onMessage(message),
       (connection, lastReceivedAt) => {
@@ -106,7 +116,7 @@ class Page extends Component<object, State> {
   }
 
   override render(_: object, state: State): ComponentChild {
-    const { connection, outage, staleSince, signOutError, proposal, path } = state;
+    const { connection, outage, staleSince, signOutError, proposal, path, alerts } = state;
     if (connection === "signed-out") {
       this.#unsavedText ??= findUnsavedText();
       return signedOutView(this.#unsavedText);
@@ -114,12 +124,18 @@ class Page extends Component<object, State> {
     const { overview } = this.#cluster;
     const isStale = staleSince !== null;
     const view =
-      overview && route(path, this.#cluster, overview, (proposal) => this.setState({ proposal }));
+      overview &&
+      route(path, this.#cluster, overview, alerts, (proposal) => this.setState({ proposal }));
     document.title = view === null ? "Shoal" : `${view.title} · Shoal`;
     const identity = getIdentity();
-    const links = tabs.map(([href, text]) =>
-      h("a", { href, "aria-current": isActiveTab(href, path) ? "page" : undefined }, text),
-    );
+    const links = tabs
+      .filter(([href]) => href !== "#/logs" || hasRole("operator"))
+      .map(([href, text]) =>
+        h("a", { href, "aria-current": isActiveTab(href, path) ? "page" : undefined }, [
+          text,
+          href === "#/alerts" && alertCount(alerts),
+        ]),
+      );
     return [
       h("header", null, [
         h("a", { href: "#/", class: "logo" }, "Shoal"),

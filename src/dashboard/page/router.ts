@@ -1,11 +1,15 @@
 /** Selects the view for the path in the URL's fragment. */
+
 import { type ComponentChild, h } from "preact";
 import { accessView } from "./access-view.ts";
+import type { OpenAlerts } from "./alerts.ts";
+import { alertsView } from "./alerts-view.ts";
 import { ClusterView } from "./cluster-view.ts";
 import type { Propose } from "./dialog.ts";
 import { eventsView } from "./events-view.ts";
 import { hasRole } from "./identity.ts";
 import { networksView, nodesView, servicesView } from "./lists.ts";
+import { logsView } from "./logs-view.ts";
 import { NewService } from "./new-service.ts";
 import { NodeView } from "./node-view.ts";
 import type { Overview } from "./overview.ts";
@@ -27,6 +31,7 @@ export function route(
   url: string,
   cluster: ClusterState,
   overview: Overview,
+  alerts: OpenAlerts,
   propose: Propose,
 ): RoutedView {
   const [path = ""] = url.split("?");
@@ -42,7 +47,7 @@ export function route(
   if (view === "stacks" && id !== "") {
     return {
       title: id,
-      content: h(StackView, { key: id, name: id, section, cluster, overview, propose }),
+      content: h(StackView, { key: id, name: id, section, query, cluster, overview, propose }),
     };
   }
   if (view === "services" && id !== "") {
@@ -63,15 +68,26 @@ export function route(
     if (row === undefined) return notice("This managed volume does not exist.");
     return { title: id, content: h(VolumeView, { key: id, row, overview, propose }) };
   }
-  if (view === "stacks") return { title: "Stacks", content: stacksView(overview) };
-  if (view === "services") return { title: "Services", content: servicesView(overview) };
-  if (view === "routes") return { title: "Routes", content: routesView(overview) };
-  if (view === "nodes") return { title: "Nodes", content: nodesView(cluster, overview, id) };
-  if (view === "networks") return { title: "Networks", content: networksView(overview) };
-  if (view === "storage") return { title: "Storage", content: storageView(cluster, overview) };
-  if (view === "events") return { title: "Events", content: eventsView(overview) };
-  if (view === "access") return { title: "Access", content: accessView(id, query, propose) };
-  return { title: "Cluster", content: h(ClusterView, { state: cluster, overview }) };
+  if (view === "logs" && !hasRole("operator")) {
+    return notice("Reading logs requires the role operator.");
+  }
+  const pages: Readonly<Record<string, () => ComponentChild>> = {
+    Alerts: () => alertsView(id, overview, propose),
+    Stacks: () => stacksView(overview),
+    Services: () => servicesView(overview),
+    Routes: () => routesView(overview),
+    Logs: () => logsView(query, overview, propose),
+    Nodes: () => nodesView(cluster, overview, id),
+    Networks: () => networksView(overview),
+    Storage: () => storageView(cluster, overview),
+    Events: () => eventsView(overview),
+    Access: () => accessView(id, query, propose),
+  };
+  const [title, render] = Object.entries(pages).find(([name]) => name.toLowerCase() === view) ?? [
+    "Cluster",
+    () => h(ClusterView, { state: cluster, overview, alerts }),
+  ];
+  return { title, content: h("div", { key: title }, render()) };
 }
 
 /** The list keeps its identity, so that a service without tasks is not loaded again on each render. */

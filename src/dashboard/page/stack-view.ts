@@ -1,4 +1,5 @@
 /** The list of stacks, and a stack's page with its services, file and history. */
+
 import { type ComponentChild, h } from "preact";
 import type { RevisionJson, StackFileJson } from "../../stacks/model/stack-plan.ts";
 import type { Propose } from "./dialog.ts";
@@ -9,6 +10,7 @@ import { historyTable } from "./history-table.ts";
 import { hasRole } from "./identity.ts";
 import { servicesTable } from "./lists.ts";
 import { loader } from "./loader.ts";
+import { LogSearch } from "./log-search.ts";
 import type { HealthRow, Overview, ServiceRow } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
 import { stackQuota } from "./quotas-view.ts";
@@ -73,6 +75,7 @@ function stateCounts(verdicts: readonly HealthRow[]): ComponentChild {
 interface Props {
   readonly name: string;
   readonly section: string;
+  readonly query: URLSearchParams;
   readonly cluster: ClusterState;
   readonly overview: Overview;
   readonly propose: Propose;
@@ -80,16 +83,31 @@ interface Props {
 
 export function StackView(props: Props): ComponentChild {
   const { name, section } = props;
-  const labels = ["Services", ...(hasRole("operator") ? ["File", "Export"] : []), "History"];
+  const labels = [
+    "Services",
+    ...(hasRole("operator") ? ["Logs", "File", "Export"] : []),
+    "History",
+  ];
   return h("article", null, [
     h("h1", null, name),
     sectionTabs(stackLink(name), labels, section),
-    section === "file" || section === "export"
-      ? fileSection(props)
-      : section === "history"
-        ? historySection(props)
-        : servicesSection(props),
+    renderSection(props),
   ]);
+}
+
+function renderSection(props: Props): ComponentChild {
+  const { name, query, overview } = props;
+  switch (props.section) {
+    case "logs":
+      return h(LogSearch, { base: `${stackLink(name)}/logs`, stack: name, query, overview });
+    case "file":
+    case "export":
+      return fileSection(props);
+    case "history":
+      return historySection(props);
+    default:
+      return servicesSection(props);
+  }
 }
 
 function servicesSection(props: Props): ComponentChild {

@@ -52,6 +52,7 @@ function lastOutput(service: ServiceRow, health: HealthRow): ComponentChild {
   return loader("output", {
     load: () => readLastOutput(service),
     dependencies: [health.recentFailures, health.error, service.specVersion],
+    isExpensive: true,
     render: (output) =>
       output !== null &&
       (output.lines.length === 0

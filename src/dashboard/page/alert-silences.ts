@@ -1,0 +1,97 @@
+/** Lists, creates and ends the silences, which keep alerts from being sent. */
+import { type ComponentChild, h } from "preact";
+import type { AlertJson, SilenceJson, SilenceRequest } from "../../alerts/model/status.ts";
+import { alertIntervalMs, alertsPath } from "./alerts.ts";
+import type { Proposal, Propose } from "./dialog.ts";
+import { apiRequest } from "./engine.ts";
+import { formatTimeLeft } from "./format.ts";
+import { field, onSubmit, selectInput } from "./forms.ts";
+import { hasRole } from "./identity.ts";
+import { loader } from "./loader.ts";
+import { table } from "./table.ts";
+
+const silencesPath = `${alertsPath}/silences`;
+const durations = ["1h", "4h", "1d", "7d"].map((duration) => [duration, duration] as const);
+
+export function silencesSection(propose: Propose): ComponentChild {
+  const toRow = (silence: SilenceJson) => ({
+    key: silence.ID,
+    cells: [
+      `${silence.Kind} ${silence.Name}`,
+      h("span", { class: "when", title: silence.Until }, formatTimeLeft(silence.Until)),
+      silence.Comment,
+      h("button", { onClick: () => propose(proposeEnd(silence)) }, "End"),
+    ],
+  });
+  const kinds = ["service", "stack", "volume", ...(hasRole("admin") ? ["node", "host"] : [])];
+  const submit = onSubmit(({ kind, target = "", duration = "", comment = "" }, form) => {
+    const request = {
+      Kind: kind as SilenceJson["Kind"],
+      Target: target,
+      Duration: duration,
+      Comment: comment,
+    };
+    propose(proposeSilence(`${kind} ${target}`, request, () => form.reset()));
+  });
+  return [
+    loader("silences", {
+      load: () => apiRequest<SilenceJson[]>("GET", silencesPath),
+      intervalMs: alertIntervalMs,
+      render: (silences) =>
+        silences.length === 0
+          ? h("p", { class: "empty" }, "There are no silences.")
+          : table(["Subject", "Ends", "Comment", ""], silences.map(toRow)),
+    }),
+    h("h2", null, "Add a silence"),
+    h("form", { class: "fields", onSubmit: submit }, [
+      field(
+        "Kind",
+        selectInput(
+          "kind",
+          kinds.map((kind) => [kind, kind]),
+        ),
+      ),
+      field("Name", h("input", { name: "target", required: true })),
+      field("Duration", h("input", { name: "duration", required: true, defaultValue: "2h" })),
+      field("Comment (optional)", h("input", { name: "comment" })),
+      h("button", null, "Silence"),
+    ]),
+  ];
+}
+
+export function silenceForm({ ID, Subject }: AlertJson, propose: Propose): ComponentChild {
+  const submit = onSubmit(({ duration = "" }) =>
+    propose(proposeSilence(`${Subject.Kind} ${Subject.Name}`, { Target: ID, Duration: duration })),
+  );
+  return h("form", { class: "actions", onSubmit: submit }, [
+    h("button", null, "Silence"),
+    h("label", null, ["for ", selectInput("duration", durations)]),
+  ]);
+}
+
+function proposeSilence(subject: string, request: SilenceRequest, onCreated = () => {}): Proposal {
+  return {
+    title: `Silence ${subject}`,
+    prepare: async () => ({
+      preview: `For ${request.Duration}, no receiver gets the alerts of ${subject}, including new ones. They are still listed here.`,
+      action: "Silence",
+      async run() {
+        await apiRequest("POST", silencesPath, request);
+        onCreated();
+      },
+    }),
+  };
+}
+
+function proposeEnd({ ID, Kind, Name }: SilenceJson): Proposal {
+  return {
+    title: `End the silence of ${Kind} ${Name}`,
+    prepare: async () => ({
+      preview: "Its alerts are sent to the receivers again.",
+      action: "End",
+      async run() {
+        await apiRequest("DELETE", `${silencesPath}/${encodeURIComponent(ID)}`);
+      },
+    }),
+  };
+}
