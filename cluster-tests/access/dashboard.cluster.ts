@@ -3,22 +3,21 @@
  * of a desktop and of a phone. The tests share one swarm and run in order. Set SHOAL_PICTURES to a
  * directory to save screenshots.
  */
-import { spawnSync } from "node:child_process";
+
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { Browser } from "../lib/browser.ts";
 import { must, programs } from "../lib/command.ts";
+import { DashboardPage, hasBrowser, markup } from "../lib/dashboard-page.ts";
 import { Swarm } from "../lib/swarm.ts";
 
-const hasBrowser = spawnSync("chromium", ["--version"]).status === 0;
-const pictures = process.env["SHOAL_PICTURES"];
 const swarm = new Swarm("page", 3, 1);
 const [first = ""] = swarm.managers;
 const [worker = ""] = swarm.workers;
-const markup = "<img src=x onerror=window.injected=true>";
 const poll = { timeout: 30_000 };
 let browser: Browser;
+let page: DashboardPage;
 let addresses: ReadonlyMap<string, string>;
 
 const shopFile = `# ${markup}
@@ -60,28 +59,6 @@ const createService = (name: string, flags: string, script: string) =>
   );
 const readVersion = async () =>
   /VERSION=(\w+)/.exec(await docker("service", "inspect", "shop_web"))?.[1];
-const readText = (selector: string) =>
-  browser.evaluate<string>(`document.querySelector(${JSON.stringify(selector)})?.innerText ?? ""`);
-
-/** Checks at both sizes that the page does not scroll sideways and has not executed users' text. */
-async function checkLayout(name: string): Promise<void> {
-  for (const width of [390, 1280]) {
-    await browser.resize(width, 800);
-    await browser.until(`document.documentElement.scrollWidth <= ${width}`);
-    if (pictures !== undefined) await browser.screenshot(join(pictures, `${name}-${width}.png`));
-  }
-  expect(await browser.evaluate(`document.querySelector("img") === null && !window.injected`)).toBe(
-    true,
-  );
-}
-
-/** Confirms the dialog, and closes it if it then shows warnings. */
-async function confirm(action: string): Promise<void> {
-  await browser.click(action, "dialog");
-  await browser.until(`!document.querySelector("dialog .main")`);
-  await browser.evaluate(`document.querySelector("dialog")?.close()`);
-  await browser.until(`!document.querySelector("dialog")`);
-}
 
 async function openService(name: string): Promise<void> {
   await browser.click("Services", "header");
@@ -94,6 +71,7 @@ describe.skipIf(!hasBrowser)(
   () => {
     beforeAll(async () => {
       browser = await Browser.open();
+      page = new DashboardPage(browser);
       await swarm.make("--engine-opt", "dashboard=0.0.0.0:8080");
       addresses = await swarm.addresses();
       // Use a long heartbeat, because the browser may starve the daemons of CPU.
@@ -131,7 +109,7 @@ describe.skipIf(!hasBrowser)(
 
 async function showsVerdicts(): Promise<void> {
   await Promise.all([
-    createService("pay", "--restart-delay 1s", "exit 3"),
+    createService("pay", "--restart-delay 1s", `echo "${markup}"; exit 3`),
     createService(
       "mailer",
       "--restart-delay 0s --restart-max-attempts 1",
@@ -149,29 +127,32 @@ async function showsVerdicts(): Promise<void> {
     ),
   ]);
   await expect
-    .poll(() => readText(".attention"), poll)
+    .poll(() => page.readText(".attention"), poll)
     .toMatch(/mailer\s+given up[\s\S]+pay\s+crash loop/);
   await expect
-    .poll(() => readText(".legend"), poll)
+    .poll(() => page.readText(".legend"), poll)
     .toMatch(/backup\s+scheduled\s+next run 20[\s\S]+migrate\s+completed/);
-  expect(await readText(".attention")).not.toMatch(/backup|migrate/);
-  await checkLayout("first-page");
+  expect(await page.readText(".attention")).not.toMatch(/backup|migrate/);
+  await page.checkLayout("first-page");
 
   await browser.click("pay", ".attention");
   await browser.untilShown("Task history");
-  expect(await readText(".verdict")).toMatch(
-    /Last error: .*exit \(3\)\s+Next step: Read the output/,
+  await page.expectText(
+    ".verdict",
+    /exit \(3\)\s+Last lines of task pay.1:\s+<img[^\n]+\s+Next step: Read the output of the tasks in the logs/,
   );
-  await checkLayout("crash-loop");
+  await page.checkLayout("crash-loop");
+  await browser.click("Events");
+  await page.expectText("tbody", /container die \(\d+ times in .*\s+pay\.1/);
   await openService("mailer");
   await browser.click("Logs", "table");
   await browser.untilShown("no mail server");
 
   await browser.click("Services", "header");
   await browser.untilShown("Last updated");
-  await checkLayout("services");
+  await page.checkLayout("services");
   await browser.fill("state", "completed");
-  await expect.poll(() => readText("tbody"), poll).toMatch(/^migrate[^\n]+\n?$/);
+  await expect.poll(() => page.readText("tbody"), poll).toMatch(/^migrate[^\n]+\n?$/);
   await docker("service", "rm", "pay");
 }
 
@@ -181,12 +162,12 @@ async function editsStack(): Promise<void> {
   await browser.fill("name", "shop");
   await browser.fill("text", shopFile.replace("replicas: 2", "replicas: many"));
   await browser.click("Show plan");
-  await expect.poll(() => readText("dialog .error"), poll).toMatch(/line 13: .*replicas/);
+  await expect.poll(() => page.readText("dialog .error"), poll).toMatch(/line 13: .*replicas/);
   await browser.click("Cancel");
   await browser.fill("text", shopFile);
   await browser.click("Show plan");
   await browser.untilShown("This change creates 2 tasks.");
-  await confirm("Deploy");
+  await page.confirm("Deploy");
   await browser.untilShown("2/2");
 
   await browser.click("File");
@@ -194,33 +175,33 @@ async function editsStack(): Promise<void> {
   expect(await browser.evaluate(`document.querySelector("textarea").value`)).toBe(shopFile);
   await browser.fill("text", shopFile.replace("VERSION: one", "VERSION: two"));
   await browser.fill("message", markup);
-  await checkLayout("stack-file");
+  await page.checkLayout("stack-file");
   await browser.click("Show plan");
   await browser.untilShown("This change replaces 2 tasks.");
-  expect(await readText("dialog")).toMatch(/VERSION\s+one → two/);
+  expect(await page.readText("dialog")).toMatch(/VERSION\s+one → two/);
   expect(await readVersion()).toBe("one");
-  await checkLayout("stack-plan");
-  await confirm("Deploy");
+  await page.checkLayout("stack-plan");
+  await page.confirm("Deploy");
   expect(await readVersion()).toBe("two");
 
   await browser.click("History");
   await browser.click("Roll back to 1");
   await browser.untilShown("is not rolled back");
-  expect(await readText("dialog")).toMatch(/VERSION\s+two → one/);
-  await confirm("Roll back");
+  expect(await page.readText("dialog")).toMatch(/VERSION\s+two → one/);
+  await page.confirm("Roll back");
   await browser.untilShown("Rollback to revision 1");
   expect(await readVersion()).toBe("one");
-  await checkLayout("stack-history");
+  await page.checkLayout("stack-history");
 
   await browser.click("Export");
   await browser.click("Show plan");
   await browser.untilShown("Nothing changes.");
   await docker("service", "update", "-d", "--label-add", "owner=ops", "shop_web");
   await browser.click("Deploy", "dialog");
-  await expect.poll(() => readText("dialog .error"), poll).toContain("changed");
+  await expect.poll(() => page.readText("dialog .error"), poll).toContain("changed");
   await browser.click("Cancel");
   await openService("shop_web");
-  await expect.poll(() => readText(".verdict"), poll).toMatch(/healthy 2 of 2/);
+  await expect.poll(() => page.readText(".verdict"), poll).toMatch(/healthy 2 of 2/);
 }
 
 async function keepsEdits(): Promise<void> {
@@ -243,10 +224,10 @@ async function keepsEdits(): Promise<void> {
   expect(
     await browser.evaluate(`[location.hash, document.querySelector("textarea").value]`),
   ).toEqual(["#/stacks/plain/file", edited]);
-  expect(await readText(".editor pre")).toBe("1\n2\n3\n4\n5");
+  expect(await page.readText(".editor pre")).toBe("1\n2\n3\n4\n5");
   await browser.click("Show plan");
   await browser.untilShown("No tasks are replaced.");
-  expect(await readText(".differences")).toMatch(
+  expect(await page.readText(".differences")).toMatch(
     /^Resources.Limits.Memory\s+\(not set\) → 1 GiB\s+Resources.Limits.CPUs\s+\(not set\) → 64$/,
   );
   await browser.click("Cancel");
@@ -268,11 +249,11 @@ async function showsLogs(): Promise<void> {
   );
   expect(times).toEqual(times.toSorted());
   await expect
-    .poll(() => readText(".logs"), poll)
+    .poll(() => page.readText(".logs"), poll)
     .toMatch(/shop_web\.1\.[\s\S]+shop_web\.2\.[\s\S]+shop_web\.1\./);
-  await checkLayout("logs");
+  await page.checkLayout("logs");
   await browser.fill("search", "REQUEST 3");
-  await expect.poll(() => readText(".logs"), poll).not.toContain(markup);
+  await expect.poll(() => page.readText(".logs"), poll).not.toContain(markup);
   await browser.saveDownloadsIn(swarm.storage);
   await browser.click("Download");
   const readDownload = () => readFile(join(swarm.storage, "shop_web.log"), "utf8");
@@ -292,7 +273,7 @@ async function opensShell(): Promise<void> {
   await browser.untilShown("/ #");
   await browser.typeLine('echo "version=$VERSION $NOTE"; ls /');
   await browser.untilShown("version=one");
-  await checkLayout("shell");
+  await page.checkLayout("shell");
   await browser.typeLine("exit 7");
   await browser.untilShown("The process exited with code 7.");
 
@@ -311,7 +292,7 @@ async function opensShell(): Promise<void> {
 async function showsDetails(): Promise<void> {
   await browser.click("Settings");
   await browser.untilShown("node.role==worker");
-  await checkLayout("settings");
+  await page.checkLayout("settings");
   await browser.click("Edit as JSON");
   await browser.until(`document.querySelector("textarea") !== null`);
   const spec = JSON.parse(await browser.evaluate(`document.querySelector("textarea").value`));
@@ -321,22 +302,22 @@ async function showsDetails(): Promise<void> {
   );
   await browser.click("Show plan");
   await browser.untilShown("No tasks are replaced.");
-  await confirm("Update");
+  await page.confirm("Update");
   await browser.untilShown("Labels.team");
 
   await browser.click("Events");
   await browser.fill("node", worker);
-  await expect.poll(() => readText("tbody"), poll).toMatch(/container start\s+shop_web\.\d/);
-  await checkLayout("events");
+  await expect.poll(() => page.readText("tbody"), poll).toMatch(/container start\s+shop_web\.\d/);
+  await page.checkLayout("events");
 }
 
 async function showsUsage(): Promise<void> {
   await openService("shop_web");
   await browser.click("Usage");
   await expect
-    .poll(() => readText(".usage"), { timeout: 45_000 })
+    .poll(() => page.readText(".usage"), { timeout: 45_000 })
     .toMatch(/CPU [\d.]+%[\s\S]+Memory [\d.]+ [KM]iB/);
-  await checkLayout("usage");
+  await page.checkLayout("usage");
 }
 
 async function previewsChanges(): Promise<void> {
@@ -351,20 +332,22 @@ async function previewsChanges(): Promise<void> {
   await browser.fill("replicas", "5");
   await browser.click("Scale");
   await browser.untilShown("1 task would not fit");
-  await confirm("Scale");
+  await page.confirm("Scale");
   await browser.untilShown("max replicas per node");
   await browser.click("Roll back");
   await browser.untilShown("This change removes 4 tasks.");
-  await confirm("Roll back");
+  await page.confirm("Roll back");
   await browser.untilShown("1 of 1 tasks running");
 
   await swarm.converged(first, "db", 1);
   await browser.click("Nodes");
   await browser.click(worker, "table");
   await browser.click("Drain");
-  await expect.poll(() => readText("dialog"), poll).toMatch(/shop_web\.1\s+none: no suitable node/);
-  expect(await readText("dialog")).toMatch(/db\.1\s+none: it keeps running until/);
-  await checkLayout("drain");
+  await expect
+    .poll(() => page.readText("dialog"), poll)
+    .toMatch(/shop_web\.1\s+none: no suitable node/);
+  expect(await page.readText("dialog")).toMatch(/db\.1\s+none: it keeps running until/);
+  await page.checkLayout("drain");
   await browser.click("Cancel");
 }
 
@@ -373,17 +356,17 @@ async function promotesCanary(): Promise<void> {
   await swarm.converged(first, "api", 1);
   await openService("api");
   await browser.click("Restart");
-  await confirm("Restart");
-  await expect.poll(() => readText(".verdict"), poll).toMatch(/^held/);
-  await checkLayout("held-update");
+  await page.confirm("Restart");
+  await expect.poll(() => page.readText(".verdict"), poll).toMatch(/^held/);
+  await page.checkLayout("held-update");
   await browser.click("Promote");
-  await confirm("Promote");
-  await expect.poll(() => readText(".verdict"), poll).toMatch(/^(updating|healthy)/);
+  await page.confirm("Promote");
+  await expect.poll(() => page.readText(".verdict"), poll).toMatch(/^(updating|healthy)/);
 }
 
 async function deploysUploads(): Promise<void> {
-  const showPlan = async (page: string, password: string) => {
-    const files = { "page.yml": page, password, "stack.yml": siteFile };
+  const showPlan = async (content: string, password: string) => {
+    const files = { "page.yml": content, password, "stack.yml": siteFile };
     await browser.evaluate(`location.hash = "#/deploy"`);
     await browser.fill("name", "site");
     await browser.evaluate(`{
@@ -394,10 +377,10 @@ async function deploysUploads(): Promise<void> {
     await browser.click("Show plan");
   };
   await showPlan("edition: 1", "first");
-  await confirm("Deploy");
+  await page.confirm("Deploy");
   await showPlan("edition: 2", "first");
   await browser.untilShown("config site_page: content");
-  await confirm("Deploy");
+  await page.confirm("Deploy");
   const format = "{{(index .Spec.TaskTemplate.ContainerSpec.Configs 0).ConfigID}}";
   const config = await docker("service", "inspect", "-f", format, "site_app");
   expect(await docker("config", "inspect", "--pretty", config)).toContain("edition: 2");
@@ -415,12 +398,14 @@ async function losesQuorum(): Promise<void> {
   const second =
     swarm.managers.find((name) => name !== first && addresses.get(name) !== host) ?? "";
   await swarm.machine("kill", second);
-  await expect.poll(() => readText(".banner"), poll).toContain(second);
-  expect(await readText(".banner")).toMatch(
+  await expect.poll(() => page.readText(".banner"), poll).toContain(second);
+  expect(await page.readText(".banner")).toMatch(
     /no quorum\. The data below is \d+ s old\..*shoal swarm recover/,
   );
-  expect(await readText("main.stale .nodes")).not.toContain("leader");
-  await checkLayout("no-quorum");
+  expect(await page.readText("main.stale .nodes")).not.toContain("leader");
+  await page.checkLayout("no-quorum");
   await browser.goto(`http://${host}:8080/?reloaded`);
-  await expect.poll(() => readText(".banner"), poll).toMatch(new RegExp(`no quorum.*${second}`));
+  await expect
+    .poll(() => page.readText(".banner"), poll)
+    .toMatch(new RegExp(`no quorum.*${second}`));
 }

@@ -206,8 +206,11 @@ export class Browser {
     await this.#send("Browser.setDownloadBehavior", behavior, null);
   }
 
+  /** Saves the whole height of the page, or the visible part while a dialog is open. */
   async screenshot(path: string): Promise<void> {
-    const { data } = await this.#send("Page.captureScreenshot", { format: "png" });
+    const captureBeyondViewport = await this.evaluate(`!document.querySelector("dialog")`);
+    const options = { format: "png", captureBeyondViewport };
+    const { data } = await this.#send("Page.captureScreenshot", options);
     await writeFile(path, Buffer.from(String(data), "base64"));
   }
 

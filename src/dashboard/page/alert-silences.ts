@@ -17,13 +17,13 @@ export function silencesSection(propose: Propose): ComponentChild {
   const toRow = (silence: SilenceJson) => ({
     key: silence.ID,
     cells: [
-      `${silence.Kind} ${silence.Name}`,
+      describeSubject(silence),
       h("span", { class: "when", title: silence.Until }, formatTimeLeft(silence.Until)),
       silence.Comment,
-      h("button", { onClick: () => propose(proposeEnd(silence)) }, "End"),
+      mayChange(silence.Kind) && h("button", { onClick: () => propose(proposeEnd(silence)) }, "End"),
     ],
   });
-  const kinds = ["service", "stack", "volume", ...(hasRole("admin") ? ["node", "host"] : [])];
+  const kinds = (["service", "stack", "volume", "host", "node"] as const).filter(mayChange);
   const submit = onSubmit(({ kind, target = "", duration = "", comment = "" }, form) => {
     const request = {
       Kind: kind as SilenceJson["Kind"],
@@ -42,7 +42,8 @@ export function silencesSection(propose: Propose): ComponentChild {
           ? h("p", { class: "empty" }, "There are no silences.")
           : table(["Subject", "Ends", "Comment", ""], silences.map(toRow)),
     }),
-    h("h2", null, "Add a silence"),
+    hasRole("operator") && h("h2", null, "Add a silence"),
+    hasRole("operator") &&
     h("form", { class: "fields", onSubmit: submit }, [
       field(
         "Kind",
@@ -59,9 +60,18 @@ export function silencesSection(propose: Propose): ComponentChild {
   ];
 }
 
+/** Other users than admins also see the silences of nodes and of the swarm. */
+function mayChange(kind: SilenceJson["Kind"]): boolean {
+  return hasRole(kind === "node" || kind === "swarm" ? "admin" : "operator");
+}
+
+function describeSubject({ Kind, Name }: Pick<SilenceJson, "Kind" | "Name">): string {
+  return Kind === "swarm" ? "the whole swarm" : `${Kind} ${Name}`;
+}
+
 export function silenceForm({ ID, Subject }: AlertJson, propose: Propose): ComponentChild {
   const submit = onSubmit(({ duration = "" }) =>
-    propose(proposeSilence(`${Subject.Kind} ${Subject.Name}`, { Target: ID, Duration: duration })),
+    propose(proposeSilence(describeSubject(Subject), { Target: ID, Duration: duration })),
   );
   return h("form", { class: "actions", onSubmit: submit }, [
     h("button", null, "Silence"),
@@ -83,14 +93,14 @@ function proposeSilence(subject: string, request: SilenceRequest, onCreated = ()
   };
 }
 
-function proposeEnd({ ID, Kind, Name }: SilenceJson): Proposal {
+function proposeEnd(silence: SilenceJson): Proposal {
   return {
-    title: `End the silence of ${Kind} ${Name}`,
+    title: `End the silence of ${describeSubject(silence)}`,
     prepare: async () => ({
       preview: "Its alerts are sent to the receivers again.",
       action: "End",
       async run() {
-        await apiRequest("DELETE", `${silencesPath}/${encodeURIComponent(ID)}`);
+        await apiRequest("DELETE", `${silencesPath}/${encodeURIComponent(silence.ID)}`);
       },
     }),
   };

@@ -26,19 +26,15 @@ const shownAlertsMax = 100;
 const listedServicesMax = 20;
 
 export function alertsView(section: string, overview: Overview, propose: Propose): ComponentChild {
-  const labels = [
-    "Alerts",
-    ...(hasRole("operator") ? ["Silences"] : []),
-    ...(hasRole("admin") ? ["Receivers"] : []),
-  ];
+  const labels = ["Alerts", "Silences", ...(hasRole("admin") ? ["Receivers"] : [])];
   const content =
-    section === "silences" && hasRole("operator")
+    section === "silences"
       ? silencesSection(propose)
       : section === "receivers" && hasRole("admin")
         ? receiversSection(propose)
         : alertsSection(overview, propose);
   return [
-    labels.length > 1 && sectionTabs("#/alerts", labels, section),
+    sectionTabs("#/alerts", labels, section),
     h("div", { key: section }, content),
   ];
 }
@@ -136,8 +132,8 @@ function receiversSection(propose: Propose): ComponentChild {
       receivers.length === 0
         ? h("p", { class: "empty" }, [
             "There are no receivers, so alerts are not sent anywhere. ",
-            h("code", null, "shoal alert receiver"),
-            " manages them.",
+            h("code", null, "shoal alert add"),
+            " adds one.",
           ])
         : table(["Name", "Format", "Host", "Receives", "Last delivery", ""], receivers.map(toRow)),
   });

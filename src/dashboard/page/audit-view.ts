@@ -73,12 +73,12 @@ function toRow(entry: AuditEntry, index: number): SearchableRow {
     facets: { Result, Kind },
     cells: [
       h("time", { class: "when", title: Time }, toFieldTime(Time)),
-      User,
-      Via.startsWith(Source) ? Source : `${Source} (${Via})`,
+      h("span", { class: "when" }, User),
+      [h("span", { class: "when" }, Source), !Via.startsWith(Source) && ` (${Via})`],
       h("span", { title: entry.Request }, request),
-      Stack,
+      Stack !== "" && h("span", { class: "when" }, Stack),
       h("span", { class: Result === "allowed" ? "when" : "when short" }, Result),
-      details,
+      details !== "" && h("span", { class: "why" }, details),
     ],
   };
 }

@@ -72,6 +72,7 @@ function previewRemoval(
     h("ul", null, items),
     warningList([
       "The stack's file and history are deleted too, so this cannot be rolled back.",
+      "Files that the tasks have written outside named volumes and bind mounts are lost.",
       ...(hasSecrets ? ["The content of its secrets cannot be recovered."] : []),
     ]),
     h(
@@ -79,7 +80,7 @@ function previewRemoval(
       null,
       volumes.size === 0
         ? "The stack has no named volumes."
-        : `Its volumes keep their data and their backups, and a new deployment uses them again: ${[...volumes].join(", ")}.`,
+        : `Its volumes keep their data and their backups: ${[...volumes].join(", ")}.`,
     ),
   ];
 }

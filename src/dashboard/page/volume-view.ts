@@ -83,7 +83,7 @@ function listFacts(volume: ManagedVolumeJson, { row, overview }: Props) {
     dated && [nodeLink(dated.NodeID, dated.Node), `, ${formatAge(dated.TakenAt)} old`];
   const sizeAge =
     overview.nodes[NodeID]?.state === "ready"
-      ? `measured every ${row.sizeIntervalMs / 60_000} minutes`
+      ? `measured about every ${row.sizeIntervalMs / 60_000} min`
       : "measured before its node became unavailable";
   const link = (name: string) => h("a", { class: "chip", href: volumeLink(name) }, name);
   return {
