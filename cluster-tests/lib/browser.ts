@@ -195,8 +195,12 @@ export class Browser {
   /** Types the text into the focused element, and presses Enter. */
   async typeLine(text: string): Promise<void> {
     await this.#send("Input.insertText", { text });
+    await this.pressEnter();
+  }
+
+  async pressEnter(): Promise<void> {
     const enter = { key: "Enter", code: "Enter", windowsVirtualKeyCode: 13 };
-    await this.#send("Input.dispatchKeyEvent", { type: "keyDown", ...enter });
+    await this.#send("Input.dispatchKeyEvent", { type: "keyDown", text: "\r", ...enter });
     await this.#send("Input.dispatchKeyEvent", { type: "keyUp", ...enter });
   }
 

@@ -52,9 +52,13 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
     await browser.resize(1280, 800);
     // The in-memory cluster has no planner, and a change without a preview cannot be confirmed.
     await browser.fill("replicas", "5");
-    await browser.click("Scale");
+    await browser.evaluate(`document.querySelector("[name=replicas]").focus()`);
+    await browser.pressEnter();
     await browser.until(`document.querySelector("dialog .error") !== null`);
     expect(await browser.evaluate(`document.querySelector("dialog .main")`)).toBeNull();
+    // The focus is on Cancel, and then returns to the field.
+    await browser.pressEnter();
+    await browser.until(`document.activeElement.name === "replicas"`);
   });
 
   test("lists a route with its link and traffic, and its problem on the first page", async () => {

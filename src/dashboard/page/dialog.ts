@@ -36,12 +36,19 @@ interface State {
 
 export class Dialog extends Component<Props, State> {
   override state: State = { change: null, isBusy: false, error: "", warnings: null };
+  readonly #opener = document.activeElement;
 
   override componentDidMount(): void {
     this.props.proposal.prepare().then(
       (change) => this.setState({ change }),
       (error: unknown) => this.setState({ error: errorText(error) }),
     );
+  }
+
+  /** The browser restores the focus only if a dialog is closed before it is removed. */
+  override componentWillUnmount(): void {
+    const opener = this.#opener;
+    if (opener instanceof HTMLElement) queueMicrotask(() => opener.focus());
   }
 
   #run(change: PreparedChange): void {
