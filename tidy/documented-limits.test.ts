@@ -155,6 +155,8 @@ const constants: Readonly<Record<string, string>> = {
 
   "Live views": "dashboard/limits.ts#viewersMax",
   "Events on the events page": "dashboard/limits.ts#eventRowsMax",
+  "Lines on the logs page": "dashboard/page/log-records.ts#keptLinesMax",
+  "Entries on the audit page": "dashboard/page/audit-view.ts#shownEntriesMax",
   "Tasks with usage samples on one node": "model/task-usage.ts#usageTasksMax",
   "Tasks on a usage page": "model/task-usage.ts#usageResponseTasksMax",
   "Sign-ins in 20 minutes": "model/sign-ins.ts#signInEntriesMax",

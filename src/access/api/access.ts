@@ -38,6 +38,9 @@ const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> =
   user: ["list", "create", "delete"],
   quota: ["list", "update", "delete"],
   audit: ["list"],
+  alert: ["list"],
+  silence: ["list", "create", "delete"],
+  receiver: ["list", "administer"],
 };
 /** Other routes with the same operations issue certificates or delete data, which the page never does. */
 const dashboardRoutes: ReadonlySet<string> = new Set([
