@@ -135,6 +135,7 @@ describe("the dashboard", () => {
       "GET /shoal/v1/alerts/receivers",
       "GET /shoal/v1/alerts/silences",
       "GET /shoal/v1/audit",
+      "GET /shoal/v1/logs",
       "GET /shoal/v1/nodes/df",
       "GET /shoal/v1/nodes/forecast",
       "GET /shoal/v1/placement/rebalance",

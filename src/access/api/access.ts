@@ -38,6 +38,7 @@ const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> =
   user: ["list", "create", "delete"],
   quota: ["list", "update", "delete"],
   audit: ["list"],
+  log: ["logs"],
   alert: ["list"],
   silence: ["list", "create", "delete"],
   receiver: ["list", "administer"],

@@ -33,13 +33,14 @@ interface NodeDiskJson {
 const useLabels: Readonly<Record<string, string>> = {
   images: "Images",
   logs: "Logs",
+  archive: "Archived logs",
   layers: "Writable layers",
   volumes: "Volumes",
   copies: "Standby and old copies of volumes",
   swarm: "Swarm state",
   other: "Other files of Shoal",
   foreign: "Files that do not belong to Shoal",
-} satisfies Partial<Record<DiskUseKind, string>>;
+} satisfies Record<DiskUseKind, string>;
 
 export function sumReservations(
   tasks: readonly TaskRow[],
@@ -116,7 +117,7 @@ function diskMeter({ Size, Available, Level }: DiskJson): ComponentChild {
 }
 
 export function disksTable(): ComponentChild {
-  const kinds = ["images", "logs", "volumes"];
+  const kinds = ["images", "logs", "archive", "volumes"];
   const toRow = ({ NodeID, Hostname, Disk, Error: reason }: NodeDiskJson) => ({
     key: NodeID,
     cells: [
