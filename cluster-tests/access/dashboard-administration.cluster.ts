@@ -93,7 +93,10 @@ describe.runIf(isLong && hasBrowser)("the dashboard", () => {
   test("backs a volume up, restores it and moves it", managesVolume);
   test("shows a stack's domains and canaries, and aborts them", abortsCanary);
   test("manages users and quotas, and filters the audit log", managesAccess);
-  test.each(["viewer", "operator", "deployer"])("shows no error to a user with the role %s", visitsPagesAs);
+  test.each(["viewer", "operator", "deployer"])(
+    "shows no error to a user with the role %s",
+    visitsPagesAs,
+  );
   test("a deployer removes a stack, which keeps its volume", removesStack);
 });
 

@@ -68,7 +68,11 @@ async function followAlert(name: string, width: number): Promise<void> {
   await createService("shop", name, program);
   await docker("service", "update", "-d", "--env-add", "DATABASE=bd", service);
 
-  await page.expectText(".alerts", new RegExp(`${service}\\s+critical[\\s\\S]+exit \\(1\\)`), 60_000);
+  await page.expectText(
+    ".alerts",
+    new RegExp(`${service}\\s+critical[\\s\\S]+exit \\(1\\)`),
+    60_000,
+  );
   expect(await page.readText("header nav")).toMatch(/Alerts\s+1/);
   await look("1-first-page");
   await browser.click("Alerts 1", "header");
@@ -76,7 +80,10 @@ async function followAlert(name: string, width: number): Promise<void> {
   await look("2-alerts");
 
   await browser.click("Logs at its start", ".alert");
-  await page.expectText(".logs", /listening on port 8000[\s\S]+FATAL: cannot resolve database host bd/);
+  await page.expectText(
+    ".logs",
+    /listening on port 8000[\s\S]+FATAL: cannot resolve database host bd/,
+  );
   expect(await page.readText(".logs")).toContain(markup);
   await look("3-logs");
   await page.submit({ grep: "^FATAL" }, "Search");
@@ -92,7 +99,11 @@ async function followAlert(name: string, width: number): Promise<void> {
   await page.expectText(".verdict", /^healthy 1 of 1/);
 
   await page.open("/alerts");
-  await page.expectText("main", new RegExp(`no open alerts\\.\\s+Recently resolved[\\s\\S]+${service}`), 60_000);
+  await page.expectText(
+    "main",
+    new RegExp(`no open alerts\\.\\s+Recently resolved[\\s\\S]+${service}`),
+    60_000,
+  );
   await page.expectText("header nav", /Alerts\s+Stacks/);
   await look("6-resolved");
 }
@@ -111,7 +122,9 @@ async function managesAlerts(): Promise<void> {
   await browser.click("Cluster");
   await page.expectText(".alerts", /shop_api[\s\S]+node.labels.gpu==yes does not hold/, 60_000);
   await page.expectText(".alerts .warning", /team/);
-  expect((await page.readText(".cluster")).match(/shop_api\s+(critical|warning|waiting)/g)).toHaveLength(1);
+  expect(
+    (await page.readText(".cluster")).match(/shop_api\s+(critical|warning|waiting)/g),
+  ).toHaveLength(1);
   await page.checkLayout("failed-delivery");
   await page.open("/alerts/receivers");
   await page.expectText("tbody", /team[\s\S]+failing.*500/);
@@ -130,7 +143,10 @@ async function managesAlerts(): Promise<void> {
   await page.expectText(".alert", "Its silence ends in 59 min");
   await page.expectText("header nav", /Alerts\s+Stacks/);
   await browser.click("Silences");
-  await page.submit({ kind: "stack", target: "shop", duration: "soon", comment: markup }, "Silence");
+  await page.submit(
+    { kind: "stack", target: "shop", duration: "soon", comment: markup },
+    "Silence",
+  );
   await browser.click("Silence", "dialog");
   await page.expectText("dialog .error", 'invalid duration "soon"');
   await browser.click("Cancel", "dialog");
@@ -144,7 +160,11 @@ async function managesAlerts(): Promise<void> {
 }
 
 async function searchesLogs(): Promise<void> {
-  await createService("blog", "web", 'seq 1500 | sed "s/^/old /"; while :; do echo tick $((n += 1)); sleep 0.2; done');
+  await createService(
+    "blog",
+    "web",
+    'seq 1500 | sed "s/^/old /"; while :; do echo tick $((n += 1)); sleep 0.2; done',
+  );
   await page.open("/stacks/blog/logs");
   await page.expectText("main", /The newest 1000 lines[\s\S]+old 1500/);
   expect(await page.readText(".logs")).not.toContain("shop_");

@@ -20,7 +20,8 @@ export function silencesSection(propose: Propose): ComponentChild {
       describeSubject(silence),
       h("span", { class: "when", title: silence.Until }, formatTimeLeft(silence.Until)),
       silence.Comment,
-      mayChange(silence.Kind) && h("button", { onClick: () => propose(proposeEnd(silence)) }, "End"),
+      mayChange(silence.Kind) &&
+        h("button", { onClick: () => propose(proposeEnd(silence)) }, "End"),
     ],
   });
   const kinds = (["service", "stack", "volume", "host", "node"] as const).filter(mayChange);
@@ -44,19 +45,19 @@ export function silencesSection(propose: Propose): ComponentChild {
     }),
     hasRole("operator") && h("h2", null, "Add a silence"),
     hasRole("operator") &&
-    h("form", { class: "fields", onSubmit: submit }, [
-      field(
-        "Kind",
-        selectInput(
-          "kind",
-          kinds.map((kind) => [kind, kind]),
+      h("form", { class: "fields", onSubmit: submit }, [
+        field(
+          "Kind",
+          selectInput(
+            "kind",
+            kinds.map((kind) => [kind, kind]),
+          ),
         ),
-      ),
-      field("Name", h("input", { name: "target", required: true })),
-      field("Duration", h("input", { name: "duration", required: true, defaultValue: "2h" })),
-      field("Comment (optional)", h("input", { name: "comment" })),
-      h("button", null, "Silence"),
-    ]),
+        field("Name", h("input", { name: "target", required: true })),
+        field("Duration", h("input", { name: "duration", required: true, defaultValue: "2h" })),
+        field("Comment (optional)", h("input", { name: "comment" })),
+        h("button", null, "Silence"),
+      ]),
   ];
 }
 

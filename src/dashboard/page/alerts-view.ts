@@ -33,10 +33,7 @@ export function alertsView(section: string, overview: Overview, propose: Propose
       : section === "receivers" && hasRole("admin")
         ? receiversSection(propose)
         : alertsSection(overview, propose);
-  return [
-    sectionTabs("#/alerts", labels, section),
-    h("div", { key: section }, content),
-  ];
+  return [sectionTabs("#/alerts", labels, section), h("div", { key: section }, content)];
 }
 
 function alertsSection(overview: Overview, propose: Propose): ComponentChild {

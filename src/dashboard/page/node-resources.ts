@@ -3,7 +3,7 @@ import { type ComponentChild, h } from "preact";
 import type { DiskLevel } from "../../model/disk-level.ts";
 import type { DiskUseKind } from "../../model/disk-usage.ts";
 import { apiRequest } from "./engine.ts";
-import { formatBytes, formatCpus, formatSize, compareNames, percent } from "./format.ts";
+import { compareNames, formatBytes, formatCpus, formatSize, percent } from "./format.ts";
 import { hasRole } from "./identity.ts";
 import { loader } from "./loader.ts";
 import { meter } from "./meter.ts";
@@ -127,7 +127,9 @@ export function disksTable(): ComponentChild {
     ],
   });
   const headers = ["Node", "Disk", ...kinds.map((kind) => useLabels[kind] ?? kind)];
-  return loadDisks("", (nodes) => table(headers, nodes.toSorted((a, b) => compareNames(a.Hostname, b.Hostname)).map(toRow)));
+  return loadDisks("", (nodes) =>
+    table(headers, nodes.toSorted((a, b) => compareNames(a.Hostname, b.Hostname)).map(toRow)),
+  );
 }
 
 export function diskSection(node: NodeRow): ComponentChild {
