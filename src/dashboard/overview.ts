@@ -16,6 +16,7 @@ import {
 } from "../http/model/format.ts";
 import type { RouteStatus } from "../http/model/status.ts";
 import { eachInSteps, filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
+import { readUpgradeRecord, upgradeConfigName } from "../maintenance/model/upgrade.ts";
 import { currentTraffic } from "../model/canary.ts";
 import { describedLevel } from "../model/feature-level.ts";
 import { isWildcard } from "../model/http-labels.ts";
@@ -41,6 +42,7 @@ import {
   type RouteRow,
   type ServiceRow,
   type TaskRow,
+  type UpgradeRow,
   type VolumeRow,
 } from "./page/overview.ts";
 
@@ -92,6 +94,9 @@ export class OverviewWriter {
       configs: yield* this.#rowsById(rows.configs, fileRow),
       volumes: byId(yield* mapInSteps(rows.volumes, volumeRow)),
       routes: rows.routes,
+      upgrades: byId(
+        rows.configs.filter(({ spec }) => spec.name === upgradeConfigName).flatMap(upgradeRows),
+      ),
     };
   }
 
@@ -276,6 +281,14 @@ function networkRow({ id, spec, subnet }: Network): NetworkRow {
 
 function fileRow({ id, spec, meta }: Secret): FileRow {
   return { id, name: spec.name, updatedAt: meta.updatedAt };
+}
+
+function upgradeRows({ id, spec }: Secret): readonly UpgradeRow[] {
+  const record = readUpgradeRecord(spec.labels);
+  if (record === null) return [];
+  const { version, runId, failure } = record;
+  const node = record.node && { id: record.node.id, name: record.node.hostname };
+  return [{ id, version, node, failure, isRunning: runId !== null && failure === null }];
 }
 
 function volumeRow({ volume, state, notice, services, stack }: ManagedVolumeView): VolumeRow {

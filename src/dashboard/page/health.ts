@@ -38,6 +38,7 @@ export function placementReasons({ id, state, error }: HealthRow): ComponentChil
   return loader("placement", {
     load: () => apiRequest<{ Tasks: ExplanationJson[] }>("GET", `/shoal/v1/services/${id}/explain`),
     dependencies: [error],
+    isQuiet: true,
     render({ Tasks }) {
       const nodes =
         Tasks.find(({ State, NodeName }) => State === "pending" && NodeName === null)?.Nodes ?? [];

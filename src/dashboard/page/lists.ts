@@ -5,6 +5,7 @@ import { byName, formatAge, formatNodeState, gibibytes, percent } from "./format
 import { formatState, formatTaskCount, healthCell } from "./health.ts";
 import { hasRole } from "./identity.ts";
 import { conditionBadges } from "./node-conditions.ts";
+import { maintenancePanel } from "./node-maintenance.ts";
 import { disksTable, formatReservations } from "./node-resources.ts";
 import type { Overview, ServiceRow } from "./overview.ts";
 import type { ClusterState } from "./state.ts";
@@ -73,6 +74,7 @@ export function nodesView(
 ): ComponentChild {
   if (!hasRole("admin")) return nodesTable(state, overview);
   return [
+    maintenancePanel(overview, null),
     sectionTabs("#/nodes", ["Nodes", "Disks"], section),
     section === "disks" ? disksTable() : nodesTable(state, overview),
   ];

@@ -9,6 +9,8 @@ interface Props<T> {
   readonly dependencies?: readonly unknown[];
   /** If set, the data is also loaded again after this time. */
   readonly intervalMs?: number;
+  /** If set, nothing is shown while the data is first loaded. */
+  readonly isQuiet?: boolean;
   /** If set, a failed request is repeated only when the user asks for it. */
   readonly isExpensive?: boolean;
 }
@@ -76,13 +78,16 @@ class Loader<T> extends Component<Props<T>, State<T>> {
     }
   }
 
-  override render({ render, isExpensive }: Props<T>, { result, error }: State<T>): ComponentChild {
+  override render(
+    { render, isExpensive, isQuiet }: Props<T>,
+    { result, error }: State<T>,
+  ): ComponentChild {
     const age = result === null ? "" : `This section is ${formatAge(result.loadedAt)} old: `;
     return [
       error !== "" && h("p", { class: "error", role: "alert" }, age + error),
       error !== "" && isExpensive && h("button", { onClick: this.#reload }, "Try again"),
       result === null
-        ? error === "" && h("p", { class: "empty" }, "Loading…")
+        ? error === "" && !isQuiet && h("p", { class: "empty" }, "Loading…")
         : render(result.value),
     ];
   }

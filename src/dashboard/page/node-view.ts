@@ -1,10 +1,12 @@
 /** The node page, which shows a node's details, tasks and availability controls. */
+
 import { type ComponentChild, h } from "preact";
 import type { Propose } from "./dialog.ts";
 import { formatAge, formatNodeState, formatTaskState } from "./format.ts";
 import { field, onSubmit } from "./forms.ts";
 import { hasRole } from "./identity.ts";
 import { conditionsPanel } from "./node-conditions.ts";
+import { maintenancePanel } from "./node-maintenance.ts";
 import { type Availability, proposeAvailability, proposeLabel } from "./node-proposals.ts";
 import { diskSection, formatReservations, resourcesSection } from "./node-resources.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
@@ -37,6 +39,7 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
       ),
     ]),
     conditionsPanel([node]),
+    maintenancePanel(overview, node.id),
     hasRole("admin") &&
       h(
         "p",

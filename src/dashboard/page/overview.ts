@@ -140,6 +140,15 @@ export interface RouteRow {
   readonly errorRate: string;
   readonly latency: string;
 }
+/** The upgrade that is in progress or has stopped. */
+export interface UpgradeRow {
+  readonly id: string;
+  readonly version: string;
+  /** The node that the upgrade has reached, or null before the first one. */
+  readonly node: { readonly id: string; readonly name: string } | null;
+  readonly isRunning: boolean;
+  readonly failure: string | null;
+}
 export type Rows<Row> = Readonly<Record<string, Row>>;
 /** The rows of each kind, keyed by ID. */
 export interface Overview {
@@ -153,6 +162,7 @@ export interface Overview {
   readonly configs: Rows<FileRow>;
   readonly volumes: Rows<VolumeRow>;
   readonly routes: Rows<RouteRow>;
+  readonly upgrades: Rows<UpgradeRow>;
 }
 /** The rows that were added or changed. Null marks a removed row. */
 export type OverviewChange = {
@@ -169,6 +179,7 @@ export const overviewKinds: readonly (keyof Overview)[] = [
   "configs",
   "volumes",
   "routes",
+  "upgrades",
 ];
 
 /**

@@ -27,9 +27,12 @@ const resources = [
 ] as const;
 const labels = resources.map(({ label }) => label);
 
-function loadQuotas(render: (quotas: QuotaJson[]) => ComponentChild): ComponentChild {
+function loadQuotas(
+  render: (quotas: QuotaJson[]) => ComponentChild,
+  isQuiet = false,
+): ComponentChild {
   const load = () => apiRequest<QuotaJson[]>("GET", quotasPath);
-  return loader("quotas", { load, render, intervalMs: refreshIntervalMs });
+  return loader("quotas", { load, render, isQuiet, intervalMs: refreshIntervalMs });
 }
 
 function usageCells({ Limits, Usage }: QuotaJson): readonly ComponentChild[] {
@@ -63,13 +66,15 @@ export function quotasSection(propose: Propose): ComponentChild {
 
 /** Renders the quota of one stack, if it has one. */
 export function stackQuota(name: string): ComponentChild {
-  return loadQuotas((quotas) =>
-    quotas
-      .filter(({ Stack }) => Stack === name)
-      .map((quota) => [
-        h("h2", null, "Quota"),
-        table(["Stack", ...labels], [{ key: name, cells: [name, ...usageCells(quota)] }]),
-      ]),
+  return loadQuotas(
+    (quotas) =>
+      quotas
+        .filter(({ Stack }) => Stack === name)
+        .map((quota) => [
+          h("h2", null, "Quota"),
+          table(["Stack", ...labels], [{ key: name, cells: [name, ...usageCells(quota)] }]),
+        ]),
+    true,
   );
 }
 
