@@ -69,7 +69,14 @@ describe.runIf(isLong && hasBrowser)("the dashboard", () => {
   beforeAll(async () => {
     browser = await Browser.open();
     page = new DashboardPage(browser);
-    await swarm.make("--engine-opt", "dashboard=0.0.0.0:8080");
+    await mkdir(swarm.storage, { recursive: true });
+    await writeFile(path("reboot-required"), "");
+    await swarm.make(
+      ...["--engine-opt", "dashboard=0.0.0.0:8080"],
+      // A node without a reboot command ignores the file.
+      ...["--engine-opt", "reboot-command=false"],
+      ...["--engine-opt", `reboot-required-file=${path("reboot-required")}`],
+    );
     // Use a long heartbeat, because the browser may starve the daemons of CPU.
     await docker("swarm", "update", "--dispatcher-heartbeat", "20s");
     await swarm.loadBusybox();
@@ -90,6 +97,7 @@ describe.runIf(isLong && hasBrowser)("the dashboard", () => {
   });
 
   test("names the constraint that fails, until a label satisfies it", tracesConstraint);
+  test("shows a stopped upgrade and the required reboots", showsMaintenance);
   test("backs a volume up, restores it and moves it", managesVolume);
   test("shows a stack's domains and canaries, and aborts them", abortsCanary);
   test("manages users and quotas, and filters the audit log", managesAccess);
@@ -120,6 +128,24 @@ async function tracesConstraint(): Promise<void> {
   await swarm.converged(manager, "render", 1);
   await page.expectText("article", /render[\s\S]+free[\s\S]+Images\s+[\d.]+ .B[\s\S]+gpu\s+yes/);
   await page.checkLayout("node");
+}
+
+async function showsMaintenance(): Promise<void> {
+  const node = { id: await docker("node", "inspect", "-f", "{{.ID}}", worker), hostname: worker };
+  const record = {
+    version: "9.0.0",
+    runId: null,
+    heartbeat: 1,
+    node: { ...node, shortfalls: {}, isDone: false },
+    failure: markup,
+  };
+  const label = `upgrade=${JSON.stringify(record)}`;
+  await docker("config", "create", "--label", label, "shoal-upgrade", path("shop.yml"));
+  await browser.click("Nodes", "header");
+  await page.expectText(".maintenance", /upgrade stopped\s+The upgrade to 9.0.0 has stopped: <img/);
+  await page.checkLayout("maintenance");
+  await docker("config", "rm", "shoal-upgrade");
+  await page.expectText(".maintenance", new RegExp(`${worker}\\s+reboot required`));
 }
 
 async function managesVolume(): Promise<void> {

@@ -44,7 +44,7 @@ describe.skipIf(!hasBrowser)("the dashboard", () => {
     await swarm.make("--engine-opt", "dashboard=0.0.0.0:8080");
     // Use a long heartbeat, because the browser may starve the daemons of CPU.
     await docker("swarm", "update", "--dispatcher-heartbeat", "20s");
-    await shoal("swarm update --label-add shoal.alert.delay=1s --label-add shoal.alert.calm=2s");
+    await shoal("swarm update --alert-delay 1s --alert-calm 2s");
     await swarm.loadBusybox();
     await browser.goto(/http:\S+/.exec(await shoal("dashboard"))?.[0] ?? "");
   });

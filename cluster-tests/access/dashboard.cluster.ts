@@ -107,12 +107,13 @@ describe.skipIf(!hasBrowser)(
   },
 );
 
+/** The services raise no alerts, which would replace their verdicts on the first page. */
 async function showsVerdicts(): Promise<void> {
   await Promise.all([
-    createService("pay", "--restart-delay 1s", `echo "${markup}"; exit 3`),
+    createService("pay", "--restart-delay 1s --label shoal.alert=off", `echo "${markup}"; exit 3`),
     createService(
       "mailer",
-      "--restart-delay 0s --restart-max-attempts 1",
+      "--restart-delay 0s --restart-max-attempts 1 --label shoal.alert=off",
       "echo no mail server >&2; exit 4",
     ),
     createService("migrate", "--mode replicated-job", "true"),

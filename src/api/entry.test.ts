@@ -140,6 +140,7 @@ describe("the dashboard", () => {
       "GET /shoal/v1/nodes/forecast",
       "GET /shoal/v1/placement/rebalance",
       "GET /shoal/v1/quotas",
+      "GET /shoal/v1/reboots",
       "GET /shoal/v1/services/:id/explain",
       "GET /shoal/v1/services/:id/history",
       "GET /shoal/v1/services/health",

@@ -115,7 +115,7 @@ function receiversSection(propose: Propose): ComponentChild {
     cells: [
       receiver.Name,
       h("span", { class: "when" }, receiver.Format),
-      receiver.Host,
+      h("span", { class: "when" }, receiver.Host),
       receiver.Format !== "heartbeat" &&
         `${receiver.MinSeverity === "critical" ? "critical" : "all"} alerts of ${receiver.Stacks.join(", ") || "the swarm"}`,
       deliveryState(receiver),
