@@ -5,6 +5,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { loadavg } from "node:os";
 import { join } from "node:path";
+import { parseArgs } from "node:util";
 import { gzipSync } from "node:zlib";
 import { must, programs, run } from "../cluster-tests/lib/command.ts";
 import { LoneNode } from "../cluster-tests/lib/lone-node.ts";
@@ -13,7 +14,7 @@ import { createRandom } from "../sim/random.ts";
 import type { LoggedTask } from "../src/logs/model/task-log.ts";
 
 const [taskCount, filesPerTask, fileBytes] = [5, 10, 20_000_000];
-const rounds = 3;
+const rounds = Number(parseArgs({ options: { rounds: { type: "string" } } }).values.rounds ?? 3);
 /** The flags and patterns mean the same to both programs. The last pattern has no plain text. */
 const searches = [["timeout|refused"], ["REFUSED", "-i"], ["status=5[0-9]{2} "], ["[a-z]{10}"]];
 
