@@ -8,7 +8,7 @@ import { boolean, durationMs, integer, type LabelParser } from "./label-parsers.
 export interface LogLabelValues {
   logs: boolean;
   logCopies: number;
-  logPartners: readonly string[];
+  logPartners: readonly string[] | null;
   logRetention: number;
   logSpace: number | null;
 }
@@ -54,7 +54,7 @@ export const logLabels: {
     ...support,
   }),
   logCopies: setting("shoal.logs.copies", integer(1, 2), 1),
-  logPartners: setting("shoal.logs.partners", constraints, []),
+  logPartners: setting("shoal.logs.partners", constraints, null),
   logRetention: setting("shoal.logs.retention", durationMs, 7 * 24 * 3_600_000),
   logSpace: setting("shoal.logs.space", space, null),
 };

@@ -2,6 +2,7 @@
 import { getStack } from "../../access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
+import { upgradeJobLabel } from "../../maintenance/model/upgrade.ts";
 import { groupBySlot, type Slot } from "../../manager/common/slots.ts";
 import { taskVolumes } from "../../manager/common/task-volumes.ts";
 import { assessService } from "../../manager/health/service-health.ts";
@@ -44,8 +45,9 @@ const nodeStates: readonly HealthState[] = [
   "failed",
 ];
 
-export function isExempt({ spec }: Service): boolean {
-  return readLabel(shoalLabels.alert, spec.labels) === false;
+/** An upgrade reports the failures of its own jobs. */
+export function isExempt({ spec: { labels } }: Service): boolean {
+  return readLabel(shoalLabels.alert, labels) === false || Object.hasOwn(labels, upgradeJobLabel);
 }
 
 export function* findServiceTroubles(

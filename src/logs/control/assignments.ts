@@ -17,7 +17,7 @@ export function hasLogCopies(view: View): boolean {
 export function planLogAssignments(view: View): (nodeId: string) => LogAssignment {
   const labels = getSwarmLabels(view);
   const needsCopy = hasLogCopies(view);
-  const constraints = parseConstraints(readLabel(shoalLabels.logPartners, labels));
+  const constraints = parseConstraints(readLabel(shoalLabels.logPartners, labels) ?? []);
   const partners = needsCopy ? choosePartners(view, constraints) : new Map<string, Node>();
   const origins = new Map<string, string[]>();
   for (const [originId, { id }] of partners) {

@@ -4,12 +4,11 @@ import { filterQuery } from "../../cli/client.ts";
 import { readFrames } from "../../cli/output/stdcopy.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import type { NodeJson, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
+import { upgradeJobLabel } from "../model/upgrade.ts";
 import { upgradeCommandLabel } from "./job-scripts.ts";
 import { ignoreStatus, limitRequest } from "./polling.ts";
 
 const namePrefix = "shoal-upgrade-";
-/** Its value is the mode of the job. */
-const jobLabel = "com.shoal.upgrade";
 const causeLengthMax = 600;
 
 export interface NodeJob {
@@ -33,7 +32,7 @@ export async function startJob(cli: Cli, job: NodeJob): Promise<void> {
   const command = node.Description?.Engine?.Labels?.[upgradeCommandLabel] ?? "";
   const body = {
     Name: getJobName(job),
-    Labels: { [jobLabel]: mode },
+    Labels: { [upgradeJobLabel]: mode },
     Mode: { ReplicatedJob: { MaxConcurrent: 1, TotalCompletions: 1 } },
     TaskTemplate: {
       ContainerSpec: {
@@ -73,7 +72,7 @@ export async function inspectJob(cli: Cli, name: string): Promise<JobState> {
 
 /** Removes the jobs with this mode, or all. An installation that has begun continues on its host. */
 export async function removeJobs(cli: Cli, mode?: NodeJob["mode"]): Promise<void> {
-  const label = mode === undefined ? jobLabel : `${jobLabel}=${mode}`;
+  const label = mode === undefined ? upgradeJobLabel : `${upgradeJobLabel}=${mode}`;
   const services = await cli.engine().json<ServiceJson[]>("GET", "/services", {
     query: { filters: filterQuery({ label: { [label]: true } }) },
     signal: limitRequest(cli),

@@ -6,6 +6,8 @@ import type { Labels } from "../../model/stored.ts";
 import type { Shortfalls } from "./shortfalls.ts";
 
 export const upgradeConfigName = "shoal-upgrade";
+/** Marks the jobs of an upgrade. Its value is the mode of the job. */
+export const upgradeJobLabel = "com.shoal.upgrade";
 /** The key has no `shoal.` prefix, because a release warns of such labels that it does not know. */
 const recordLabel = "upgrade";
 
