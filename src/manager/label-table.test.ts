@@ -21,6 +21,7 @@ const candidates = [
 const switchValues: Labels = {
   "shoal.sticky": "true",
   "shoal.alert": "off",
+  "shoal.reboot": "allow",
   "shoal.rebalance": "auto",
   "shoal.logs": "off",
   "shoal.http.sticky": "true",
