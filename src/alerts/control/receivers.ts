@@ -18,7 +18,7 @@ const mailPattern = /^[\w.!#$%&'*+/=?^`{|}~-]{1,64}@[A-Za-z0-9][A-Za-z0-9.-]{0,2
 
 const quote = (text: string) => JSON.stringify(abbreviate(text, 80));
 
-/** Returns the URL, or throws ShoalError with the reason. A secret is read anew for each message. */
+/** Returns the URL, or throws ShoalError with the reason. A secret is read again for each message. */
 export function resolveUrl(view: View, { url, secretName, format }: ReceiverSpec): URL {
   if (secretName === "") return parseReceiverUrl(url, format);
   const [secret] = view.table("secrets").by("name", secretName.toLowerCase());

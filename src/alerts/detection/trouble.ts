@@ -22,7 +22,7 @@ export class Findings {
 
   /**
    * Adds the troubles of one key. If a node explains them, they get a key of their own, so that
-   * they are reported anew if they outlast the node's trouble.
+   * they are reported again if they outlast the node's trouble.
    */
   add(key: string, troubles: readonly Omit<Trouble, "key">[], cause: NodeCause = null): void {
     if (troubles.length === 0) return;

@@ -13,7 +13,7 @@ export interface LogSelector {
   readonly rights: LogRights | null;
 }
 
-/** What a user who is limited to some stacks may read. */
+/** The read permissions of a user with access to only some stacks. */
 export interface LogRights {
   /** A service that exists is judged by its current stack, as for `docker service logs`. */
   readonly visibleServiceIds: readonly string[];
