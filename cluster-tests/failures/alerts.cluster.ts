@@ -155,3 +155,19 @@ test.runIf(isLong)(
       expect(listHeadlines()).toHaveLength(2);
     }),
 );
+
+test.runIf(isLong)(
+  "the advised recovery ends the alert about the quorum",
+  { timeout: 600_000 },
+  () =>
+    swarm.explained(async () => {
+      await shoal("swarm update --alert-delay 10s");
+      await swarm.allReady(first);
+      inbox.clear();
+      for (const node of others) await swarm.machine("kill", node);
+      await untilHeard("firing: The swarm has no leader", 120_000);
+      expect(await shoal("alert explain")).toContain('run "shoal swarm recover"');
+      await shoal("swarm recover --yes");
+      await untilHeard("resolved: The swarm has a leader again", 120_000);
+    }),
+);

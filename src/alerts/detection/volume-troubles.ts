@@ -15,15 +15,15 @@ import { displayState, unavailableReason, volumeNotice } from "../../volumes/con
 import { activationOf, type ManagedVolume } from "../../volumes/model/managed-volume.ts";
 import { hasFailedCheck } from "../../volumes/model/volume-backup.ts";
 import type { Subject } from "../model/alert.ts";
-import type { RuleName } from "../model/rules.ts";
+import {
+  missedStandbyRunsMax,
+  type RuleName,
+  transferFailuresMin,
+  transferStalledMsMax,
+} from "../model/rules.ts";
 import { findNodeCause } from "./node-troubles.ts";
 import { listSecretValues, scrub } from "./scrub.ts";
 import type { Findings } from "./trouble.ts";
-
-const stalledMsMax = 10 * 60_000;
-/** This many transfers must fail within an hour. */
-const failuresMin = 3;
-const missedStandbyRunsMax = 3;
 
 export function listBackupValues(labels: Labels, view: View): readonly string[] {
   const policy = readBackupPolicy(labels);
@@ -79,7 +79,7 @@ function isStandbyStale({ labels, standby, meta }: ManagedVolume, now: InstantMs
 function isStuck(volume: ManagedVolume, now: InstantMs): boolean {
   const progressAt = (volume.transfer ?? activationOf(volume))?.progressAt ?? now;
   const failures = volume.failures.filter(({ at }) => now - at < 3_600_000);
-  return now - progressAt > stalledMsMax || failures.length >= failuresMin;
+  return now - progressAt > transferStalledMsMax || failures.length >= transferFailuresMin;
 }
 
 function selectBackupRules(

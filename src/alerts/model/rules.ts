@@ -19,6 +19,11 @@ export interface AlertRule {
 }
 
 const minuteMs = 60_000;
+export const transferStalledMsMax: number = 10 * minuteMs;
+/** This many transfers of a volume must fail within an hour. */
+export const transferFailuresMin = 3;
+export const missedStandbyRunsMax = 3;
+
 /** Metrics about the whole swarm are taken from the leader, so that each alert fires once. */
 const onLeader = (expression: string) =>
   `${expression} and on (instance) swarm_manager_leader == 1`;
@@ -207,7 +212,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     summary: "The standby copy of volume $name is outdated",
     recovery: "The standby copy of volume $name is current again",
     expression: onLeader(
-      "shoal_volume_standby_age_seconds > 3 * shoal_volume_standby_interval_seconds",
+      `shoal_volume_standby_age_seconds > ${missedStandbyRunsMax} * shoal_volume_standby_interval_seconds`,
     ),
   },
   VolumeMoveStuck: {
@@ -217,7 +222,7 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     summary: "The move or restore of volume $name makes no progress, or fails repeatedly",
     recovery: "No move or restore of volume $name is stuck anymore",
     expression: onLeader(
-      "(shoal_volume_transfer_stalled_seconds > 600 or shoal_volume_transfer_failures >= 3)",
+      `(shoal_volume_transfer_stalled_seconds > ${transferStalledMsMax / 1000} or shoal_volume_transfer_failures >= ${transferFailuresMin})`,
     ),
   },
   VolumeLost: {

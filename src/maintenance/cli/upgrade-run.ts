@@ -42,17 +42,18 @@ export class UpgradeRun {
   /** Finishes the node at which an earlier command has ended, unless it must be installed again. */
   async resume({ node, version, failure: cause }: UpgradeRecord): Promise<void> {
     const { cli } = this.#options;
-    const row = (await listNodes(cli)).find(({ ID }) => ID === node?.id);
+    const row = (await this.#retry(() => listNodes(cli))).find(({ ID }) => ID === node?.id);
     if (node !== null && !node.isDone && row !== undefined) {
-      const job = await inspectJob(cli, getJobName({ mode: "install", node: row }));
+      const name = getJobName({ mode: "install", node: row });
+      const job = await this.#retry(() => inspectJob(cli, name));
       const isInstalling = cause === null && job.kind !== "absent";
       if (isInstalling || (getVersion(row) === version && describeAbsence(row) === null)) {
         printLine(cli, `Continuing the upgrade to ${version} at ${node.hostname}.`);
-        if (!isInstalling) await removeJobs(cli);
+        if (!isInstalling) await this.#retry(() => removeJobs(cli));
         await this.#awaitNode(node, version);
       }
     }
-    await removeJobs(cli);
+    await this.#retry(() => removeJobs(cli));
   }
 
   /** `images` has the image for each architecture. */

@@ -85,6 +85,19 @@ test("after Ctrl-C, the next command waits for the installation that has begun",
   expect(swarm.output).toContain("Continuing the upgrade to 0.3.0-dev at m3.");
 });
 
+test.for(["POST /images/load", "GET /nodes", "GET /tasks", "GET /services"])(
+  "an upgrade that is continued outlasts an election at %s",
+  async (request) => {
+    const [swarm, abort] = [new FakeSwarm(), new AbortController()];
+    swarm.onInstall = () => abort.abort();
+    await expect(upgrade(swarm, {}, abort.signal)).rejects.toThrow("aborted");
+    let count = 0;
+    swarm.isRefused = (one) => one === request && ++count <= 2;
+    await upgrade(swarm);
+    expect([swarm.installed, count > 2]).toEqual([["m3", "m2", "m1", "w1"], true]);
+  },
+);
+
 test("a second command is refused while the first one runs", async () => {
   const swarm = new FakeSwarm();
   let second: Promise<unknown> | undefined;

@@ -95,7 +95,8 @@ async function prepare(
   for (const architecture of new Set(nodes.map(getArchitecture))) {
     printLine(cli, `Sending the package for ${architecture} to the swarm.`);
     const files = packages.filter((file) => file.architecture === architecture);
-    images.set(architecture, await lock.beatDuring(loadPackageImage(cli, files)));
+    const upload = retry(cli, timeoutMs, () => loadPackageImage(cli, files));
+    images.set(architecture, await lock.beatDuring(upload));
   }
   await retry(cli, timeoutMs, () => removeJobs(cli, "check"));
   const problems: string[] = [];

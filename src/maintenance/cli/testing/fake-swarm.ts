@@ -41,6 +41,8 @@ export class FakeSwarm {
   /** How long a daemon takes to start with the new version. */
   startMs = 5_000;
   onInstall: (name: string) => unknown = () => {};
+  /** Returns true for a request that fails, as during an election. */
+  isRefused: (request: string) => boolean = () => false;
   readonly #nodes: FakeNode[] = ["w1", "m1", "m2", "m3"].map((name) => ({
     name,
     state: "ready",
@@ -93,12 +95,13 @@ export class FakeSwarm {
 
   createCli(signal: AbortSignal = new AbortController().signal): Cli {
     const json = async (method: string, path: string, options: RequestOptions = {}) => {
-      if (this.node(localName).state !== "ready") throw failure("unavailable", "no connection");
+      this.#admit(`${method} ${path}`);
       return structuredClone(
         this.#read(`${method} ${path}`, options) ?? this.#write(`${method} ${path}`, options),
       );
     };
-    const stream = async (_method: string, path: string) => {
+    const stream = async (method: string, path: string) => {
+      this.#admit(`${method} ${path}`);
       this.#hasImage ||= path === "/images/load";
       return Readable.from([]);
     };
@@ -109,6 +112,11 @@ export class FakeSwarm {
       },
     };
     return { out, err: out, signal, now: () => this.#now, engine: () => engine } as unknown as Cli;
+  }
+
+  #admit(request: string): void {
+    if (this.node(localName).state !== "ready") throw failure("unavailable", "no connection");
+    if (this.isRefused(request)) throw new DaemonError(503, "the swarm has no leader");
   }
 
   #read(request: string, { query = {} }: RequestOptions): unknown {
