@@ -96,6 +96,7 @@ test("each line is found once after updates, rotation, killed daemons and a scal
   expect(ends.out.match(/^count\.[12]\.\w{12}@logs-[mw]1 +\| end \d+$/gm)).toHaveLength(all.length);
   expect((await shoal("logs", "count")).out.split("\n")).toHaveLength(lines.length + 1);
 
+  expect((await shoal("logs", "count", "--since", "1m", "--until", "2m")).err).toContain("earlier");
   expect(await shoal("logs", "rm", "--stack", "shop")).toMatchObject({ code: 0, err: "" });
   expect((await logs.search("count")).err).toContain("service count not found");
   expect(await listFiles(worker)).toEqual([]);
@@ -150,7 +151,8 @@ test.runIf(isLong)(
     await waitUntilRemoved("blog_web");
 
     expect((await ana("logs", "--stack", "blog")).out).toContain("| end ");
-    for (const args of [[], ["--task", first], ["--node", worker], ["--grep", "line"]]) {
+    expect((await ben("logs", "--task", first)).err).toContain(`task ${first} not found`);
+    for (const args of [[], ["--node", worker], ["--grep", "line"]]) {
       expect(await ben("logs", ...args)).toMatchObject({ code: 0, out: "" });
     }
     expect((await ben("logs", "--stack", "blog")).err).toContain("permission denied");

@@ -59,12 +59,12 @@ const outlive: Verb = {
     }
     checkLogLines(await read(), lineCount);
     const remove = async () => {
-      const out = await outputOf(operator, "root", `shoal logs rm ${name}`);
-      confirm(out.startsWith("Removed "), "shoal logs rm did not report its result", out);
-      return await findLines();
+      const { code, err } = await operator.run("root", `shoal logs rm ${name}`);
+      return code === 0 ? null : err;
     };
-    // A file stays for as long as its container exists.
-    await operator.expect("exit-code", "shoal logs rm left lines behind", remove, 30_000);
+    // The command fails for as long as the container exists.
+    await operator.expect("valid-commands", "shoal logs rm does not succeed", remove, 30_000);
+    confirm((await findLines()) === null, "shoal logs rm left lines behind");
   },
 };
 

@@ -20,6 +20,8 @@ const support = {
   nodeLevel: null,
 } as const;
 
+const retention: LabelParser<number> = { ...durationMs, expected: "a duration such as 12h or 30d" };
+
 const space: LabelParser<number> = {
   expected: "a size of at least 1m, such as 500m or 2g",
   parse(text) {
@@ -55,7 +57,7 @@ export const logLabels: {
   }),
   logCopies: setting("shoal.logs.copies", integer(1, 2), 1),
   logPartners: setting("shoal.logs.partners", constraints, null),
-  logRetention: setting("shoal.logs.retention", durationMs, 7 * 24 * 3_600_000),
+  logRetention: setting("shoal.logs.retention", retention, 7 * 24 * 3_600_000),
   logSpace: setting("shoal.logs.space", space, null),
 };
 

@@ -76,13 +76,13 @@ export function parseTimestamp(text: string, nowMs: number): string {
   const durationNs = longDurationNs(text);
   if (durationNs !== null && text !== "0") return formatSeconds(nowMs - durationNs / 1e6);
   if (/^\d+(\.\d{1,9})?$/.test(text)) return text;
-  const match = /^\d{4}-\d\d-\d\d(T\d\d(:\d\d(:\d\d(\.\d{1,9})?)?)?)?(Z|[+-]\d\d:\d\d)?$/.exec(
+  const match = /^\d{4}-\d\d-\d\d([T ]\d\d(:\d\d(:\d\d(\.\d{1,9})?)?)?)?(Z|[+-]\d\d:\d\d)?$/.exec(
     text,
   );
   if (match === null) {
     throw failure("invalid", `failed to parse value as time or duration: ${JSON.stringify(text)}`);
   }
-  const [date = "", timeOfDay = ""] = text.replace(/(Z|[+-]\d\d:\d\d)$/, "").split("T");
+  const [date = "", timeOfDay = ""] = text.replace(/(Z|[+-]\d\d:\d\d)$/, "").split(/[T ]/);
   const zone = match[5] ?? "";
   const timeFields = timeOfDay.split(":").concat("00", "00").slice(0, 3);
   if (timeFields[0] === "") timeFields[0] = "00";

@@ -1,5 +1,5 @@
 /** The messages about archived logs: their settings, their search and their copies. */
-import type { LogSelector } from "../logs/model/selector.ts";
+import type { LogInventory, LogSelector } from "../logs/model/selector.ts";
 import type { LineBatch, LoggedTask } from "../logs/model/task-log.ts";
 import { shoalLabels } from "../model/labels.ts";
 
@@ -62,10 +62,8 @@ export type SearchReply =
   /** `limit` names the limit that ended the search early. */
   | { readonly kind: "finished"; readonly limit: string | null };
 
-export interface SearchStart {
+export interface SearchStart extends LogInventory {
   readonly kind: "started";
-  /** The entries of `selector.services` for which the node has a log. */
-  readonly knownServices: readonly string[];
   /** The absent nodes whose copies are read. */
   readonly copies: readonly {
     readonly nodeId: string;
@@ -75,9 +73,11 @@ export interface SearchStart {
   readonly warnings: readonly string[];
 }
 
-export interface RemovalReply {
+export interface RemovalReply extends LogInventory {
   readonly files: number;
   readonly bytes: number;
+  /** The number of selected tasks whose container exists, and so keeps its log. */
+  readonly containers: number;
 }
 
 /** A frame that a node sends to `clusterPaths.logCopy`. Its body has the bytes of all pieces. */

@@ -32,6 +32,8 @@ test.for([
   ["ops", /either --secret or --url/],
   [`ops ${url} --secret chat`, /either --secret or --url/],
   ["ops --secret chat", /secret chat does not exist; create it/],
+  ["ops --secret https://a.test/TOKEN", /give a URL with --url/],
+  ["ops --url smtp://ops:TOKEN@a.test", /needs --format mail/],
   [`o/ps ${url}`, /a name has/],
   [`ops ${url} --format teams`, /not one of webhook, slack/],
   [`ops ${url} --min info`, /neither warning nor critical/],
@@ -127,6 +129,15 @@ test("a user silences only its own stack", async () => {
   expect((await swarm.shoal("alert silences --format {{.Name}}", "viewer")).out).toBe("shop_api\n");
   expect((await swarm.shoal("alert unsilence blog_api", "operator")).err).toContain("not found");
   expect(await swarm.shoal("alert unsilence shop_api blog_api")).toMatchObject({ code: 0 });
+});
+
+test("--all ends the silence that --all began, and no other", async () => {
+  for (const words of ["--all 1h", "w1 1h"]) await swarm.shoal(`alert silence ${words}`);
+  for (const words of ["", " --all w1"]) {
+    expect((await swarm.shoal(`alert unsilence${words}`)).err).toContain("specify either");
+  }
+  expect(await swarm.shoal("alert unsilence --all")).toMatchObject({ code: 0 });
+  expect((await swarm.shoal("alert silences --format {{.Name}}")).out).toBe("w1\n");
 });
 
 test.for(["2", "0s", "-- -1h", "91d", "soon"])("a silence of %s is refused", async (duration) => {

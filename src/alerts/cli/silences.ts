@@ -70,14 +70,18 @@ const silences: CommandSpec = {
 
 const unsilence: CommandSpec = {
   name: "unsilence",
-  usage: "SILENCE|NAME [SILENCE|NAME...]",
-  summary: 'End one or more silences; the name of the whole swarm is "swarm"',
-  arguments: [1, null],
-  run: ({ cli, args }) =>
-    forEach(cli, args, async (reference) => {
+  usage: "[OPTIONS] [SILENCE|NAME...]",
+  summary: "End one or more silences",
+  arguments: [0, null],
+  flags: [{ name: "all", short: "a", kind: "bool", help: "End the silence of the whole swarm" }],
+  run: async ({ cli, args, flags }) => {
+    const isAll = flags.isEnabled("all");
+    if (isAll === args.length > 0) throw failure("invalid", "specify either silences or --all");
+    return await forEach(cli, isAll ? ["swarm"] : args, async (reference) => {
       await cli.engine().json("DELETE", `${path}/${encodeURIComponent(reference)}`);
       printLine(cli, reference);
-    }),
+    });
+  },
 };
 
 export const silenceCommands: readonly CommandSpec[] = [silence, silences, unsilence];

@@ -53,6 +53,8 @@ function findSpecProblem(spec: ReceiverSpec): string | null {
     return `the severity ${quote(minSeverity)} is neither warning nor critical`;
   }
   if ((spec.url === "") === (spec.secretName === "")) return "specify either --secret or --url";
+  if (spec.secretName.includes("://"))
+    return "--secret takes the name of a secret; give a URL with --url";
   if (Math.max(stacks.length, to.length) > receiverListMax) {
     return `it can have at most ${receiverListMax} stacks and ${receiverListMax} mail addresses`;
   }

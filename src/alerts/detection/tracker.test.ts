@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import type { HttpHost } from "../../http/model/host.ts";
 import { runToCompletion } from "../../lib/steps.ts";
+import { toUpgradeLabels, upgradeConfigName } from "../../maintenance/model/upgrade.ts";
 import { createTestRandom } from "../../manager/testing/random.ts";
 import { currentLevel } from "../../model/feature-level.ts";
 import type { Node, NodeCondition } from "../../model/node.ts";
@@ -16,7 +17,7 @@ import {
   aTaskSpec,
   instant,
 } from "../../model/testing/rows.ts";
-import { insertRow, updateRow } from "../../store/actions.ts";
+import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
 import type { Action, ActionGroup, TableName, Tables } from "../../store/types.ts";
 import { type ManagedVolume, newManagedVolume } from "../../volumes/model/managed-volume.ts";
@@ -180,6 +181,29 @@ test.for<[string, Partial<Node>, number]>([
   expect(swarm.sent).toEqual([]);
   swarm.pass(1);
   expect(swarm.sent).toHaveLength(count);
+});
+
+test("the alert about a stopped upgrade ends soon after its abort", () => {
+  const swarm = new Swarm();
+  const node = { id: "w1", hostname: "w1", shortfalls: {}, isDone: false };
+  const labels = toUpgradeLabels({
+    version: "9.0.0",
+    runId: null,
+    heartbeat: 1,
+    node,
+    failure: "full",
+  });
+  const spec = { name: upgradeConfigName, labels, templating: null, data: "" };
+  swarm.commit(insertRow("configs", { id: "c", spec }));
+  swarm.pass(1);
+  swarm.commit(
+    removeRow("configs", swarm.store.view().table("configs").get("c") as Tables["configs"]),
+  );
+  swarm.pass(0.5);
+  expect(swarm.headlines).toEqual([
+    "firing SwarmMaintenanceStopped",
+    "resolved SwarmMaintenanceStopped",
+  ]);
 });
 
 test("a receiver that was down hears of the trouble that came and went", () => {

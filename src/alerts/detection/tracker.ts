@@ -151,8 +151,11 @@ function calmAlert(
   }
   const service = subject.kind === "service" ? view.table("services").get(subject.id) : undefined;
   const isCorrected = service !== undefined && service.specVersion !== alert.specVersion;
+  // Stopped maintenance does not come and go, because it takes an operator to end it.
+  const isSettled = alert.rule === "SwarmMaintenanceStopped";
   // The wall clock decides, so that elections do not restart the wait, unless it has just jumped.
   const isCalm =
+    isSettled ||
     now - calmSince >= Math.min(timing.calmMs, isCorrected ? correctedCalmMs : Infinity);
   if (!isCalm || absentMs < Math.min(quietMs, timing.calmMs)) return null;
   const { recovery = "The trouble of $name has ended" } = alertRules[alert.rule as RuleName] ?? {};

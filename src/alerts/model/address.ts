@@ -29,6 +29,8 @@ export function parseReceiverUrl(text: string, format: ReceiverFormat): URL {
   const example = isMail ? "smtp://USER:PASSWORD@HOST:587" : "https://HOST/PATH";
   const scheme = isMail ? /^smtps?:\/\//i : /^https?:\/\//i;
   const url = URL.canParse(trimmed) ? new URL(trimmed) : null;
+  if (!isMail && /^smtps?:/i.test(trimmed))
+    throw refuse("the URL of a mail server needs --format mail");
   if (url === null || url.hostname === "" || !scheme.test(trimmed) || /\s/.test(trimmed)) {
     throw refuse(`the format ${format} needs one URL of the form ${example}, and nothing else`);
   }

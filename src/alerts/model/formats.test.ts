@@ -52,7 +52,7 @@ test.for([
   ["webhook", "a.test/token", /needs one URL/],
   ["webhook", "URL=https://a.test/token", /needs one URL/],
   ["slack", "https://a.test/token\nhttps://b.test/token", /needs one URL/],
-  ["slack", "smtp://a.test/token", /needs one URL/],
+  ["slack", "smtp://a.test/token", /needs --format mail/],
   ["mail", "https://a.test/token", /smtp:/],
   ["mail", "smtp://a.test?token=1", /only option/],
   ["mail", "smtp://ops:100%token@a.test", /%25/],

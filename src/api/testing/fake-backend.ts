@@ -50,7 +50,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
         (async function* () {
           yield { Type: "end", Truncated: "" } as const;
         })(),
-      remove: async () => ({ Files: 0, Bytes: 0, Errors: [] }),
+      remove: async () => ({ Files: 0, Bytes: 0, Containers: 0, Unknown: "", Errors: [] }),
       findRemovedTask: () => undefined,
     },
     reboots: fakeReboots,

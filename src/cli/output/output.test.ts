@@ -125,6 +125,7 @@ describe("values", () => {
     expect(splitShellWords(`a 'b c' "d\\"e" f\\ g ''`)).toEqual(["a", "b c", 'd"e', "f g", ""]);
     expect(parseTimestamp("10s", 20_000)).toBe("10.000000000");
     expect(parseTimestamp("2013-01-02T13:23:37Z", 0)).toBe("1357133017.000000000");
+    expect(parseTimestamp("2013-01-02 13:23:37Z", 0)).toBe("1357133017.000000000");
     expect(() => parseTimestamp("noon", 0)).toThrow("failed to parse");
   });
 });

@@ -73,7 +73,7 @@ export function storageView(state: ClusterState, overview: Overview): ComponentC
         ],
       })),
     ),
-    section("Secrets", ["Name", "Used by", "Last updated"], fileRows("secrets")),
-    section("Configs", ["Name", "Used by", "Last updated"], fileRows("configs")),
+    section("Secrets", ["Name", "Mounted by", "Last updated"], fileRows("secrets")),
+    section("Configs", ["Name", "Mounted by", "Last updated"], fileRows("configs")),
   ]);
 }

@@ -64,6 +64,9 @@ function readSearch(request: FastifyRequest): LogSearchQuery {
   if (search.tail > tailLinesMax) {
     throw failure("invalid", `tail value must be at most ${tailLinesMax} or "all"`);
   }
+  if (search.untilNs !== null && (search.sinceNs ?? 0n) > search.untilNs) {
+    throw failure("invalid", "searching logs: since must be earlier than until");
+  }
   if (search.follow && search.untilNs !== null) {
     throw failure("invalid", "searching logs: follow and until cannot be combined");
   }

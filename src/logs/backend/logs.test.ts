@@ -43,6 +43,31 @@ test("lines of several tasks and nodes are merged by time, and can be selected",
   await expect(swarm.search({ grep: "(?=a)" })).rejects.toThrow("RE2 syntax");
 });
 
+test.for([
+  [{ stack: "shpo" }, "stack shpo not found"],
+  [{ node: "c" }, "node c not found"],
+  [{ task: "t2" }, "task t2 not found"],
+  [
+    { services: ["web", "web.1"] },
+    "service web.1 not found, and no node has its logs; select a task",
+  ],
+] as const)("the unknown name in %j is reported", async ([selection, message]) => {
+  const { swarm } = await createSwarm(1);
+  await expect(swarm.search(selection)).rejects.toThrow(message);
+  const scope = { stack: null, services: [], task: null, node: null, ...selection };
+  expect((await swarm.backend.remove(scope)).Unknown).toContain(message);
+});
+
+test("a removal counts the containers that keep their logs, until they are gone", async () => {
+  const { swarm, a } = await createSwarm(1);
+  const remove = () =>
+    swarm.backend.remove({ stack: null, services: ["web"], task: null, node: null });
+  expect(await remove()).toMatchObject({ Files: 2, Containers: 1, Unknown: "" });
+  await a.removeTask("t1");
+  expect(await remove()).toMatchObject({ Files: 1, Containers: 0, Unknown: "" });
+  await expect(swarm.search({ services: ["web"] })).rejects.toThrow("not found");
+});
+
 test("files of several chunks have the same lines before and after their compression", async () => {
   const { swarm, a, all } = await createSwarm(5_000);
   for (const names of [

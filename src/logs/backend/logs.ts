@@ -3,13 +3,12 @@ import { isVisible } from "../../access/control/visibility.ts";
 import type { LogBackend, LogSearchQuery } from "../../backend/logs.ts";
 import type { StoreAccess } from "../../daemon/common/store-access.ts";
 import { type Clock, waitAtMost } from "../../lib/clock.ts";
-import { failure } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { compileLinePattern } from "../../patterns/patterns.ts";
 import type { View } from "../../store/types.ts";
 import type { ArchiveRequest, LineFilter, RemovalReply } from "../../wire/logs.ts";
-import { selectLogs } from "../control/selection.ts";
+import { findUnknownName, selectLogs } from "../control/selection.ts";
 import { resultBytesMax, resultLinesMax } from "../model/limits.ts";
 import type { LogLineRecord, LogRecord } from "../model/search.ts";
 import {
@@ -55,22 +54,30 @@ export function createLogBackend(options: LogBackendOptions): LogBackend {
       const view = () => manager.store.view();
       if (query.grep !== null) await compileLinePattern(query.grep, query.ignoresCase);
       await waitAtMost(clock, leaderWaitMs, Promise.allSettled([store.linearizedState()]));
-      const { selector, unknownServices } = selectLogs(view(), user, query);
+      const selection = selectLogs(view(), user, query);
+      const { selector } = selection;
       const request = { selector, filter: toFilter(query), follow: query.follow };
       const search = new SwarmSearch({ view, connect, request, nowMs: clock.now(), signal });
       await search.open();
-      const unknown = unknownServices.find((reference) => search.lacksService(reference));
-      if (unknown === undefined) return toRecords(search, view);
+      const inventories = search.listInventories();
+      const error = inventories && findUnknownName(selection, inventories);
+      if (error === null) return toRecords(search, view);
       search.close();
-      throw failure("not-found", `service ${unknown} not found, and no node has its logs`);
+      throw error;
     },
     async remove(scope) {
       const { view } = await store.linearizedState();
-      const request = { kind: "remove", selector: selectLogs(view, user, scope).selector } as const;
+      const selection = selectLogs(view, user, scope);
+      const request = { kind: "remove", selector: selection.selector } as const;
       const connections = await connectAll(listNodes(view).filter(hasArchive), connect);
       const results = await Promise.all(connections.map((one) => removeFrom(one, request)));
       const replies = results.filter((result) => "files" in result);
+      // The other services of the request have lost their files by now, so the result is reported too.
+      const unknown =
+        replies.length === results.length ? findUnknownName(selection, replies) : null;
       return {
+        Unknown: unknown?.message ?? "",
+        Containers: replies.reduce((sum, { containers }) => sum + containers, 0),
         Files: replies.reduce((sum, { files }) => sum + files, 0),
         Bytes: replies.reduce((sum, { bytes }) => sum + bytes, 0),
         Errors: results.flatMap((one) => ("state" in one ? describeFailure(one, !user) : [])),
@@ -100,8 +107,7 @@ async function removeFrom(
   const { node, channel } = connection;
   try {
     await channel.send(request);
-    const { files, bytes } = (await channel.receive<RemovalReply>(removalMsMax)).message;
-    return { files, bytes };
+    return (await channel.receive<RemovalReply>(removalMsMax)).message;
   } catch (error) {
     return toFailure(node, error);
   } finally {

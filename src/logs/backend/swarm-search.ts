@@ -4,7 +4,7 @@ import { failure } from "../../lib/errors.ts";
 import type { Node } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
 import type { SearchReply, SearchRequest, SearchStart } from "../../wire/logs.ts";
-import { createTaskFilter } from "../model/selector.ts";
+import { createTaskFilter, type LogInventory } from "../model/selector.ts";
 import {
   formatTimeMs,
   type LineBatch,
@@ -95,11 +95,11 @@ export class SwarmSearch {
     this.#warnOfMissingLogs(started.filter((source) => "state" in source));
   }
 
-  /** Returns true if every node has answered, and none has a log of this service. */
-  lacksService(reference: string): boolean {
-    const name = reference.toLowerCase();
-    const isKnown = [...this.#sources.values()].some((s) => s.start.knownServices.includes(name));
-    return !isKnown && this.#failedNodes.size === 0;
+  /** Returns what each node has, or null if one has not answered. */
+  listInventories(): readonly LogInventory[] | null {
+    return this.#failedNodes.size > 0
+      ? null
+      : [...this.#sources.values()].map(({ start }) => start);
   }
 
   /** Returns the task of a line that `events` has yielded. */

@@ -32,7 +32,16 @@ beforeAll(async () => {
       const raw = Buffer.from(records.map((record) => `${JSON.stringify(record)}\n`).join(""));
       return { raw, type: "application/x-ndjson" };
     },
-    "DELETE /shoal/v1/logs": { json: { Files: 1, Bytes: 2_000, Errors: ["node w2 is down"] } },
+    "DELETE /shoal/v1/logs": (query) => {
+      const problems: Readonly<Record<string, object>> = {
+        web: { Errors: ["node w2 is down"] },
+        wbe: { Unknown: "service wbe not found" },
+      };
+      const problem = problems[query.get("service") ?? ""] ?? { Containers: 1 };
+      return {
+        json: { Files: 1, Bytes: 2_000, Containers: 0, Unknown: "", Errors: [], ...problem },
+      };
+    },
     "GET /services/db": { json: { Spec: { Name: "db" } } },
     "GET /containers/db/json": { json: { Id: "db0123" } },
     "GET /containers/gone/json": { status: 404, json: { message: "No such container: gone" } },
@@ -61,6 +70,9 @@ test.each([
   ["logs cut", "the daemon has ended the log"],
   ["logs --details web", "applies only to a container"],
   ["logs rm web", "node w2 is down; repeat the command"],
+  ["logs rm wbe", "WARNING: service wbe not found"],
+  ["logs rm running", "1 container still has its log"],
+  ["logs gone", "No such container: gone\nNo service has logs under that name"],
   ["logs rm", "specify either services or --stack, or --all"],
   ["logs rm --all web", "specify either services or --stack, or --all"],
   ["logs rm --stack= web", "must not be empty"],
@@ -68,4 +80,9 @@ test.each([
   const { code, err } = await engine.run(...command.split(" "));
   expect(err).toContain(message);
   expect(code).not.toBe(0);
+});
+
+test("logs rm --all only warns of the containers that remain", async () => {
+  const { code, err } = await engine.run("logs", "rm", "--all");
+  expect([code, err]).toEqual([0, expect.stringContaining("still has its log")]);
 });

@@ -2,7 +2,7 @@
 import { printLine, warn } from "../../cli/cli.ts";
 import type { CommandContext, CommandSpec } from "../../cli/command.ts";
 import type { FlagSpec } from "../../cli/flag.ts";
-import { failure, ShoalError } from "../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { formatDiskSize } from "../../model/disk-usage.ts";
 import { type LogRemoval, logsApiPath } from "../model/search.ts";
 
@@ -38,13 +38,24 @@ const remove: CommandSpec = {
     const query = new URLSearchParams(args.map((name): [string, string] => ["service", name]));
     if (stack !== null) query.set("stack", stack);
     if (flags.isEnabled("all")) query.set("all", "1");
-    const { Files, Bytes, Errors } = await cli
+    const { Files, Bytes, Containers, Unknown, Errors } = await cli
       .engine()
       .json<LogRemoval>("DELETE", `${logsApiPath}?${query}`);
     const files = `${Files} archived ${Files === 1 ? "file" : "files"}`;
     printLine(cli, `Removed ${files} (${formatDiskSize(Bytes)}).`);
     for (const error of Errors) warn(cli, `WARNING: ${error}; repeat the command when it is back`);
-    return Errors.length === 0 ? 0 : 1;
+    if (Unknown !== "") warn(cli, `WARNING: ${Unknown}`);
+    if (Containers > 0) {
+      const subject =
+        Containers === 1
+          ? "1 container still has its log"
+          : `${Containers} containers still have their logs`;
+      const advice = "remove the service, and repeat the command once its containers are gone";
+      warn(cli, `WARNING: ${subject}, which will be archived later; ${advice}`);
+    }
+    // With --all, containers are expected to remain.
+    const hasLines = Errors.length > 0 || (Containers > 0 && !flags.isEnabled("all"));
+    return hasLines || Unknown !== "" ? 1 : 0;
   },
 };
 
@@ -66,14 +77,22 @@ export function withLogSearch(containerLogs: CommandSpec): CommandSpec {
       return await containerLogs.run(context).catch(async (error: unknown) => {
         if (!hasCode(error, "not-found")) throw error;
         return await search(context).catch((searchError: unknown) => {
-          // A node that is not a manager knows no services.
-          const isUnknown =
-            hasCode(searchError, "not-found") || /swarm manager/.test(`${searchError}`);
-          throw isUnknown ? error : searchError;
+          throw explainMissingLog(error, searchError);
         });
       });
     },
   };
+}
+
+/** Returns Docker's error about the container, with a hint if the node is in a swarm. */
+function explainMissingLog(error: unknown, searchError: unknown): unknown {
+  const addHint = (hint: string) => failure("not-found", `${errorMessage(error)}\n${hint}`);
+  if (hasCode(searchError, "not-found")) {
+    return addHint("No service has logs under that name either. Select a stack with --stack.");
+  }
+  const message = errorMessage(searchError);
+  if (message.includes("Worker nodes")) return addHint("Read the logs of services on a manager.");
+  return message.includes("swarm manager") ? error : searchError;
 }
 
 /** A short name such as `db` can also be the start of an unrelated container's ID. */

@@ -6,12 +6,14 @@ import { failure, ShoalError } from "../../lib/errors.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import type { View } from "../../store/types.ts";
 import { namedServicesMax } from "../model/limits.ts";
-import type { LogRights, LogSelector } from "../model/selector.ts";
+import type { LogInventory, LogRights, LogSelector } from "../model/selector.ts";
 
 export interface LogSelection {
   readonly selector: LogSelector;
   /** The references that name no existing service. They may name removed ones. */
   readonly unknownServices: readonly string[];
+  /** The same for the stack, the task and the node, as in "stack shop". */
+  readonly unknownOthers: readonly string[];
 }
 
 /** `view` has all rows. `user` is null for an admin. */
@@ -27,16 +29,43 @@ export function selectLogs(view: View, user: UserSpec | null, scope: LogScope): 
   const visible = user === null ? view : restrictView(view, user);
   const ids = services.map((reference) => findId(visible, "services", reference));
   const names = services.map((reference) => reference.toLowerCase());
+  const taskId = scope.task && findId(visible, "tasks", scope.task);
+  const nodeId = scope.node && findId(visible, "nodes", scope.node);
+  const isStackUnknown = stack !== null && visible.table("services").by("stack", stack).next().done;
   return {
     selector: {
       stack,
       services: names.length === 0 ? null : [...names, ...ids.filter((id) => id !== null)],
-      taskId: scope.task && (findId(visible, "tasks", scope.task) ?? scope.task),
-      node: scope.node && (findId(visible, "nodes", scope.node) ?? scope.node),
+      taskId: taskId ?? scope.task,
+      node: nodeId ?? scope.node,
       rights: user && describeRights(view, user),
     },
     unknownServices: services.filter((_, index) => ids[index] === null),
+    unknownOthers: [
+      ...(isStackUnknown ? [`stack ${stack}`] : []),
+      ...(scope.task && taskId === null ? [`task ${scope.task}`] : []),
+      ...(scope.node && nodeId === null ? [`node ${scope.node}`] : []),
+    ],
   };
+}
+
+/** Returns the error for a name that neither the swarm nor any archive has, or null. */
+export function findUnknownName(
+  { unknownServices, unknownOthers }: LogSelection,
+  inventories: readonly LogInventory[],
+): Error | null {
+  const [other] = inventories.some(({ hasLogs }) => hasLogs) ? [] : unknownOthers;
+  if (other !== undefined) {
+    return failure("not-found", `${other} not found, and no node has such logs`);
+  }
+  const service = unknownServices.find((name) =>
+    inventories.every(({ knownServices }) => !knownServices.includes(name.toLowerCase())),
+  );
+  if (service === undefined) return null;
+  const advice = service.includes(".")
+    ? "select a task with --task ID"
+    : "select a stack with --stack";
+  return failure("not-found", `service ${service} not found, and no node has its logs; ${advice}`);
 }
 
 function describeRights(view: View, user: UserSpec): LogRights {

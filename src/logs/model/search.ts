@@ -71,6 +71,10 @@ export type LogRecord = LogLineRecord | LogWarningRecord | LogEndRecord;
 export interface LogRemoval {
   readonly Files: number;
   readonly Bytes: number;
+  /** The number of selected containers that still exist. Their logs stay, and are archived later. */
+  readonly Containers: number;
+  /** Says which name neither the swarm nor any archive has. Empty if all are known. */
+  readonly Unknown: string;
   /** One message for each node that may still have such logs. */
   readonly Errors: readonly string[];
 }

@@ -36,8 +36,26 @@ export function createTaskFilter(selector: LogSelector): (task: LoggedTask) => b
     mayRead(task);
 }
 
+/** What one node has of the selected logs. It tells a mistyped name from one without matching lines. */
+export interface LogInventory {
+  readonly hasLogs: boolean;
+  /** The entries of `LogSelector.services` for which the node has a log. */
+  readonly knownServices: readonly string[];
+}
+
+export function createInventory(
+  { services }: LogSelector,
+  logs: readonly { readonly task: LoggedTask }[],
+): LogInventory {
+  const known = new Set(logs.flatMap(({ task }) => listReferences(task)));
+  return {
+    hasLogs: logs.length > 0,
+    knownServices: services?.filter((name) => known.has(name)) ?? [],
+  };
+}
+
 /** Returns the values of `LogSelector.services` that select the task. */
-export function listReferences(task: LoggedTask): readonly string[] {
+function listReferences(task: LoggedTask): readonly string[] {
   return [task.serviceId, task.serviceName.toLowerCase()];
 }
 

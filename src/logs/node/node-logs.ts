@@ -113,7 +113,9 @@ export class NodeLogs {
     const matches = createTaskFilter(request.selector);
     const clusterId = this.#options.membership()?.clusterId;
     const isSelected = (task: LoggedTask) => task.clusterId === clusterId && matches(task);
-    if (request.kind === "remove") return await channel.send(await this.sweeper.remove(isSelected));
+    if (request.kind === "remove") {
+      return await channel.send(await this.sweeper.remove(request.selector, isSelected));
+    }
     if (this.#searches >= nodeSearchesMax) {
       throw failure("unavailable", `it already serves ${nodeSearchesMax} searches`);
     }

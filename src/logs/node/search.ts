@@ -3,7 +3,7 @@ import { lstat } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { failure } from "../../lib/errors.ts";
 import type { LineFilter, SearchReply, SearchRequest, SearchStart } from "../../wire/logs.ts";
-import { listReferences } from "../model/selector.ts";
+import { createInventory } from "../model/selector.ts";
 import { formatTimeMs, isCompressed, type LoggedTask, type Segment } from "../model/task-log.ts";
 import { type ListedLog, type LogArchive, listContainerFiles } from "./archive.ts";
 import type { FrameChannel } from "./frames.ts";
@@ -144,7 +144,6 @@ export class NodeSearch {
 
   #describeStart(logs: readonly SearchedLog[]): SearchStart {
     const { selector, presentNodeIds } = this.#request;
-    const known = new Set(logs.flatMap(({ task }) => listReferences(task)));
     const copies = new Map<string, SearchStart["copies"][number]>();
     const warnings: string[] = [];
     for (const { task, stored, files } of logs) {
@@ -164,7 +163,7 @@ export class NodeSearch {
     }
     return {
       kind: "started",
-      knownServices: selector.services?.filter((name) => known.has(name)) ?? [],
+      ...createInventory(selector, logs),
       copies: [...copies.values()],
       warnings: warnings.slice(0, gapWarningsMax),
     };

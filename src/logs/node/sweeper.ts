@@ -6,6 +6,7 @@ import type { Garbage } from "../../model/garbage.ts";
 import type { LogAssignment, RemovalReply } from "../../wire/logs.ts";
 import { type ArchivedFile, getDefaultSpace, listEvictions } from "../model/eviction.ts";
 import { lowDiskBytesMax } from "../model/limits.ts";
+import { createInventory, type LogSelector } from "../model/selector.ts";
 import { isCompressed, type LoggedTask } from "../model/task-log.ts";
 import type { ListedLog, LogArchive } from "./archive.ts";
 import type { StoredLog } from "./stored-log.ts";
@@ -57,13 +58,15 @@ export class Sweeper {
   }
 
   /** Removes the archived files of the selected tasks, and the copies. */
-  remove(isSelected: (task: LoggedTask) => boolean): Promise<RemovalReply> {
+  remove(selector: LogSelector, isSelected: (task: LoggedTask) => boolean): Promise<RemovalReply> {
     return this.#queue.run(async () => {
       const logs = await this.#options.archive.list(isSelected);
       const files = listFiles(logs);
       for (const { stored, segment } of files) await stored.remove(segment);
       await this.#discardEmpty(logs, 0);
       return {
+        ...createInventory(selector, logs),
+        containers: logs.filter(({ container }) => container !== null).length,
         files: files.length,
         bytes: files.reduce((sum, { segment }) => sum + segment.bytes, 0),
       };

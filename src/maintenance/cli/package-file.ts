@@ -1,9 +1,11 @@
-/** Reads the name, version and architecture from a .deb or an .rpm, without the tools of either. */
+/** Reads the name, version and architecture from a .deb or an .rpm. A release needs no tool for that. */
 import { statSync } from "node:fs";
+import { resolve } from "node:path";
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { gunzipSync } from "node:zlib";
 import { readUserFile } from "../../cli/user-file.ts";
+import { execute } from "../../io/programs/execute.ts";
 import { readTar } from "../../io/tar/tar-reader.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -59,9 +61,11 @@ async function readPackage(path: string): Promise<PackageFile> {
   if (!isDeb && content.toString("hex", 0, 4) !== "edabeedb") {
     throw refuse(path, "it is neither a .deb nor an .rpm");
   }
-  const fields = await (isDeb ? readDeb : readRpm)(content).catch((error: unknown) => {
-    throw refuse(path, `it is damaged or is not a package of Shoal: ${errorMessage(error)}`);
-  });
+  const fields = await (isDeb ? readDeb(path, content) : readRpm(content)).catch(
+    (error: unknown) => {
+      throw refuse(path, `it is damaged or is not a package of Shoal: ${errorMessage(error)}`);
+    },
+  );
   // dpkg and rpm write 0.3.0-dev as 0.3.0~dev.
   const version = fields.version.replace("~", "-");
   const architecture = normalizeArchitecture(fields.architecture);
@@ -73,7 +77,7 @@ async function readPackage(path: string): Promise<PackageFile> {
 }
 
 /** A .deb is an ar archive whose members have headers of 60 bytes. See deb(5). */
-async function readDeb(content: Buffer): Promise<Fields> {
+async function readDeb(path: string, content: Buffer): Promise<Fields> {
   const members = new Map<string, Buffer>();
   for (let offset = 8; offset < content.length && members.size < 3; ) {
     const header = content.toString("latin1", offset, offset + 60);
@@ -83,21 +87,28 @@ async function readDeb(content: Buffer): Promise<Fields> {
     members.set(header.slice(0, 16).replace(/\/? *$/, ""), content.subarray(offset + 60, end));
     offset = end + (size % 2);
   }
+  if (members.size < 3) throw new Error("it has no control archive or no data");
   const compressed = members.get("control.tar.gz");
-  if (compressed === undefined || members.size < 3)
-    throw new Error("it has no control.tar.gz or no data");
+  const control = await (compressed === undefined ? runDpkgDeb(path) : readControl(compressed));
+  const field = (name: string) => new RegExp(`^${name}: *(\\S+)`, "m").exec(control)?.[1] ?? "";
+  return { name: field("Package"), version: field("Version"), architecture: field("Architecture") };
+}
+
+async function readControl(compressed: Buffer): Promise<string> {
   const archive = gunzipSync(compressed, { maxOutputLength: controlBytesMax });
   for await (const { path, body } of readTar(Readable.from([archive]))) {
-    if (path !== "./control" && path !== "control") continue;
-    const control = await text(body);
-    const field = (name: string) => new RegExp(`^${name}: *(\\S+)`, "m").exec(control)?.[1] ?? "";
-    return {
-      name: field("Package"),
-      version: field("Version"),
-      architecture: field("Architecture"),
-    };
+    if (path === "./control" || path === "control") return await text(body);
   }
   throw new Error("it has no control file");
+}
+
+/** Releases use gzip, but a package that was built again has dpkg-deb's default, xz or zstd. */
+async function runDpkgDeb(path: string): Promise<string> {
+  const { stdout, problem } = await execute("dpkg-deb", ["--field", resolve(path)], {
+    timeoutMs: 30_000,
+  });
+  if (problem === null) return stdout;
+  throw new Error(`it is not compressed with gzip, and dpkg-deb cannot read it: ${problem}`);
 }
 
 /** An .rpm has a lead of 96 bytes, a signature header that is padded to 8 bytes, and the main header. */

@@ -1,4 +1,5 @@
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
@@ -185,4 +186,21 @@ test("packages are identified by their content, and anything else is refused", a
   }
   await expect(readPackages([directory])).rejects.toThrow("expected a regular file");
   await expect(readPackages([join(directory, "c")])).rejects.toThrow("no such file");
+});
+
+test("a package that dpkg-deb has compressed with xz is accepted", async () => {
+  const [tree, file] = [join(directory, "tree"), join(directory, "xz.deb")];
+  mkdirSync(join(tree, "DEBIAN"), { recursive: true, mode: 0o755 });
+  const control =
+    "Package: shoal\nVersion: 0.3.1\nArchitecture: amd64\nMaintainer: a\nDescription: b\n";
+  writeFileSync(join(tree, "DEBIAN/control"), control);
+  execFileSync("dpkg-deb", ["--build", "-Zxz", tree, file]);
+  expect(await readPackages([file])).toMatchObject([{ version: "0.3.1", architecture: "amd64" }]);
+});
+
+test("a dry run says if the nodes already have the version", async () => {
+  const swarm = new FakeSwarm();
+  await upgrade(swarm);
+  await upgrade(swarm, { isDryRun: true });
+  expect(swarm.output).toContain("All nodes already run 0.3.0-dev.");
 });

@@ -52,6 +52,7 @@ export async function upgradeSwarm(cli: Cli, options: UpgradeOptions): Promise<v
     if (earlier !== null && !options.isDryRun) await run.resume(earlier);
     const images = await prepare(context, packages);
     if (options.isDryRun) {
+      if (images.size === 0) printLine(cli, `All nodes already run ${target.version}.`);
       printLine(cli, "This was a dry run, and nothing was installed.");
     } else {
       await run.upgradeAll(images);

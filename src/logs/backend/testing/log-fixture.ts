@@ -207,7 +207,7 @@ export class TestSwarm {
       description: { hostname: id, featureLevel: level },
     }));
     const get = (id: string) => rows.find((row) => row.id === id);
-    return { all: () => rows, get, withIdPrefix: () => [] };
+    return { all: () => rows, get, by: () => [].values(), withIdPrefix: () => [] };
   }
 }
 
