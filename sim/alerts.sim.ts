@@ -113,7 +113,11 @@ scenario("a dead node with 50 services gives one message, and one to each stack"
   expect(scene.entries()[0]?.Services).toHaveLength(50);
   expect(await scene.run("shoal alert ls -q")).toMatch(/^\w+\n$/);
   expect([scene.messages("shop").length, scene.entries("shop").length]).toEqual([1, 16]);
-  expect(scene.entries("pager")).toHaveLength(50);
+  // The node's alert is critical, because services are down with it.
+  expect(scene.messages("pager")).toEqual(scene.messages());
+  expect(scene.entries()[0]?.Cause).toMatch(/this interrupts service s\d+, .* and 45 more$/);
+  expect(await scene.run("shoal alert explain s0")).toContain(`Node ${node} is down`);
+  await scene.followAdvice(/shoal service explain \S+(?=")/);
   // Without the node's alert, each service is reported for itself.
   await scene.followAdvice(/docker node rm \S+(?=")/);
   await scene.wait(6);
@@ -140,6 +144,7 @@ scenario("a node that comes and goes is one alert, and a short absence is none",
     `firing: Node ${node} is down`,
     `resolved: Node ${node} is ready again`,
   ]);
+  expect(scene.entries()[0]?.Severity).toBe("warning");
 });
 
 scenario("a lost manager is critical, and its advice works", async (scene) => {

@@ -95,6 +95,13 @@ groups:
         annotations:
           summary: Node {{ $labels.node_name }} is down
           description: Start the node again. If it is gone for good, run "docker node rm {{ $labels.node_name }}".
+      - alert: SwarmNodeOutage
+        expr: shoal_alert_firing{rule="SwarmNodeOutage"} and on (instance) swarm_manager_leader == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: Node {{ $labels.subject }} is down
+          description: Run "shoal alert explain {{ $labels.subject }}".
       - alert: SwarmManagerLost
         expr: shoal_raft_peer_active == 0
         for: 1m

@@ -113,6 +113,8 @@ export interface CanaryState {
   readonly check: { readonly iteration: number; readonly hasPassed: boolean } | null;
   /** The reason for the phase `aborting`. It is null if the spec itself was changed back. */
   readonly abortReason: string | null;
+  /** The error of the canary that caused the abort. Unlike the reason, viewers must not see it. */
+  readonly abortError?: string;
   /** Absent until the canaries have answered a request of the HTTP proxies. */
   readonly traffic?: CanaryTraffic;
 }

@@ -19,7 +19,7 @@ async function fetchAlerts(cli: Cli, includesResolved: boolean): Promise<readonl
 const describeState = ({ State, SilencedUntil }: AlertJson) =>
   SilencedUntil === "" ? State : `${State} (silenced)`;
 
-const createLayout = (nowMs: number): ListLayout<AlertJson> => ({
+const createLayout = (nowMs: number, isHistory: boolean): ListLayout<AlertJson> => ({
   columns: {
     ID: { header: "ID", value: ({ ID }) => shortId(ID) },
     Rule: { header: "RULE", value: ({ Rule }) => Rule },
@@ -31,7 +31,8 @@ const createLayout = (nowMs: number): ListLayout<AlertJson> => ({
     Cause: { header: "CAUSE", value: ({ Cause }) => Cause },
     Advice: { header: "ADVICE", value: ({ Advice }) => Advice },
   },
-  table: ["ID", "Severity", "State", "Started", "Summary"],
+  // The summary of a resolved alert describes its end, so only the rule says what happened.
+  table: ["ID", "Severity", "State", "Started", ...(isHistory ? ["Rule"] : []), "Summary"],
   quiet: "ID",
 });
 
@@ -49,7 +50,7 @@ const ls: CommandSpec = {
   run: async ({ cli, flags }) => {
     const alerts = await fetchAlerts(cli, flags.isEnabled("all"));
     const format = { format: flags.text("format"), quiet: flags.isEnabled("quiet") };
-    cli.out.write(renderList(createLayout(cli.now()), alerts, format));
+    cli.out.write(renderList(createLayout(cli.now(), flags.isEnabled("all")), alerts, format));
     return 0;
   },
 };
@@ -61,8 +62,8 @@ const explain: CommandSpec = {
   arguments: [0, 1],
   run: async ({ cli, args: [reference] }) => {
     const all = await fetchAlerts(cli, reference !== undefined);
-    const named = all.filter(({ Subject }) =>
-      [Subject.Name, Subject.Stack].includes(reference ?? ""),
+    const named = all.filter(({ Subject, Services }) =>
+      [Subject.Name, Subject.Stack, ...Services].includes(reference ?? ""),
     );
     const matches =
       named.length > 0 ? named : all.filter(({ ID }) => ID.startsWith(reference ?? ""));

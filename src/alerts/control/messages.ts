@@ -80,8 +80,11 @@ export function* listNews(receiver: Receiver, view: View, now: InstantMs): Steps
 
 export function toEntry(alert: Row, isReminder: boolean): MessageEntry {
   const json = toAlertJson(alert, null);
+  if (json.State !== "recovering") return { ...json, IsReminder: isReminder };
   // To a receiver, an alert is open until its recovery is reported.
-  return { ...json, State: alert.endedAt === null ? "firing" : "resolved", IsReminder: isReminder };
+  const Advice =
+    'The trouble has stopped for now. Run "shoal alert ls" to see whether it has returned.';
+  return { ...json, State: "firing", Advice, IsReminder: isReminder };
 }
 
 export function createMessage(view: View, fields: Omit<AlertMessage, "swarmId">): AlertMessage {

@@ -5,6 +5,7 @@ import type { Steps } from "../../lib/steps.ts";
 import type { View } from "../../store/types.ts";
 import { formatTime, type Receiver, type Subject } from "../model/alert.ts";
 import type { RuleName } from "../model/rules.ts";
+import { escalateNodeOutages } from "./node-outages.ts";
 import { findNodeTroubles, type RaftFacts } from "./node-troubles.ts";
 import { findServiceTroubles } from "./service-troubles.ts";
 import { Findings } from "./trouble.ts";
@@ -30,6 +31,7 @@ export function* findTroubles(view: View, raft: RaftFacts, now: InstantMs): Step
     yield* findServiceTroubles(findings, service, view, now);
     yield;
   }
+  yield* escalateNodeOutages(findings);
   return findings;
 }
 

@@ -206,6 +206,20 @@ test("the alert about a stopped upgrade ends soon after its abort", () => {
   ]);
 });
 
+test("an alert that is sent after its trouble has stopped says so, and advises no repair", () => {
+  const swarm = new Swarm();
+  swarm.isReceiverUp = false;
+  swarm.set("nodes", "w1", { state: "down" });
+  swarm.pass(2);
+  swarm.set("nodes", "w1", { state: "ready" });
+  swarm.pass(1);
+  swarm.isReceiverUp = true;
+  swarm.pass(1);
+  expect(swarm.sent).toMatchObject([
+    { State: "firing", Advice: expect.stringMatching(/^The trouble has stopped for now/) },
+  ]);
+});
+
 test("a receiver that was down hears of the trouble that came and went", () => {
   const swarm = new Swarm();
   swarm.isReceiverUp = false;

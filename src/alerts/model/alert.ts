@@ -115,7 +115,8 @@ export function toAlertJson(
     Subject: { Kind: subject.kind, ID: subject.id, Name: subject.name, Stack: subject.stack },
     Summary: alert.summary,
     Cause: alert.cause,
-    Advice: alert.advice,
+    // The advice could undo the repair that has ended the trouble.
+    Advice: calmSince === null ? alert.advice : "",
     Services: alert.services,
     StartedAt: formatTime(alert.startedAt),
     EndedAt: formatTime(endedAt),

@@ -40,7 +40,7 @@ function formatEntry(entry: MessageEntry): string {
     : [
         Cause && `Cause: ${Cause}`,
         names && `Services: ${names}${omitted > 0 ? ` and ${omitted} more` : ""}`,
-        entry.IsReminder ? `Since: ${since}` : "",
+        `Since: ${since}`,
         Advice && `Next: ${Advice}`,
       ];
   return [formatHeadline(entry), ...lines.filter((line) => line !== "")].join("\n");

@@ -60,6 +60,7 @@ export type RuleName =
   | "SwarmNodeCondition"
   | "SwarmNodeBlocked"
   | "SwarmNodeDown"
+  | "SwarmNodeOutage"
   | "SwarmManagerLost"
   | "SwarmMaintenanceStopped"
   | "SwarmStateFrozen"
@@ -167,6 +168,14 @@ export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recove
     summary: "Node $name is down",
     advice: 'Start the node again. If it is gone for good, run "docker node rm $name".',
     expression: onLeader('shoal_node_ready{availability!="drain"} == 0'),
+  },
+  SwarmNodeOutage: {
+    ...node,
+    ...repeated("SwarmNodeOutage"),
+    severity: "critical",
+    delayMs: minuteMs,
+    summary: "Node $name is down",
+    advice: 'Run "shoal alert explain $name".',
   },
   SwarmManagerLost: {
     ...node,

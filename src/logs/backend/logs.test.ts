@@ -158,7 +158,9 @@ test("copies on two partners show each line once, and say where they end", async
   a.state = "down";
   const [warning, ...lines] = await swarm.search();
   const end = new Date(startMs + 40_000).toISOString();
-  expect(warning).toBe(`! node a is down; the copy of its logs on c ends at ${end}`);
+  expect(warning).toBe(
+    `! node a is down; the copy of its logs on c ends at ${end} for the selected tasks`,
+  );
   expect(lines).toEqual(copied);
   expect((await swarm.search({ tail: 4 })).slice(1)).toEqual(copied.slice(-4));
 });

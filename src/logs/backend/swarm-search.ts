@@ -162,7 +162,10 @@ export class SwarmSearch {
       const copy = copies.get(nodeId);
       copies.delete(nodeId);
       const end = copy && new Date(copy.endsAtMs).toISOString();
-      return copy && `the copy of its logs on ${getNodeName(copy.holder)} ends at ${end}`;
+      return (
+        copy &&
+        `the copy of its logs on ${getNodeName(copy.holder)} ends at ${end} for the selected tasks`
+      );
     };
     for (const missing of failures) this.#reportFailure(missing, describeCopy(missing.node.id));
     for (const { nodeId, nodeName } of copies.values()) {

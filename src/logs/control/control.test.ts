@@ -11,6 +11,7 @@ import type { Labels } from "../../model/stored.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import { createTaskFilter } from "../model/selector.ts";
+import type { LoggedTask } from "../model/task-log.ts";
 import { planLogAssignments } from "./assignments.ts";
 import { selectLogs } from "./selection.ts";
 
@@ -46,6 +47,14 @@ test("a node gets the settings with its session, and again when they change", as
   );
   expect(assignments.map(({ spaceBytes }) => spaceBytes)).toEqual([1.5 * 1024 ** 3]);
   expect(connect("n2").sent).toContainEqual(expect.objectContaining({ logs: assignments[0] }));
+});
+
+test("a host name also selects the logs that its node wrote under an earlier ID", () => {
+  const scope = { stack: null, services: [], task: null, node: "n1" };
+  const { selector } = selectLogs(new RouteFixture().view, null, scope);
+  const isSelected = createTaskFilter({ ...selector, node: "new" });
+  const task = { nodeId: "old", nodeName: "n1" } as LoggedTask;
+  expect([task, { ...task, nodeName: "n2" }].map(isSelected)).toEqual([true, false]);
 });
 
 test.each([

@@ -38,6 +38,7 @@ export function selectLogs(view: View, user: UserSpec | null, scope: LogScope): 
       services: names.length === 0 ? null : [...names, ...ids.filter((id) => id !== null)],
       taskId: taskId ?? scope.task,
       node: nodeId ?? scope.node,
+      ...(scope.node !== null && { nodeName: scope.node }),
       rights: user && describeRights(view, user),
     },
     unknownServices: services.filter((_, index) => ids[index] === null),

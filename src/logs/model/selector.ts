@@ -10,6 +10,8 @@ export interface LogSelector {
   readonly taskId: string | null;
   /** The ID or the host name of a node. */
   readonly node: string | null;
+  /** The name under which `node` was requested. A node that joins again keeps it, but gets a new ID. */
+  readonly nodeName?: string;
   readonly rights: LogRights | null;
 }
 
@@ -26,12 +28,12 @@ export interface LogRights {
 }
 
 export function createTaskFilter(selector: LogSelector): (task: LoggedTask) => boolean {
-  const { stack, services, taskId, node, rights } = selector;
+  const { stack, services, taskId, node, nodeName = node, rights } = selector;
   const mayRead = rights === null ? () => true : createRightsFilter(rights);
   return (task) =>
     (stack === null || task.stack === stack) &&
     (taskId === null || task.id === taskId) &&
-    (node === null || task.nodeId === node || task.nodeName === node) &&
+    (node === null || task.nodeId === node || task.nodeName === nodeName) &&
     (services === null || listReferences(task).some((name) => services.includes(name))) &&
     mayRead(task);
 }

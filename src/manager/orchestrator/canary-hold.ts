@@ -1,4 +1,5 @@
 /** Decides what happens to canaries that are starting or being held: wait, promote or abort. */
+import { abbreviate } from "../../lib/abbreviate.ts";
 import { after, type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import {
@@ -60,7 +61,10 @@ export function decideHold(
   const hasExited = (task: Task) => isFailure(task) || task.status.state === "complete";
   const failed = current.find(hasExited);
   if (failed !== undefined && service.spec.update?.failureAction !== "continue") {
-    return abort(state, `canary task ${failed.id} has ended (${failed.status.state})`, now);
+    const { state: end, error, exitCode } = failed.status;
+    const exit = exitCode ? ` with exit code ${exitCode}` : "";
+    const detailed = error === null ? state : { ...state, abortError: abbreviate(error, 2_000) };
+    return abort(detailed, `canary task ${failed.id} has ended (${end})${exit}`, now);
   }
   const traffic = currentTraffic(service);
   if (traffic?.verdict === "bad") return abort(state, traffic.comparison, now);

@@ -226,11 +226,14 @@ test("a time promotes healthy canaries, and a failure aborts them", async () => 
   expect(serving()).toBe("v1 v1 v1 v2*");
   await clock.advance(60_000);
   expect(serving()).toBe("v2 v2 v2");
-  fixture.plan = failing("v3");
+  fixture.plan = { ...failing("v3"), failure: { error: "out of memory", exitCode: 137 } };
   update(spec("v3", labels));
   await clock.advance(10_000);
   expect([serving(), status()?.state]).toEqual(["v2 v2 v2", "rollback_completed"]);
-  expect(status()?.message).toMatch(/^canaries aborted: canary task \w+ has ended \(failed\)$/);
+  expect(status()?.message).toMatch(
+    /^canaries aborted: canary task \w+ has ended \(failed\) with exit code 137$/,
+  );
+  expect(status()?.failure).toMatch(/137: out of memory$/);
 });
 
 test.for([

@@ -196,7 +196,7 @@ function adopt(context: ReconcileContext, canaries: readonly Slot[]): OtherSlots
  */
 function finishAbort(
   context: ReconcileContext,
-  { stableSpec, abortReason }: CanaryState,
+  { stableSpec, abortReason, abortError }: CanaryState,
   canaries: readonly Slot[],
 ): OtherSlots {
   const { service, now } = context;
@@ -224,7 +224,8 @@ function finishAbort(
   const spec = { ...stableSpec, mode: service.spec.mode };
   const { changes, remark } = restoreSpec(context.view, service, spec);
   const restored = { ...changes, specVersion: specVersionOfThisWrite };
-  const cause = abortReason === userAbortReason ? null : { failure: message };
+  const failure = abortError === undefined ? message : `${message}: ${abortError}`;
+  const cause = abortReason === userAbortReason ? null : { failure };
   const rollback: UpdateStatus = {
     ...cause,
     ...updateInProgress(context, message + remark),

@@ -35,6 +35,8 @@ export interface Plan {
   end(
     task: Task,
   ): { readonly afterMs: number; readonly state: "failed" | "complete" | "rejected" } | null;
+  /** What a failed task reports. */
+  readonly failure?: Pick<Task["status"], "error" | "exitCode">;
   /** Returns the time that the task takes to stop, in ms. */
   stopMs(task: Task): number;
 }
@@ -216,7 +218,8 @@ class SimulatedCluster implements ClusterFixture {
     if (task === undefined || isTerminal(task.status.state)) return;
     if (task.nodeId !== null && this.offlineNodes.has(task.nodeId)) return;
     const now = this.clock.now();
-    const status = { ...task.status, state, message: state, at: now, appliedAt: now };
+    const failure = state === "failed" && this.plan.failure;
+    const status = { ...task.status, ...failure, state, message: state, at: now, appliedAt: now };
     const runningAt = state === "running" ? { runningAt: now } : {};
     this.proposer.commit([updateRow("tasks", task, { status, ...runningAt })]);
   }
