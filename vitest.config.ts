@@ -23,6 +23,9 @@ export default defineConfig({
         extends: true,
         test: {
           name: "unit",
+          // Loading the sources again for each file would take a third of the time.
+          isolate: false,
+          setupFiles: "tidy/reset-between-files.ts",
           include: ["{src,tidy,conformance,bench,soak}/**/*.test.ts"],
           testTimeout: 60_000,
           hookTimeout: 60_000,

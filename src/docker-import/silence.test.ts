@@ -4,7 +4,7 @@
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { describe, expect, type TestContext, test, vi } from "vitest";
+import { afterAll, describe, expect, type TestContext, test, vi } from "vitest";
 import { errorMessage } from "../lib/errors.ts";
 import { handOverVolumes } from "./finish.ts";
 import { readJournal } from "./journal.ts";
@@ -23,6 +23,11 @@ import {
 import { importLabel } from "./types.ts";
 import { watch } from "./watchdog.ts";
 
+vi.hoisted(() => vi.resetModules());
+afterAll(() => {
+  vi.doUnmock("./limits.ts");
+  vi.resetModules();
+});
 vi.mock("./limits.ts", async (importOriginal) => ({
   ...(await importOriginal<object>()),
   requestTimeoutMs: 2_000,

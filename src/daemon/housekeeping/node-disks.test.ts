@@ -1,8 +1,13 @@
-import { expect, test, vi } from "vitest";
+import { afterAll, expect, test, vi } from "vitest";
 import { failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { createNodeDiskBackend } from "./node-disks.ts";
 
+vi.hoisted(() => vi.resetModules());
+afterAll(() => {
+  vi.doUnmock("../../io/cluster/client.ts");
+  vi.resetModules();
+});
 vi.mock("../../io/cluster/client.ts", () => ({
   async requestDisk(_address: string, _identity: unknown, nodeId: string) {
     if (nodeId === "earlier") throw failure("not-found", "no such path: /shoal/v1/disk");

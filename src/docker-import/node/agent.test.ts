@@ -1,8 +1,13 @@
 /** Runs the agent as a user who may use dockerd's socket, but not read its data root. */
-import { expect, test, vi } from "vitest";
+import { afterAll, expect, test, vi } from "vitest";
 import { createScriptedSwarm } from "../testing/scripted-swarm.ts";
 
 const denied = "EACCES: permission denied, opendir '/var/lib/docker/volumes/db/_data'";
+vi.hoisted(() => vi.resetModules());
+afterAll(() => {
+  vi.doUnmock("./volume-files.ts");
+  vi.resetModules();
+});
 vi.mock("./volume-files.ts", async (importOriginal) => ({
   ...(await importOriginal<object>()),
   inspectDirectory: () => Promise.reject(new Error(denied)),

@@ -9,6 +9,11 @@ import { buildDeb, buildRpm } from "./testing/packages.ts";
 import { type UpgradeOptions, upgradeSwarm } from "./upgrade.ts";
 import { abortUpgrade, showUpgrade } from "./upgrade-status.ts";
 
+vi.hoisted(() => vi.resetModules());
+afterAll(() => {
+  vi.doUnmock("../../cli/output/progress.ts");
+  vi.resetModules();
+});
 // A pause passes the fake swarm's time instead of real time.
 vi.mock("../../cli/output/progress.ts", () => ({ pauseOrAbort: () => FakeSwarm.current.pass() }));
 
