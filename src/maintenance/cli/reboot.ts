@@ -1,5 +1,5 @@
 /** Runs `shoal node reboot`. The leader performs the reboot, so it continues if the command ends. */
-import { type Cli, printLine, terminalWidth } from "../../cli/cli.ts";
+import { type Cli, printLine, terminalWidth, warn } from "../../cli/cli.ts";
 import { renderWrappedTable } from "../../cli/output/table.ts";
 import { failure } from "../../lib/errors.ts";
 import { adviseOnReboot } from "../model/advice.ts";
@@ -35,6 +35,8 @@ export async function rebootNode(
     return Current.State === "rebooting"
       ? `${Hostname} has not come back yet`
       : `${Hostname} is back, and the services are being checked`;
+  }).finally(() => {
+    if (cli.signal.aborted) warn(cli, 'The reboot continues. See "shoal node reboot --status".');
   });
   if (reason !== null) {
     throw failure(
