@@ -160,10 +160,13 @@ async function managesAlerts(): Promise<void> {
 }
 
 async function searchesLogs(): Promise<void> {
+  // Pages overlap by the lines of one millisecond, so the lines come in small bursts.
+  const old =
+    'for n in $(seq 0 100 1400); do seq $((n + 1)) $((n + 100)) | sed "s/^/old /"; sleep 0.01; done';
   await createService(
     "blog",
     "web",
-    'seq 1500 | sed "s/^/old /"; while :; do echo tick $((n += 1)); sleep 0.2; done',
+    `${old}; n=0; while :; do echo tick $((n += 1)); sleep 0.2; done`,
   );
   await page.open("/stacks/blog/logs");
   await page.expectText("main", /The newest 1000 lines[\s\S]+old 1500/);

@@ -61,6 +61,7 @@ export class NodeSite implements Site {
   readonly swarm: Swarm = new Swarm("soak", 3, 2);
   readonly inbox: Inbox = new Inbox(Date.now);
   receiverUrl = "";
+  readonly #killed = new Set<string>();
   #receiver: WebhookServer | null = null;
   readonly #shoal: string;
   readonly #browser = new Browser();
@@ -297,7 +298,8 @@ export class NodeSite implements Site {
   }
 
   async listRebootOrders(): Promise<readonly string[]> {
-    const lists = this.swarm.machines.map(async (node) => {
+    const running = this.swarm.machines.filter((node) => !this.#killed.has(node));
+    const lists = running.map(async (node) => {
       const mark = await this.swarm.machine("ssh", node, `ls ${rebootMark} 2>/dev/null || true`);
       return mark === "" ? [] : [node];
     });
@@ -310,6 +312,7 @@ export class NodeSite implements Site {
   }
 
   async inject(node: string, fault: Fault): Promise<void> {
+    if (fault === "kill") this.#killed.add(node);
     await this.swarm.machine(
       ...(fault === "kill" ? ["kill", node] : ["fault", node, ...fault.split(" ")]),
     );
@@ -317,6 +320,7 @@ export class NodeSite implements Site {
 
   async heal(node: string, fault: Fault): Promise<void> {
     await this.swarm.machine(fault === "kill" ? "start" : "heal", node);
+    if (fault === "kill") this.#killed.delete(node);
   }
 
   async #listHoldings(): Promise<readonly string[]> {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { keptLinesMax, LogResults } from "./page/log-records.ts";
+import { findEarlierPageEnd, keptLinesMax, LogResults } from "./page/log-records.ts";
 
 const encode = (records: readonly object[]) =>
   Buffer.from(records.map((record) => `${JSON.stringify(record)}\n`).join(""));
@@ -30,4 +30,12 @@ test.each([
     10,
     count,
   ]);
+});
+
+test.for([
+  ["00.002000000Z", "00.002Z"],
+  ["00.001900000Z", "00.001Z"],
+])("the page before lines that end at %s ends at %s", ([last, end]) => {
+  const lines = ["00.001500000Z", last].map((time) => ({ Time: `2027-01-05T03:12:${time}` }));
+  expect(findEarlierPageEnd(lines)).toBe(`2027-01-05T03:12:${end}`);
 });

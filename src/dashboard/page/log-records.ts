@@ -41,6 +41,17 @@ export class LogResults {
   }
 }
 
+/**
+ * The URL has milliseconds, so the earlier page ends just after this one begins. If this whole page
+ * was written in one millisecond, that would repeat it, so the earlier page ends before it.
+ */
+export function findEarlierPageEnd(lines: readonly Pick<FoundLine, "Time">[]): string | null {
+  const [first, last] = [lines[0], lines.at(-1)];
+  if (first === undefined || last === undefined) return null;
+  const startMs = Date.parse(first.Time);
+  return new Date(startMs + (Date.parse(last.Time) > startMs ? 1 : 0)).toISOString();
+}
+
 function selectNewest(lines: FoundLine[]): FoundLine[] {
   // While a log is followed, the lines of different nodes can arrive out of order.
   lines.sort((a, b) => (a.Time < b.Time ? -1 : a.Time > b.Time ? 1 : 0));

@@ -11,7 +11,7 @@ import {
   shortId,
 } from "./format.ts";
 import { field, linkWithQuery, QueryForm, selectInput } from "./forms.ts";
-import { type FoundLine, keptLinesMax, LogResults } from "./log-records.ts";
+import { type FoundLine, findEarlierPageEnd, keptLinesMax, LogResults } from "./log-records.ts";
 import type { Overview } from "./overview.ts";
 import { warningList } from "./plan-view.ts";
 import { request } from "./session.ts";
@@ -152,10 +152,8 @@ export class LogSearch extends Component<Props, State> {
     const { base, query } = this.props;
     const { lines, receivedLines } = this.#results;
     const activity = query.get("follow") === "1" ? "Following. " : "Searching… ";
-    const [first] = lines;
     const hasEarlier = receivedLines >= keptLinesMax || receivedLines > lines.length;
-    // The URL has milliseconds, so the next page ends just after this one begins.
-    const until = first && new Date(Date.parse(first.Time) + 1).toISOString();
+    const until = findEarlierPageEnd(lines);
     return h("p", { class: "why" }, [
       this.state.isSearching && activity,
       `${hasEarlier ? "The newest " : ""}${plural(lines.length, "line")}. `,
