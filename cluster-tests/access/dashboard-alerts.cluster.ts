@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { Browser } from "../lib/browser.ts";
-import { isLong, must, programs } from "../lib/command.ts";
+import { isLong, must, programs, until } from "../lib/command.ts";
 import { DashboardPage, hasBrowser, markup } from "../lib/dashboard-page.ts";
 import { Swarm } from "../lib/swarm.ts";
 
@@ -168,6 +168,7 @@ async function searchesLogs(): Promise<void> {
     "web",
     `${old}; n=0; while :; do echo tick $((n += 1)); sleep 0.2; done`,
   );
+  await until("all old lines", async () => (await shoal("logs blog_web --grep tick")) || null);
   await page.open("/stacks/blog/logs");
   await page.expectText("main", /The newest 1000 lines[\s\S]+old 1500/);
   expect(await page.readText(".logs")).not.toContain("shop_");

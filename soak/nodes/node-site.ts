@@ -80,6 +80,7 @@ export class NodeSite implements Site {
 
   /** Creates the machines. Call `close` even if it fails. */
   async open(): Promise<void> {
+    this.#killed.clear();
     const { swarm } = this;
     const hasClockFault = this.faults.some((fault) => fault.startsWith("clock"));
     await swarm.make(
