@@ -15,6 +15,7 @@ const line: LogRecord = {
   Node: "w1\n",
   NodeID: "n1",
 };
+const workerText = "This node is not a swarm manager. Worker nodes can't be used";
 const end: LogRecord = { Type: "end", Truncated: "" };
 const recordsByService: Readonly<Record<string, readonly LogRecord[]>> = {
   web: [line, end],
@@ -27,6 +28,8 @@ let engine: FixtureEngine;
 beforeAll(async () => {
   engine = await FixtureEngine.open({
     "GET /shoal/v1/logs": (query) => {
+      if (query.get("service") === "elsewhere")
+        return { status: 503, json: { message: workerText } };
       const records = recordsByService[query.get("service") ?? "web"];
       if (records === undefined) return { status: 404, json: { message: "service not found" } };
       const raw = Buffer.from(records.map((record) => `${JSON.stringify(record)}\n`).join(""));
@@ -70,6 +73,7 @@ test.each([
   ["logs cut", "the daemon has ended the log"],
   ["logs --details web", "applies only to a container"],
   ["logs rm web", "node w2 is down; repeat the command"],
+  ["logs elsewhere", "Read the logs of services on a manager."],
   ["logs rm wbe", "WARNING: service wbe not found"],
   ["logs rm running", "1 container still has its log"],
   ["logs gone", "No such container: gone\nNo service has logs under that name"],
@@ -84,5 +88,5 @@ test.each([
 
 test("logs rm --all only warns of the containers that remain", async () => {
   const { code, err } = await engine.run("logs", "rm", "--all");
-  expect([code, err]).toEqual([0, expect.stringContaining("still has its log")]);
+  expect([code, err]).toEqual([0, "WARNING: 1 container still has its log\n"]);
 });

@@ -51,7 +51,7 @@ const remove: CommandSpec = {
           ? "1 container still has its log"
           : `${Containers} containers still have their logs`;
       const advice = "remove the service, and repeat the command once its containers are gone";
-      warn(cli, `WARNING: ${subject}, which will be archived later; ${advice}`);
+      warn(cli, `WARNING: ${subject}${flags.isEnabled("all") ? "" : `; ${advice}`}`);
     }
     // With --all, containers are expected to remain.
     const hasLines = Errors.length > 0 || (Containers > 0 && !flags.isEnabled("all"));
