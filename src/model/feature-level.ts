@@ -35,11 +35,13 @@ export const featureLevels = {
   http: 12,
   /** Alerts, log archives, and upgrades and reboots of nodes. */
   operations: 13,
+  /** The encrypted mesh, IPv6 between nodes, and zones. */
+  mesh: 14,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.operations;
+export const currentLevel: FeatureLevel = featureLevels.mesh;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {
