@@ -8,6 +8,7 @@ import { randomBytes } from "node:crypto";
 import { copyFile, mkdir, rm, symlink, writeFile } from "node:fs/promises";
 import { request } from "node:http";
 import { join } from "node:path";
+import { bridgeName, netnsFile, switchName } from "../../src/machine/netns/network.ts";
 import { MachineStore } from "../../src/machine/store.ts";
 import { isLong, must, type Outcome, programs, run, until } from "./command.ts";
 
@@ -132,6 +133,22 @@ export class Swarm {
       found.set(machine, address);
     }
     return found;
+  }
+
+  /** Returns a machine's IPv6 address, or "" if it is behind NAT. */
+  async ipv6Address(machine: string): Promise<string> {
+    return await this.machine("inspect", "--format", "{{.Driver.IPv6Address}}", machine);
+  }
+
+  /** Returns the current address of a machine's router, or "" if it is not behind NAT. */
+  async publicAddress(machine: string): Promise<string> {
+    return await this.machine("inspect", "--format", "{{.Driver.PublicAddress}}", machine);
+  }
+
+  /** Returns a tcpdump command that captures all traffic between the machines. */
+  tcpdumpCommand(...args: readonly string[]): readonly [string, ...string[]] {
+    const namespace = netnsFile(switchName(new MachineStore(this.storage).hash));
+    return ["nsenter", `--net=${namespace}`, "--", "tcpdump", "-n", "-i", bridgeName, ...args];
   }
 
   socket(machine: string): string {

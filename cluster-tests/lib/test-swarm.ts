@@ -8,14 +8,19 @@ const makeMsMax = 180_000;
 
 /**
  * Creates a swarm with a busybox image before the file's first test. After the last test, removes
- * it and checks for leaks.
+ * it and checks for leaks. `flags` are added to `cluster create`, such as `--mesh` and `--behind`.
  */
-export function testSwarm(name: string, managers: number, workers: number): Swarm {
+export function testSwarm(
+  name: string,
+  managers: number,
+  workers: number,
+  ...flags: readonly string[]
+): Swarm {
   const swarm = new Swarm(name, managers, workers);
   let before: Holdings;
   beforeAll(async () => {
     before = await holdings();
-    await swarm.make();
+    await swarm.make(...flags);
     await swarm.loadBusybox();
   }, makeMsMax);
   afterAll(async () => {

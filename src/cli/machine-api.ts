@@ -45,7 +45,11 @@ export class HttpEngineApi implements EngineApi {
       };
     });
   }
-  async initSwarm(url: string, advertiseAddress: string): Promise<void> {
+  async initSwarm(
+    url: string,
+    advertiseAddress: string,
+    options?: { readonly mesh: boolean },
+  ): Promise<void> {
     await this.#withClient(url, (engine) =>
       engine.json("POST", "/swarm/init", {
         body: {
@@ -55,7 +59,7 @@ export class HttpEngineApi implements EngineApi {
           DataPathPort: 0,
           ForceNewCluster: false,
           Spec: {
-            Labels: null,
+            Labels: options?.mesh ? { "shoal.mesh": "on" } : null,
             Orchestration: {},
             Raft: { ElectionTick: 0, HeartbeatTick: 0 },
             Dispatcher: {},

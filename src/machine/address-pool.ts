@@ -3,12 +3,18 @@
  * and each machine has a fixed address.
  */
 import { failure } from "../lib/errors.ts";
+import { formatIpv6 } from "../lib/ipv6.ts";
+import type { MachineRecord } from "./record.ts";
 
 /**
  * The default subnet. It exists only in the machines' network namespaces and on the host's link to
  * them.
  */
 export const defaultMachineSubnet = "10.77.0.0/24";
+
+export const ipv6PrefixLength = 64;
+/** The first 16 bits of the machines' unique local IPv6 addresses. */
+const ipv6Prefix = 0xfd53n;
 
 export interface Subnet {
   /** The first address, as an integer. */
@@ -115,4 +121,45 @@ export function chooseAddress(
     if (!usedAddresses.has(address)) return address;
   }
   throw failure("conflict", `every address from ${range} belongs to a machine; remove one first`);
+}
+
+/**
+ * Returns the first free address below `current`, and continues from the top of the range. An
+ * address is therefore not reused soon. Throws `conflict` if no address is free.
+ */
+export function chooseNextAddress(
+  subnet: Subnet,
+  usedAddresses: ReadonlySet<string>,
+  current: string,
+): string {
+  const first = subnet.base + 2;
+  const count = 2 ** (32 - subnet.prefixLength) - 4;
+  for (let step = 1; step < count; step += 1) {
+    const address = formatAddress(first + ((parseAddress(current) - first - step + count) % count));
+    if (!usedAddresses.has(address)) return address;
+  }
+  throw failure("conflict", "every address of the subnet belongs to a machine; remove one first");
+}
+
+/** Returns the addresses of the subnet that belong to machines or their routers. */
+export function listUsedAddresses(machines: readonly MachineRecord[]): ReadonlySet<string> {
+  return new Set(
+    machines
+      .filter(({ host }) => !host)
+      .flatMap(({ address, publicAddress }) => [address, publicAddress ?? address]),
+  );
+}
+
+/** Returns the subnet of a machine, whose first usable address is the gateway. */
+export function getMachineSubnet({ gateway, prefixLength }: MachineRecord): Subnet {
+  return { base: parseAddress(gateway) - 1, prefixLength };
+}
+
+/**
+ * Returns the IPv6 address that corresponds to an address of the subnet. Its prefix contains the
+ * subnet, so each storage path has its own: 10.77.0.2 becomes fd53:a4d::2.
+ */
+export function getIpv6Address(subnet: Subnet, address: string): string {
+  const prefix = (ipv6Prefix << 112n) | (BigInt(subnet.base) << 80n);
+  return formatIpv6(prefix | BigInt(parseAddress(address) - subnet.base));
 }

@@ -26,6 +26,8 @@ workers:
     managers: 3,
     workers: 2,
     subnet: "10.80.0.0/24",
+    mesh: false,
+    workersBehind: [],
     images: ["/files/web.tar"],
     daemonArguments: ["--debug"],
     daemonEnvironment: [],
@@ -48,6 +50,21 @@ test("the list of existing hosts determines the number of machines", () => {
 });
 
 test.each([
+  ["{count: 2, behind: nat}", ["nat", "nat"]],
+  ["{behind: [random-nat, none, ipv6-only]}", ["random-nat", null, "ipv6-only"]],
+])("the workers %s are behind %j", (workers, workersBehind) => {
+  const request = toClusterRequest(read(`name: c\nmesh: true\nworkers: ${workers}`), "/");
+  expect(request).toMatchObject({ mesh: true, workers: workersBehind.length, workersBehind });
+});
+
+test.each([
+  ["name: c\nmesh: always", "c.yaml:2: mesh must be true or false"],
+  [
+    "name: c\nworkers: {behind: wall}",
+    'c.yaml:2: workers.behind: a machine cannot be behind "wall"',
+  ],
+  ["name: c\nworkers: {count: 3, behind: [nat, nat]}", "does not match the number of machines"],
+  ["name: c\nmanagers: {behind: nat}", "c.yaml:2: managers.behind is not supported"],
   ["", "c.yaml:1: the file must be a mapping"],
   ["managers: 3", "c.yaml:1: name is missing"],
   ["name: a b", "c.yaml:1: name: invalid machine name"],

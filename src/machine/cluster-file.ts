@@ -3,8 +3,9 @@ import { resolve } from "node:path";
 import { failure } from "../lib/errors.ts";
 import type { Located } from "../lib/located.ts";
 import { parseSubnet } from "./address-pool.ts";
+import { parseBehindList } from "./behind.ts";
 import type { ClusterRequest, RoleSettings } from "./cluster.ts";
-import { checkMachineName, type MachineSize, parseSize } from "./record.ts";
+import { type Behind, checkMachineName, type MachineSize, parseSize } from "./record.ts";
 import { defaultApiPort } from "./remote/host-files.ts";
 
 /** The machines of one role. */
@@ -15,11 +16,14 @@ export interface GroupPlan {
   readonly size: MachineSize | null;
   /** The addresses of existing hosts. Empty if the driver creates the machines. */
   readonly hosts: readonly string[];
+  /** What each machine is behind. Empty if all are connected directly. */
+  readonly behind: readonly (Behind | null)[];
 }
 export interface ClusterPlan {
   readonly name: string;
   readonly driver: string;
   readonly subnet: string | null;
+  readonly mesh: boolean;
   readonly imageArchives: readonly string[];
   readonly engineOptions: readonly string[];
   readonly engineEnvironment: readonly string[];
@@ -37,7 +41,7 @@ export function readClusterPlan(document: Located, file: string): ClusterPlan {
   const reader = new ClusterFileReader(file);
   const rootEntries = reader.map(document, "the file", [
     ...["name", "driver", "subnet", "load", "engine-opt", "engine-env", "ssh-user", "ssh-key"],
-    ...["managers", "workers"],
+    ...["mesh", "managers", "workers"],
   ]);
   const name = reader.text(rootEntries, "name");
   if (name === null) throw reader.error(document, "name", "is missing: the cluster needs a name");
@@ -60,6 +64,7 @@ export function readClusterPlan(document: Located, file: string): ClusterPlan {
     name,
     driver,
     subnet,
+    mesh: reader.boolean(rootEntries, "mesh"),
     imageArchives: reader.list(rootEntries, "load"),
     engineOptions: reader.list(rootEntries, "engine-opt"),
     engineEnvironment: reader.list(rootEntries, "engine-env", /^[A-Za-z_]\w*=/, "NAME=VALUE"),
@@ -89,6 +94,8 @@ export function toClusterRequest(plan: ClusterPlan, directory: string): ClusterR
     managers: plan.managers.count,
     workers: plan.workers.count,
     subnet: plan.subnet,
+    mesh: plan.mesh,
+    workersBehind: plan.workers.behind,
     images: plan.imageArchives.map((file) => resolve(directory, file)),
     daemonArguments: plan.engineOptions.map((option) => `--${option.replace(/^--/, "")}`),
     daemonEnvironment: plan.engineEnvironment,
@@ -105,7 +112,7 @@ function readGroup(
   driver: string,
 ): GroupPlan {
   const entry = rootEntries.get(key);
-  const defaults = { labels: [], size: null, hosts: [] };
+  const defaults = { labels: [], size: null, hosts: [], behind: [] };
   if (entry === undefined) {
     if (driver === "ssh") return { ...defaults, count: 0 };
     return { ...defaults, count: defaultCount };
@@ -120,7 +127,7 @@ function readGroup(
       typeof entry.value === "string" ? `, not the string ${JSON.stringify(entry.value)}` : "";
     throw reader.error(entry, key, `must be a number without quotes or a mapping${actual}`);
   }
-  const group = reader.map(entry, key, ["count", "labels", "memory", "cpus", "hosts"]);
+  const group = reader.map(entry, key, ["count", "labels", "memory", "cpus", "hosts", "behind"]);
   const qualifiedKey = (name: string): string => `${key}.${name}`;
   const hosts = reader.list(group, "hosts", /^[A-Za-z0-9][A-Za-z0-9.:-]*$/, "an address", key);
   const countEntry = group.get("count");
@@ -146,11 +153,14 @@ function readGroup(
       reader.text(group, "memory", key),
       cpus === undefined ? null : reader.count(cpus, qualifiedKey("cpus")),
     );
+  const behind = readBehind(reader, group, key, driver);
+  const count =
+    countEntry === undefined
+      ? hosts.length || behind.length || 1
+      : reader.count(countEntry, qualifiedKey("count"));
   return {
-    count:
-      countEntry === undefined
-        ? hosts.length || 1
-        : reader.count(countEntry, qualifiedKey("count")),
+    count,
+    behind: reader.withErrorLocation(group, "behind", () => parseBehindList(behind, count), key),
     labels: reader.list(group, "labels", /^[^=\s]+=/, "NAME=VALUE", key),
     size:
       sizeEntry === undefined
@@ -158,6 +168,26 @@ function readGroup(
         : reader.withErrorLocation(group, memory ? "memory" : "cpus", size, key),
     hosts,
   };
+}
+
+/** Reads the key `behind`, which is one value or a list. */
+function readBehind(
+  reader: ClusterFileReader,
+  group: ReadonlyMap<string, Located>,
+  key: string,
+  driver: string,
+): readonly string[] {
+  const entry = group.get("behind");
+  if (entry === undefined) return [];
+  if (key === "managers") {
+    const reason = "is not supported, because every node must reach the managers";
+    throw reader.error(entry, `${key}.behind`, reason);
+  }
+  if (driver === "ssh") {
+    throw reader.error(entry, `${key}.behind`, "requires the netns or qemu driver");
+  }
+  if (typeof entry.value === "string") return [entry.value];
+  return reader.list(group, "behind", /./, "a string", key);
 }
 
 /** Reads typed values from the document, and reports invalid ones with their file and line. */
@@ -192,6 +222,13 @@ class ClusterFileReader {
     if (node === undefined) return null;
     if (typeof node.value === "string" && node.value !== "") return node.value;
     throw this.error(node, qualifyKey(key, group), "must be a non-empty string");
+  }
+
+  boolean(map: ReadonlyMap<string, Located>, key: string): boolean {
+    const node = map.get(key);
+    if (node === undefined) return false;
+    if (typeof node.value === "boolean") return node.value;
+    throw this.error(node, key, "must be true or false");
   }
 
   count(node: Located, key: string): number {

@@ -3,9 +3,11 @@
  * and so on, and workers NAME-w1, NAME-w2 and so on.
  */
 import { errorMessage, failure } from "../lib/errors.ts";
+import { getJoinAddress } from "./behind.ts";
 import { concurrentStartsMax } from "./limits.ts";
 import type { CreateOptions, CreateRequest, Machines } from "./provision.ts";
 import {
+  type Behind,
   type CreateStep,
   checkMachineName,
   type HostAccess,
@@ -15,9 +17,6 @@ import {
   stepMessages,
 } from "./record.ts";
 import { SavedHeartbeat } from "./saved-heartbeat.ts";
-
-/** The port for cluster traffic between swarm nodes. */
-const swarmPort = 2377;
 
 export interface ClusterRequest {
   readonly name: string;
@@ -32,6 +31,10 @@ export interface ClusterRequest {
   readonly size?: MachineSize | null;
   readonly diskMb?: number | null;
   readonly fakeClock?: boolean;
+  /** Whether the swarm is initialized with the mesh. */
+  readonly mesh?: boolean;
+  /** What each worker is behind. Workers without an entry are connected directly. */
+  readonly workersBehind?: readonly (Behind | null)[];
   /** Settings that apply only to managers or only to workers. */
   readonly roles?: Readonly<Record<"manager" | "worker", RoleSettings>>;
 }
@@ -98,7 +101,8 @@ export async function createCluster(
   await forEachConcurrently(planned, features.concurrentStarts, async ({ name, role }) => {
     const startedAt = Date.now();
     const settings = request.roles?.[role];
-    const host = settings?.hosts[Number(/\d+$/.exec(name)?.[0]) - 1];
+    const position = Number(/\d+$/.exec(name)?.[0]) - 1;
+    const host = settings?.hosts[position];
     await createOrResume(machines, createOptions, {
       name,
       role,
@@ -108,6 +112,7 @@ export async function createCluster(
       size: settings?.size ?? request.size ?? null,
       diskMb: request.diskMb ?? null,
       fakeClock: request.fakeClock ?? false,
+      behind: role === "worker" ? (request.workersBehind?.[position] ?? null) : null,
       subnet: request.subnet,
       swarm: null,
       cluster: request.name,
@@ -121,18 +126,20 @@ export async function createCluster(
   if (first === undefined) return records;
 
   const initStartedAt = Date.now();
-  await addToSwarm(machines, first, createOptions, async () => ({ kind: "init" }));
+  await addToSwarm(machines, first, createOptions, async () => ({
+    kind: "init",
+    mesh: request.mesh ?? false,
+  }));
   options.say(`${first.name} leads a new swarm (${formatElapsed(initStartedAt)})`);
   const driver = machines.driver(first.driver);
   const tokens = await machines.api.joinTokens(driver.url(first));
-  const remote = `${driver.address(first)}:${swarmPort}`;
   await forEachConcurrently(others, features.concurrentStarts, async (record) => {
     const startedAt = Date.now();
     const token = record.role === "manager" ? tokens.manager : tokens.worker;
     await addToSwarm(machines, record, createOptions, async () => ({
       kind: "join",
       token,
-      remote,
+      remote: getJoinAddress(first, record),
     }));
     options.say(`${record.name} joined as a ${record.role} (${formatElapsed(startedAt)})`);
   });

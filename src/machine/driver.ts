@@ -137,9 +137,14 @@ export interface Driver {
    * its network.
    */
   port(machine: MachineRecord): string | null;
+  /**
+   * Sets whether a running machine may send many segments to the switch as one large packet. The
+   * fault `mtu` needs this.
+   */
+  setSegmentationOffload?(machine: MachineRecord, isEnabled: boolean): Promise<void>;
   /** Returns the SSH target of the machine. Absent if the machine shares this host's filesystem. */
   ssh?(machine: MachineRecord): SshTarget;
-  /** The machine's address on the machine network. */
+  /** The address at which this host reaches the machine. */
   address(machine: MachineRecord): string;
   /**
    * Returns the URL of the machine's API for a client on this host: unix://PATH or

@@ -29,7 +29,11 @@ export interface EngineApi {
   ping(url: string, timeoutMs: number): Promise<boolean>;
   summary(url: string): Promise<EngineSummary>;
   /** Creates a swarm with this node as its first manager. */
-  initSwarm(url: string, advertiseAddress: string): Promise<void>;
+  initSwarm(
+    url: string,
+    advertiseAddress: string,
+    options?: { readonly mesh: boolean },
+  ): Promise<void>;
   joinTokens(url: string): Promise<{ readonly worker: string; readonly manager: string }>;
   joinSwarm(
     url: string,

@@ -44,7 +44,10 @@ export async function mountDirectory(
   await mkdir(directory, { recursive: true });
   await runOrThrow(operation, [
     ...["sshfs", ...sshOptions(target), "-p", String(target.port), "-o", "reconnect"],
-    ...[`${target.user}@${target.address}:${path}`, directory],
+    ...[
+      `${target.user}@${target.address.includes(":") ? `[${target.address}]` : target.address}:${path}`,
+      directory,
+    ],
   ]);
 }
 

@@ -6,11 +6,11 @@ import { errorMessage, failure } from "../lib/errors.ts";
 import {
   chooseAddress,
   defaultMachineSubnet,
-  formatAddress,
   getGatewayAddress,
-  parseAddress,
+  listUsedAddresses,
   parseSubnet,
 } from "./address-pool.ts";
+import { hasRouter } from "./behind.ts";
 import type { Driver } from "./driver.ts";
 import type { EngineApi } from "./engine-api.ts";
 import { Faults } from "./faults/faults.ts";
@@ -28,6 +28,7 @@ import {
 } from "./limits.ts";
 import { pause } from "./process.ts";
 import {
+  type Behind,
   type CreateStep,
   checkMachineName,
   createSteps,
@@ -61,6 +62,7 @@ export interface CreateRequest {
   readonly size?: MachineSize | null;
   readonly diskMb?: number | null;
   readonly fakeClock?: boolean;
+  readonly behind?: Behind | null;
   /** The access details of an existing host. In that case, `address` is its address or hostname. */
   readonly host?: HostAccess | null;
   readonly stock?: StockGuest | null;
@@ -351,11 +353,7 @@ export class Machines {
       }
       const subnet = parseSubnet(subnetText);
       const existingMachines = await this.store.list();
-      const usedAddresses = new Set(
-        existingMachines
-          .filter(({ host }) => host === undefined || host === null)
-          .map((other) => formatAddress(parseAddress(other.address))),
-      );
+      const usedAddresses = listUsedAddresses(existingMachines);
       const indexes = new Set(existingMachines.map((other) => other.index));
       let index = 1;
       while (indexes.has(index)) index += 1;
@@ -370,6 +368,7 @@ export class Machines {
         address: request.host
           ? (request.address ?? "")
           : chooseAddress(subnet, usedAddresses, request.address),
+        behind: request.behind ?? null,
         prefixLength: subnet.prefixLength,
         gateway: getGatewayAddress(subnet),
         cluster: request.cluster,
@@ -434,12 +433,11 @@ export class Machines {
         await driver.create(record);
         return {};
       case "start":
-        await driver.start(record);
+        await this.#start(record);
         return {};
       case "ready":
         // An earlier failed attempt may have powered the machine off.
-        await driver.start(record);
-        await this.#waitUntilReady(record);
+        await this.#powerOn(record);
         return {};
       case "swarm":
         if (record.swarm === null) return {};
@@ -457,11 +455,12 @@ export class Machines {
     const url = driver.url(record);
     if (await this.api.inSwarm(url)) return;
     if (plan.kind === "init") {
-      await this.api.initSwarm(url, driver.address(record));
+      await this.api.initSwarm(url, driver.address(record), { mesh: plan.mesh ?? false });
       return;
     }
     const request = {
-      advertiseAddress: driver.address(record),
+      // Behind NAT, the machine has no address at which the others can reach it.
+      advertiseAddress: hasRouter(record) ? "" : driver.address(record),
       remote: plan.remote,
       token: plan.token,
     };
@@ -479,8 +478,13 @@ export class Machines {
   }
 
   async #powerOn(record: MachineRecord): Promise<void> {
-    await this.driver(record.driver).start(record);
+    await this.#start(record);
     await this.#waitUntilReady(record);
+  }
+
+  async #start(record: MachineRecord): Promise<void> {
+    await this.driver(record.driver).start(record);
+    await this.faults.afterPowerOn(record);
   }
 
   async #waitUntilReady(record: MachineRecord): Promise<void> {

@@ -22,8 +22,12 @@ export const stepMessages: Readonly<Record<CreateStep, string>> = {
 
 /** How a new machine enters a swarm. */
 export type SwarmPlan =
-  | { readonly kind: "init" }
+  | { readonly kind: "init"; readonly mesh?: boolean }
   | { readonly kind: "join"; readonly token: string; readonly remote: string };
+
+/** What can be between a machine and the others: one of two kinds of NAT, or a network without IPv4. */
+export const behindKinds = ["nat", "random-nat", "ipv6-only"] as const;
+export type Behind = (typeof behindKinds)[number];
 
 export interface MachineRecord {
   readonly version: typeof recordVersion;
@@ -40,8 +44,15 @@ export interface MachineRecord {
    * it.
    */
   readonly index: number;
-  /** The machine's IPv4 address, which never changes. */
+  /**
+   * The machine's IPv4 address, which never changes. Behind NAT, it is assigned to the router. An
+   * IPv6-only machine only derives its IPv6 address from it.
+   */
   readonly address: string;
+  /** If null or absent, the machine is connected directly and has both IPv4 and IPv6. */
+  readonly behind?: Behind | null;
+  /** The public address of the machine's router. If absent, it is `address`. */
+  readonly publicAddress?: string;
   readonly prefixLength: number;
   readonly gateway: string;
   /** The name of the machine's cluster, or null for a standalone machine. */

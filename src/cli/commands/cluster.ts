@@ -3,6 +3,7 @@ import { statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { decodeYaml } from "../../lib/yaml-text.ts";
+import { parseBehindList } from "../../machine/behind.ts";
 import {
   type ClusterRequest,
   createCluster,
@@ -44,6 +45,13 @@ const create: CommandSpec = {
     },
     { name: "managers", short: "m", kind: "uint", help: "Number of managers", default: "3" },
     { name: "workers", short: "w", kind: "uint", help: "Number of workers", default: "2" },
+    {
+      name: "behind",
+      kind: "string",
+      shown: "KIND[,KIND...]",
+      help: "Put all workers, or each worker, behind nat, random-nat, ipv6-only or none",
+    },
+    { name: "mesh", kind: "bool", help: "Initialize the swarm with the mesh" },
     { name: "load", kind: "list", shown: "FILE", help: "Load this image archive on every machine" },
   ],
   run: async ({ cli, args, flags }) => {
@@ -79,11 +87,14 @@ const create: CommandSpec = {
 function requestFromFlags(cli: Cli, args: readonly string[], flags: Flags): ClusterRequest {
   const [name] = args;
   if (name === undefined) throw failure("invalid", "specify a cluster NAME or -f FILE");
+  const workers = flags.number("workers") ?? 2;
   return {
     name,
     driver: driverName(cli, flags),
     managers: flags.number("managers") ?? 3,
-    workers: flags.number("workers") ?? 2,
+    workers,
+    workersBehind: parseBehindList(flags.text("behind")?.split(",") ?? [], workers),
+    mesh: flags.isEnabled("mesh"),
     subnet: flags.text("subnet"),
     images: flags.list("load").map((image) => resolve(image)),
     ...engineSettings(cli, flags),

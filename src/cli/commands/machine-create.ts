@@ -1,7 +1,11 @@
 /** `shoal machine create` and the flags that it shares with `cluster create`. */
+import { isIPv6 } from "node:net";
 import { failure } from "../../lib/errors.ts";
+import { formatHostPort } from "../../lib/ipv6.ts";
+import { hasRouter, parseBehind, swarmPort } from "../../machine/behind.ts";
 import { PreCreateFailure } from "../../machine/provision.ts";
 import {
+  type Behind,
   type CreateStep,
   isProvisioned,
   type MachineSize,
@@ -116,6 +120,12 @@ export const create: CommandSpec = {
     packageFlag,
     ...hostFlags,
     ...stockFlags,
+    {
+      name: "behind",
+      kind: "string",
+      shown: "KIND",
+      help: "Put the machine behind nat, random-nat or ipv6-only",
+    },
     { name: "ip", kind: "string", help: "Fixed address of the machine" },
     {
       name: "join",
@@ -160,6 +170,7 @@ export const create: CommandSpec = {
               "swarm-init",
             ]),
             subnet: flags.text("subnet"),
+            behind: parseBehindFlag(flags),
             swarm: swarmPlan(flags),
             cluster: null,
             role: null,
@@ -247,6 +258,15 @@ function parseSizeFlags(cli: Cli, flags: Flags): MachineSize | null {
   throw failure("invalid", `--memory requires the netns or qemu driver, not ${driver}`);
 }
 
+function parseBehindFlag(flags: Flags): Behind | null {
+  const behind = parseBehind(flags.text("behind") ?? "none");
+  if (!hasRouter({ behind }) || !flags.isEnabled("swarm-init")) return behind;
+  throw failure(
+    "invalid",
+    `--swarm-init and --behind ${behind} cannot be used together, because every node must reach the managers`,
+  );
+}
+
 function swarmPlan(flags: Flags): SwarmPlan | null {
   const join = flags.text("join");
   if (join !== null && flags.isEnabled("swarm-init")) {
@@ -258,9 +278,9 @@ function swarmPlan(flags: Flags): SwarmPlan | null {
   if (separatorIndex <= 0 || separatorIndex === join.length - 1)
     throw failure("invalid", `--join ${join}: expected TOKEN@ADDR`);
   const remote = join.slice(separatorIndex + 1);
-  return {
-    kind: "join",
-    token: join.slice(0, separatorIndex),
-    remote: /:\d+$/.test(remote) ? remote : `${remote}:2377`,
-  };
+  const token = join.slice(0, separatorIndex);
+  if (isIPv6(remote)) {
+    return { kind: "join", token, remote: formatHostPort({ host: remote, port: swarmPort }) };
+  }
+  return { kind: "join", token, remote: /:\d+$/.test(remote) ? remote : `${remote}:${swarmPort}` };
 }

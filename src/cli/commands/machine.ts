@@ -6,10 +6,12 @@
 import { join, resolve } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { shoalVersion } from "../../lib/version.ts";
+import { findIpv6Address, findPublicAddress } from "../../machine/behind.ts";
 import { forEachConcurrently } from "../../machine/cluster.ts";
 import { copyDelta } from "../../machine/delta.ts";
 import { concurrentStartsMax } from "../../machine/limits.ts";
 import { mountDirectory, unmountDirectory } from "../../machine/mount.ts";
+import { hostHasIpv6, netnsFile, switchName } from "../../machine/netns/network.ts";
 import { AlreadyInState, type Machines, requireProvisioned } from "../../machine/provision.ts";
 import { getEngineLabels, isProvisioned } from "../../machine/record.ts";
 import { removeClientCertificates } from "../../machine/remote/certificates.ts";
@@ -70,6 +72,11 @@ const inspect: CommandSpec = {
         Driver: {
           MachineName: record.name,
           IPAddress: driver.address(record),
+          IPv6Address: (hostHasIpv6() ? findIpv6Address(record) : null) ?? "",
+          Behind: record.behind ?? "",
+          PublicAddress: findPublicAddress(record) ?? "",
+          SwitchNamespace:
+            driver.port(record) === null ? "" : netnsFile(switchName(machines.store.hash)),
           SSHUser: target?.user ?? "",
           SSHPort: target?.port ?? 0,
           SSHKeyPath: target?.keyFile ?? "",

@@ -23,6 +23,11 @@ export type Fault = Link &
      * Drops packets from `machine` to `other`. If `other` is null, it drops packets to `machine`.
      */
     | { readonly kind: "one-way" }
+    | { readonly kind: "no-udp" }
+    /** Drops IP packets that are larger than `bytes`, and sends no ICMP error. */
+    | { readonly kind: "mtu"; readonly bytes: number }
+    /** Happens once, so it is neither listed nor healed. */
+    | { readonly kind: "new-address" }
     | { readonly kind: "loss"; readonly percent: number }
     /** Applies to each direction. */
     | { readonly kind: "delay"; readonly delayMs: number; readonly jitterMs: number }
@@ -39,6 +44,9 @@ const usages: Readonly<Record<FaultKind, string>> = {
   loss: " PERCENT%",
   delay: " TIME [JITTER]",
   bandwidth: " RATE",
+  "no-udp": "",
+  mtu: " BYTES",
+  "new-address": "",
   freeze: "",
   "full-disk": "",
   "no-inodes": "",
@@ -50,8 +58,17 @@ const usages: Readonly<Record<FaultKind, string>> = {
   "dead-mount": " /PATH",
   clock: " +TIME|-TIME",
 };
-/** The kinds that can apply to a link between two machines. */
-const linkKinds: readonly FaultKind[] = ["partition", "one-way", "loss", "bandwidth"];
+/**
+ * The kinds that are implemented by switch rules. They can apply to a link between two machines,
+ * and persist while a machine is off.
+ */
+export const ruleKinds: readonly FaultKind[] = [
+  ...(["partition", "one-way", "loss", "bandwidth", "no-udp", "mtu"] as const),
+];
+/** The smallest packet that every IPv4 host accepts. */
+const mtuBytesMin = 576;
+/** The machines' interfaces have an MTU of 1,500 bytes. */
+const mtuBytesMax = 1_499;
 /** The maximum delay of a packet or a disk write. */
 const delayMsMax = 60_000;
 /** A clock that is further behind would be before 1970. */
@@ -67,7 +84,7 @@ export function parseFault(link: Link, args: readonly string[]): Fault {
       `unknown fault ${JSON.stringify(name)}: the supported faults are ${supportedKinds}`,
     );
   }
-  if (link.other !== null && !linkKinds.includes(name)) {
+  if (link.other !== null && !ruleKinds.includes(name)) {
     throw failure(
       "invalid",
       `fault ${name} applies to a machine, not to a link: specify a machine name instead of --between`,
@@ -106,6 +123,14 @@ function parseArguments(link: Link, kind: FaultKind, values: readonly string[]):
       const kilobitsPerSecond = Math.round(Number(number) * scale);
       return kilobitsPerSecond >= 8 ? { ...link, kind, kilobitsPerSecond } : null;
     }
+    case "mtu": {
+      const bytes = /^\d{1,4}$/.test(first) ? Number(first) : 0;
+      if (bytes >= mtuBytesMin && bytes <= mtuBytesMax) return { ...link, kind, bytes };
+      throw failure(
+        "invalid",
+        `fault mtu: expected "mtu BYTES" with a size from ${mtuBytesMin} to ${mtuBytesMax}, not ${JSON.stringify(first)}`,
+      );
+    }
     case "slow-disk": {
       const delayMs = parseDurationMs(values[0] ?? "3s") ?? 0;
       return delayMs > 0 && delayMs <= delayMsMax ? { ...link, kind, delayMs } : null;
@@ -139,6 +164,8 @@ export function faultText(fault: Fault): string {
       return `delay ${fault.delayMs}ms${fault.jitterMs === 0 ? "" : ` ${fault.jitterMs}ms`}`;
     case "bandwidth":
       return `bandwidth ${fault.kilobitsPerSecond}kbit`;
+    case "mtu":
+      return `mtu ${fault.bytes}`;
     case "slow-disk":
       return `slow-disk ${fault.delayMs}ms`;
     case "dead-mount":
@@ -213,6 +240,10 @@ function getVerdict(fault: Fault): string | null {
     case "partition":
     case "one-way":
       return "drop";
+    case "no-udp":
+      return "meta l4proto udp drop";
+    case "mtu":
+      return `meta length > ${fault.bytes} drop`;
     case "loss":
       return `numgen random mod 100 < ${fault.percent} drop`;
     case "bandwidth": {

@@ -10,10 +10,16 @@ import { isPinned, runInNamespace, switchName } from "../netns/network.ts";
 import type { MachineRecord } from "../record.ts";
 import { isNotFoundError, type MachineStore, saveAtomically } from "../store.ts";
 import { type DelayedPort, delayedPortName, startDelay, stopDelay } from "./delay.ts";
-import { addFault, type Fault, type FaultKind, isSameFault, switchRules } from "./fault.ts";
+import {
+  addFault,
+  type Fault,
+  type FaultKind,
+  isSameFault,
+  ruleKinds,
+  switchRules,
+} from "./fault.ts";
+import { assignNewAddress } from "./new-address.ts";
 
-/** The kinds that are implemented by switch rules, which persist while a machine is off. */
-const ruleKinds: readonly FaultKind[] = ["partition", "one-way", "loss", "bandwidth"];
 /** The kinds that are healed by removing files, which a read-only disk prevents. */
 const fileKinds: readonly FaultKind[] = ["full-disk", "no-inodes"];
 
@@ -59,6 +65,7 @@ export class Faults {
     const injector = this.#injector(record, fault);
     if (injector?.persists !== true) await this.#requireRunning(fault.machine);
     const others = fault.other === null ? [] : [await this.#requireRunning(fault.other)];
+    if (fault.kind === "new-address") return await assignNewAddress(this.#store, fault.machine);
     if (fault.kind !== "delay" && !ruleKinds.includes(fault.kind)) {
       if (injector === undefined) throw unsupportedFault(record, fault.kind);
       injector.check?.(record);
@@ -77,7 +84,9 @@ export class Faults {
       return;
     }
     for (const entry of [record, ...others]) {
-      if (this.#driver(entry.driver).port(entry) === null)
+      const driver = this.#driver(entry.driver);
+      const lacksOffloadControl = fault.kind === "mtu" && !driver.setSegmentationOffload;
+      if (driver.port(entry) === null || lacksOffloadControl)
         throw unsupportedFault(entry, fault.kind);
     }
     if (fault.kind === "delay") {
@@ -123,6 +132,12 @@ export class Faults {
     );
   }
 
+  /** Applies the faults that outlast a restart to a machine that has just started. */
+  async afterPowerOn(record: MachineRecord): Promise<void> {
+    if (!limitsPacketSize(await this.list())) return;
+    await this.#driver(record.driver).setSegmentationOffload?.(record, false);
+  }
+
   async #healAll(faults: readonly Fault[]): Promise<void> {
     // A frozen process cannot be killed, and a slow disk delays the removal of files.
     const rank = ({ kind }: Fault): number => ["slow-disk", "freeze"].indexOf(kind);
@@ -145,10 +160,17 @@ export class Faults {
 
   async #updateFaults(change: (faults: readonly Fault[]) => readonly Fault[]): Promise<void> {
     await this.#store.withNetworkLock(async () => {
-      const faults = change(await this.list());
+      const before = await this.list();
+      const faults = change(before);
       const records = new Map(
         (await this.#store.list(() => {})).map((entry) => [entry.name, entry]),
       );
+      if (limitsPacketSize(before) !== limitsPacketSize(faults)) {
+        const hasOffload = !limitsPacketSize(faults);
+        for (const record of records.values()) {
+          await this.#driver(record.driver).setSegmentationOffload?.(record, hasOffload);
+        }
+      }
       const delayed = new Set(
         faults.filter(({ kind }) => kind === "delay").map((fault) => fault.machine),
       );
@@ -194,6 +216,10 @@ export class Faults {
   #file(): string {
     return join(this.#store.path, "faults.json");
   }
+}
+
+function limitsPacketSize(faults: readonly Fault[]): boolean {
+  return faults.some(({ kind }) => kind === "mtu");
 }
 
 function rejectConflict(active: readonly Fault[], fault: Fault): void {

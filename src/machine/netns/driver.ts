@@ -7,7 +7,7 @@ import { closeSync, constants, existsSync, openSync, readFileSync } from "node:f
 import { access, mkdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { errorMessage, failure } from "../../lib/errors.ts";
-import { parseAddress } from "../address-pool.ts";
+import { getReachableAddress } from "../behind.ts";
 import type { Driver, DriverFeatures, SpawnOptions } from "../driver.ts";
 import { fakeClockEnvironment, findFakeTimeLibrary, setClockOffset } from "../faults/clock.ts";
 import {
@@ -46,20 +46,18 @@ import {
 } from "./cgroups.ts";
 import { netnsFaults } from "./faults.ts";
 import {
-  connectHost,
-  connectMachine,
-  createSwitch,
+  checkNetwork,
+  createNetwork,
   disablePort,
   disconnectHost,
-  disconnectMachine,
   hostInterface,
-  machineMac,
   machineNetnsName,
   netnsFile,
   portName,
   switchName,
   unpinNamespace,
 } from "./network.ts";
+import { connectMachine, disconnectMachine, setSegmentationOffload } from "./uplink.ts";
 
 export interface NetnsPrograms {
   /**
@@ -117,6 +115,7 @@ export class NetnsDriver implements Driver {
       throw failure("failed-precondition", "the netns driver creates namespaces: run it as root");
     }
     this.#store.checkSocketPath(machine.name);
+    checkNetwork(machine);
     // Each machine mounts over these directories, which would hide a storage path below them.
     for (const privateDirectory of ["/run", "/var/run", "/proc", "/dev/shm"]) {
       if (`${this.#store.path}/`.startsWith(`${privateDirectory}/`)) {
@@ -156,31 +155,14 @@ export class NetnsDriver implements Driver {
     await this.#createDisk(machine);
     const clock = this.#file(machine, "clock");
     if (machine.fakeClock && !existsSync(clock)) await setClockOffset(clock, 0, false);
-    await this.#store.withNetworkLock(async () => {
-      const { hash } = this.#store;
-      await createSwitch(switchName(hash), machine.gateway, machine.prefixLength);
-      // The gateway is the first usable address of the subnet.
-      const base = parseAddress(machine.gateway) - 1;
-      const subnet = { base, prefixLength: machine.prefixLength };
-      await connectHost(switchName(hash), hostInterface(hash), subnet);
-    });
+    await this.#store.withNetworkLock(() => createNetwork(this.#store.hash, machine));
   }
 
   async start(machine: MachineRecord): Promise<void> {
     if (this.#findRunningInit(machine) !== null) return;
     await this.#removeRuntimeState(machine);
     await this.create(machine);
-    await this.#store.withNetworkLock(() =>
-      connectMachine({
-        switchName: switchName(this.#store.hash),
-        netns: this.#netns(machine),
-        index: machine.index,
-        address: machine.address,
-        prefixLength: machine.prefixLength,
-        gateway: machine.gateway,
-        mac: machineMac(this.#store.hash, machine.index),
-      }),
-    );
+    await this.#store.withNetworkLock(() => connectMachine(this.#store.hash, machine));
     createCgroup(`${this.#cgroup(machine)}/init`);
     createCgroup(`${this.#cgroup(machine)}/containers`);
     if (machine.size) limitMemory(this.#cgroup(machine), machine.size.memoryMb * 1024 * 1024);
@@ -314,8 +296,13 @@ export class NetnsDriver implements Driver {
     return portName(machine.index);
   }
 
+  async setSegmentationOffload(machine: MachineRecord, isEnabled: boolean): Promise<void> {
+    if (this.#findRunningInit(machine) === null) return;
+    await setSegmentationOffload(this.#store.hash, machine, isEnabled);
+  }
+
   address(machine: MachineRecord): string {
-    return machine.address;
+    return getReachableAddress(machine);
   }
 
   url(machine: MachineRecord): string {
@@ -440,9 +427,7 @@ export class NetnsDriver implements Driver {
     await killAll(this.#cgroup(machine));
     await removeCgroup(this.#cgroup(machine));
     updateCpuWeights(machinesCgroup);
-    await this.#store.withNetworkLock(() =>
-      disconnectMachine(switchName(this.#store.hash), this.#netns(machine), machine.index),
-    );
+    await this.#store.withNetworkLock(() => disconnectMachine(this.#store.hash, machine));
     await rm(this.#file(machine, "init.identity"), { force: true });
     await rm(this.#store.socket(machine.name), { force: true });
     await rm(this.#file(machine, "run"), { recursive: true, force: true });

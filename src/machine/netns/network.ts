@@ -1,6 +1,6 @@
 /**
  * The network of netns machines. Each storage path has one switch namespace, and each machine
- * connects to its bridge with a veth pair.
+ * connects to its bridge, directly or through a router (uplink.ts).
  *
  * The host also has a link to the switch, so that its browser and tools can reach the machines.
  * That link is the only change to the host's namespace, and it is created only if no host route
@@ -13,15 +13,24 @@ import { closeSync, existsSync, mkdirSync, openSync, readFileSync, rmdirSync } f
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import { getHostAddress, parseAddress, type Subnet, subnetsOverlap } from "../address-pool.ts";
+import {
+  getGatewayAddress,
+  getHostAddress,
+  getIpv6Address,
+  getMachineSubnet,
+  ipv6PrefixLength,
+  parseAddress,
+  type Subnet,
+  subnetsOverlap,
+} from "../address-pool.ts";
+import { checkPrivateNetwork } from "../behind.ts";
 import { run, runOrThrow } from "../process.ts";
+import type { MachineRecord } from "../record.ts";
 
 const pinDirectory = "/run/netns";
 
 /** The bridge inside the switch namespace. */
 export const bridgeName = "br0";
-/** The name of the network interface inside a machine. */
-const machineInterface = "eth0";
 
 /** The switch's end of the link to the host. */
 const hostPort = "box";
@@ -37,6 +46,10 @@ export function switchName(storageHash: string): string {
 /** Returns the name of a machine's network namespace. */
 export function machineNetnsName(storageHash: string, index: number): string {
   return `shm-${storageHash}-${index}`;
+}
+/** Returns the name of the network namespace of a machine's router. */
+export function routerNetnsName(storageHash: string, index: number): string {
+  return `shr-${storageHash}-${index}`;
 }
 /**
  * Returns the name of the switch's end of a machine's veth pair. It uses the index because
@@ -65,25 +78,54 @@ export function machineMac(storageHash: string, index: number): string {
   return bytes.map((byte) => byte.toString(16).padStart(2, "0")).join(":");
 }
 
-/** Creates the switch unless it exists. `gateway` and `prefixLength` form its address. */
-export async function createSwitch(
-  name: string,
-  gateway: string,
-  prefixLength: number,
-): Promise<void> {
+/** Returns whether a network interface of this host, by default a new one, can have IPv6 addresses. */
+export function hostHasIpv6(device = "default"): boolean {
+  const file = `/proc/sys/net/ipv6/conf/${device}/disable_ipv6`;
+  return existsSync(file) && readFileSync(file, "utf8").trim() === "0";
+}
+
+/** Throws `invalid` or `failed-precondition` if this host cannot provide the machine's network. */
+export function checkNetwork(machine: MachineRecord): void {
+  checkPrivateNetwork(machine);
+  if (machine.behind !== "ipv6-only" || hostHasIpv6()) return;
+  throw failure(
+    "failed-precondition",
+    "--behind ipv6-only needs IPv6, which is disabled on this host; enable it, or use another host",
+  );
+}
+
+/** Creates the switch and the host's link to it, unless they exist. */
+export async function createNetwork(storageHash: string, machine: MachineRecord): Promise<void> {
+  const [subnet, device] = [getMachineSubnet(machine), hostInterface(storageHash)];
+  await createSwitch(switchName(storageHash), subnet);
+  await connectHost(switchName(storageHash), device, subnet);
+  if (!hostHasIpv6(device)) return;
+  const address = `${getIpv6Address(subnet, getHostAddress(subnet))}/${ipv6PrefixLength}`;
+  await runOrThrow(`assigning the IPv6 address of ${device}`, [
+    ...["ip", "addr", "replace", address, "dev", device, "nodad"],
+  ]);
+}
+
+async function createSwitch(name: string, subnet: Subnet): Promise<void> {
   await pinNamespace(name);
   const links = await runInNamespace(name, ["ip", "-o", "link", "show", "dev", bridgeName]);
   if (links.code === 0) return;
+  const gateway = getGatewayAddress(subnet);
+  const ipv6Gateway = `${getIpv6Address(subnet, gateway)}/${ipv6PrefixLength}`;
   await runIpBatch(name, `creating switch ${name}`, [
     "link set lo up",
     `link add ${bridgeName} type bridge forward_delay 0`,
-    `addr add ${gateway}/${prefixLength} dev ${bridgeName}`,
+    `addr add ${gateway}/${subnet.prefixLength} dev ${bridgeName}`,
+    ...(hostHasIpv6() ? [`addr add ${ipv6Gateway} dev ${bridgeName} nodad`] : []),
     `link set ${bridgeName} up`,
   ]);
   // Make the switch reject external destinations immediately. DNS and registry requests would
   // otherwise wait for a timeout.
-  const settings = "echo 1 > ip_forward; echo 0 > icmp_ratelimit";
-  const shell = ["sh", "-c", `cd /proc/sys/net/ipv4 && { ${settings}; }`];
+  const settings = [
+    "echo 1 > ipv4/ip_forward; echo 0 > ipv4/icmp_ratelimit",
+    ...(hostHasIpv6() ? ["echo 1 > ipv6/conf/all/forwarding; echo 0 > ipv6/icmp/ratelimit"] : []),
+  ];
+  const shell = ["sh", "-c", `cd /proc/sys/net && { ${settings.join("; ")}; }`];
   await runOrThrow(`creating switch ${name}`, [
     "nsenter",
     `--net=${netnsFile(name)}`,
@@ -96,11 +138,7 @@ export async function createSwitch(
  * Connects the host to the switch, unless it is already connected or one of its routes overlaps the
  * subnet.
  */
-export async function connectHost(
-  switchNetns: string,
-  device: string,
-  subnet: Subnet,
-): Promise<void> {
+async function connectHost(switchNetns: string, device: string, subnet: Subnet): Promise<void> {
   const operation = `connecting this host to ${switchNetns}`;
   const routes = await runOrThrow(operation, ["ip", "-4", "-o", "route", "show", "table", "all"]);
   const overlapsHostRoute = routes.split("\n").some((line) => {
@@ -134,55 +172,6 @@ export async function disconnectHost(device: string): Promise<void> {
   if (result.code !== 0 && !result.stderr.includes("Cannot find device")) {
     throw failure("internal", `removing ${device}: ${result.stderr.trim()}`);
   }
-}
-
-export interface MachinePort {
-  readonly switchName: string;
-  readonly netns: string;
-  readonly index: number;
-  readonly address: string;
-  readonly prefixLength: number;
-  readonly gateway: string;
-  readonly mac: string;
-}
-
-/**
- * Creates a machine's namespace, connects it to the switch and assigns its address. Any previous
- * namespace and port are removed first.
- */
-export async function connectMachine(port: MachinePort): Promise<void> {
-  await disconnectMachine(port.switchName, port.netns, port.index);
-  await pinNamespace(port.netns);
-  const switchPort = portName(port.index);
-  await runIpBatch(port.switchName, `connecting ${port.netns} to ${port.switchName}`, [
-    `link add name ${switchPort} type veth peer name ${machineInterface} address ${port.mac} netns ${netnsFile(port.netns)}`,
-    `link set ${switchPort} master ${bridgeName} up`,
-  ]);
-  await runIpBatch(port.netns, `assigning the address of ${port.netns}`, [
-    "link set lo up",
-    `addr add ${port.address}/${port.prefixLength} dev ${machineInterface}`,
-    `link set ${machineInterface} up`,
-    `route add default via ${port.gateway}`,
-  ]);
-}
-
-/** Creates a tap port for a virtual machine, which QEMU opens by name. */
-export async function createTapPort(switchNetns: string, port: string): Promise<void> {
-  await removePort(switchNetns, port);
-  await runIpBatch(switchNetns, `creating port ${port} of ${switchNetns}`, [
-    `tuntap add dev ${port} mode tap`,
-    `link set ${port} master ${bridgeName} up`,
-  ]);
-}
-
-/** Removes a machine's port and namespace, if they exist. */
-export async function disconnectMachine(
-  switchNetns: string,
-  netns: string,
-  index: number,
-): Promise<void> {
-  await removePort(switchNetns, portName(index));
-  await unpinNamespace(netns);
 }
 
 /**
@@ -255,7 +244,8 @@ export async function runInNamespace(
   return await run(["nsenter", `--net=${netnsFile(name)}`, "--", ...argv], input);
 }
 
-async function runIpBatch(
+/** Runs `ip` commands in a network namespace, and stops at the first that fails. */
+export async function runIpBatch(
   name: string,
   operation: string,
   lines: readonly string[],
@@ -267,7 +257,8 @@ async function runIpBatch(
   );
 }
 
-async function pinNamespace(name: string): Promise<void> {
+/** Creates a network namespace unless it exists. */
+export async function pinNamespace(name: string): Promise<void> {
   if (isPinned(name)) return;
   mkdirSync(pinDirectory, { recursive: true, mode: 0o755 });
   closeSync(openSync(netnsFile(name), "a", 0o444));

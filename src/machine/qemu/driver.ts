@@ -8,7 +8,8 @@ import { chmod, copyFile, mkdir, readFile, rename, rm, writeFile } from "node:fs
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import { parseAddress } from "../address-pool.ts";
+import { formatHostPort } from "../../lib/ipv6.ts";
+import { getReachableAddress } from "../behind.ts";
 import type { Driver, DriverDependencies, DriverFeatures, SpawnOptions } from "../driver.ts";
 import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
 import {
@@ -23,19 +24,18 @@ import {
 import { logTail } from "../log-tail.ts";
 import { type InitIdentity, isAlive, parseIdentity, processCpuSeconds } from "../netns/boot.ts";
 import {
-  connectHost,
-  createSwitch,
-  createTapPort,
+  checkNetwork,
+  createNetwork,
   disablePort,
   disconnectHost,
   hostInterface,
   machineMac,
   netnsFile,
   portName,
-  removePort,
   switchName,
   unpinNamespace,
 } from "../netns/network.ts";
+import { connectGuest, disconnectMachine, getInterfaceCommands } from "../netns/uplink.ts";
 import { pause, run, runOrThrow } from "../process.ts";
 import { isProvisioned, type MachineRecord, type MachineState } from "../record.ts";
 import { defaultApiPort, hostDirectory, writeHostFiles } from "../remote/host-files.ts";
@@ -125,6 +125,7 @@ export class QemuDriver implements Driver {
       throw failure("failed-precondition", "the qemu driver creates a network: run it as root");
     }
     this.#store.checkSocketPath(machine.name);
+    checkNetwork(machine);
     const missingPackages: string[] = [];
     for (const [tool, packageName] of Object.entries(packagesByTool)) {
       if ((await run(["sh", "-c", `command -v ${tool}`])).code !== 0)
@@ -201,9 +202,7 @@ export class QemuDriver implements Driver {
   async #launch(machine: MachineRecord): Promise<void> {
     await this.create(machine);
     await this.#writeMachineArchive(machine);
-    const port = portName(machine.index);
-    const namespace = switchName(this.#store.hash);
-    await this.#store.withNetworkLock(() => createTapPort(namespace, port));
+    const uplink = await this.#store.withNetworkLock(() => connectGuest(this.#store.hash, machine));
     const image = getImagePaths(await this.#imageDirectory(machine));
     const pidFile = this.#file(machine, "qemu.pid");
     await rm(pidFile, { force: true });
@@ -221,14 +220,14 @@ export class QemuDriver implements Driver {
         ...(machine.stock ? [] : [this.#file(machine, "shoal.tar")]),
       ],
       isStock: Boolean(machine.stock),
-      port,
+      port: uplink.device,
       mac: machineMac(this.#store.hash, machine.index),
       consoleLog: this.#file(machine, "machine.log"),
       qmpSocket: this.#file(machine, "qemu.sock"),
       pidFile,
     });
     await runOrThrow(`starting ${machine.name}`, [
-      ...["nsenter", `--net=${netnsFile(namespace)}`, "--", ...command],
+      ...["nsenter", `--net=${netnsFile(uplink.netns)}`, "--", ...command],
     ]);
     const pid = (await readFile(pidFile, "utf8")).trim();
     const bootId = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
@@ -268,9 +267,7 @@ export class QemuDriver implements Driver {
         );
       }
     }
-    await this.#store.withNetworkLock(() =>
-      removePort(switchName(this.#store.hash), portName(machine.index)),
-    );
+    await this.#store.withNetworkLock(() => disconnectMachine(this.#store.hash, machine));
     for (const file of ["init.identity", "qemu.pid", "qemu.sock"]) {
       await rm(this.#file(machine, file), { force: true });
     }
@@ -318,10 +315,10 @@ export class QemuDriver implements Driver {
     return portName(machine.index);
   }
   address(machine: MachineRecord): string {
-    return machine.address;
+    return getReachableAddress(machine);
   }
   url(machine: MachineRecord): string {
-    return `tcp://${machine.address}:${defaultApiPort}`;
+    return `tcp://${formatHostPort({ host: this.address(machine), port: defaultApiPort })}`;
   }
   async logTail(machine: MachineRecord): Promise<string> {
     return logTail(this.#file(machine, "machine.log"));
@@ -375,19 +372,15 @@ export class QemuDriver implements Driver {
     await mkdir(root, { mode: 0o755 });
     await writeHostFiles(root, this.#store.certificates, machine, {
       names: [machine.name, "localhost"],
-      addresses: [machine.address, "127.0.0.1"],
+      addresses: [this.address(machine), "127.0.0.1"],
     });
     if (machine.stock) return root;
     const { authorizedKey } = await this.#ensureKeys(machine);
     await mkdir(join(root, "root/.ssh"), { recursive: true, mode: 0o700 });
     await writeFile(join(root, "root/.ssh/authorized_keys"), authorizedKey, { mode: 0o600 });
-    const settings = {
-      NAME: machine.name,
-      ADDRESS: `${machine.address}/${machine.prefixLength}`,
-      GATEWAY: machine.gateway,
-    };
-    const lines = Object.entries(settings).map(([name, value]) => `${name}=${value}\n`);
-    await writeFile(join(root, hostDirectory, "settings"), lines.join(""));
+    await writeFile(join(root, hostDirectory, "settings"), `NAME=${machine.name}\n`);
+    const network = `${getInterfaceCommands(machine).join("\n")}\n`;
+    await writeFile(join(root, hostDirectory, "network"), network);
     await writeFile(join(root, hostDirectory, "start"), guestStartScript);
     await copyFile(this.#file(machine, "host_key"), join(root, hostDirectory, "host-key.pem"));
     return root;
@@ -397,7 +390,7 @@ export class QemuDriver implements Driver {
   async #ensureKeys(machine: MachineRecord): Promise<GuestKeys> {
     const authorizedKey = await ensureKey(this.#file(machine, "id_ed25519"), "shoal-machine");
     const hostPublicKey = await ensureKey(this.#file(machine, "host_key"), machine.name);
-    const knownHost = knownHostsLine(machine.address, 22, hostPublicKey);
+    const knownHost = knownHostsLine(this.address(machine), 22, hostPublicKey);
     await writeFile(this.#file(machine, "known_hosts"), knownHost);
     const hostKey = await readFile(this.#file(machine, "host_key"), "utf8");
     return { authorizedKey, hostKey, hostPublicKey };
@@ -405,14 +398,7 @@ export class QemuDriver implements Driver {
 
   async #connectHost(machine: MachineRecord): Promise<void> {
     const { hash } = this.#store;
-    await this.#store.withNetworkLock(async () => {
-      await createSwitch(switchName(hash), machine.gateway, machine.prefixLength);
-      const base = parseAddress(machine.gateway) - 1;
-      await connectHost(switchName(hash), hostInterface(hash), {
-        base,
-        prefixLength: machine.prefixLength,
-      });
-    });
+    await this.#store.withNetworkLock(() => createNetwork(hash, machine));
     if ((await run(["ip", "link", "show", "dev", hostInterface(hash)])).code === 0) return;
     throw failure(
       "conflict",
@@ -455,7 +441,7 @@ export class QemuDriver implements Driver {
 
   ssh(machine: MachineRecord): SshTarget {
     return {
-      address: machine.address,
+      address: this.address(machine),
       port: 22,
       user: "root",
       keyFile: this.#file(machine, "id_ed25519"),

@@ -45,17 +45,16 @@ exec sh /etc/shoal/machine/start
 `;
 
 /**
- * The second stage of PID 1. It reads the `settings` file, configures the network, and starts SSH
- * and shoald. On SIGTERM, it stops shoald gracefully and then powers off.
+ * The second stage of PID 1. It reads the `settings` file, runs the `ip` commands in the `network`
+ * file, and starts SSH and shoald. On SIGTERM, it stops shoald gracefully and then powers off.
  */
 export const guestStartScript = `cd /etc/shoal/machine
 . ./settings
 hostname "$NAME"
 ip link set lo up
 modprobe virtio_net
-ip addr add "$ADDRESS" dev eth0
 ip link set eth0 up
-ip route add default via "$GATEWAY"
+ip -batch network
 dropbearconvert openssh dropbear host-key.pem /run/host-key 2>/dev/null
 dropbear -s -r /run/host-key
 cd /

@@ -2,7 +2,9 @@
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { failure } from "../../lib/errors.ts";
+import { getInterfaceAddresses } from "../behind.ts";
 import { slowJoinRetryMs, stockBootMs } from "../limits.ts";
+import { hostHasIpv6 } from "../netns/network.ts";
 import { pause, run, runOrThrow } from "../process.ts";
 import type { MachineRecord } from "../record.ts";
 import { type SshTarget, sshCommand } from "../remote/ssh-command.ts";
@@ -26,15 +28,17 @@ export function firstBootFiles(
 ): Readonly<Record<string, GuestFile>> {
   const publicFile = (text: string): GuestFile => ({ text, mode: 0o644 });
   const privateFile = (text: string): GuestFile => ({ text, mode: 0o600 });
-  const { name, address, prefixLength, gateway } = machine;
+  const { name } = machine;
+  const addresses = getInterfaceAddresses(machine, hostHasIpv6());
+  const network = addresses.map(({ cidr, gateway }) => `Address=${cidr}\nGateway=${gateway}\n`);
   const userData = machine.stock?.userData ?? null;
   const seedDirectory = "var/lib/cloud/seed/nocloud";
   return {
     "etc/hostname": publicFile(`${name}\n`),
     "etc/hosts": publicFile(`127.0.0.1 localhost\n127.0.1.1 ${name}\n::1 localhost\n`),
-    "etc/resolv.conf": publicFile(`nameserver ${gateway}\n`),
+    "etc/resolv.conf": publicFile(`nameserver ${addresses[0]?.gateway}\n`),
     "etc/systemd/network/10-eth0.network": publicFile(
-      `[Match]\nName=eth0\n\n[Network]\nAddress=${address}/${prefixLength}\nGateway=${gateway}\nIPv6AcceptRA=no\n`,
+      `[Match]\nName=eth0\n\n[Network]\n${network.join("")}IPv6AcceptRA=no\n`,
     ),
     "etc/ssh/ssh_host_ed25519_key": privateFile(keys.hostKey),
     "etc/ssh/ssh_host_ed25519_key.pub": publicFile(keys.hostPublicKey),

@@ -39,6 +39,12 @@ export class SshDriver implements Driver {
   }
 
   async preCreateCheck(machine: MachineRecord): Promise<void> {
+    if (machine.behind) {
+      throw failure(
+        "invalid",
+        "--behind requires the netns or qemu driver, because the ssh driver does not manage the network of a server",
+      );
+    }
     const { address, port } = this.ssh(machine);
     for (const tool of ["ssh", "ssh-keyscan", "ssh-keygen", "openssl", "tar"]) {
       if ((await run(["sh", "-c", `command -v ${tool}`])).code === 0) continue;

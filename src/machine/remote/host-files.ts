@@ -36,10 +36,11 @@ export async function writeHostFiles(
  * machine.
  */
 export function daemonScript(machine: MachineRecord): string {
+  const listenHost = machine.behind === "ipv6-only" ? "[::]" : "0.0.0.0";
   const args = [
     ...machine.daemonEnvironment,
     "shoald",
-    ...["-H", `tcp://0.0.0.0:${machine.host?.apiPort ?? defaultApiPort}`],
+    ...["-H", `tcp://${listenHost}:${machine.host?.apiPort ?? defaultApiPort}`],
     ...[`--tlscacert=${hostDirectory}/ca.pem`, `--tlscert=${hostDirectory}/server.pem`],
     `--tlskey=${hostDirectory}/server-key.pem`,
     ...machine.daemonArguments,
