@@ -74,7 +74,8 @@ export class FaultyNetwork {
     const machine = this.#machines[one];
     if (machine === undefined) return 0;
     const lines = await machine.withNetwork("ss", "-tnH", "state", "established");
-    for (const line of lines.split("\n")) {
+    // The dual-stack listener shows its IPv4 connections as IPv4-mapped addresses.
+    for (const line of lines.replace(/\[::ffff:([\d.]+)\]/g, "$1").split("\n")) {
       const [, , here = "", there = ""] = line.trim().split(/\s+/);
       const other = this.#machines.findIndex(
         (_, index) => there.slice(0, there.lastIndexOf(":")) === FaultyNetwork.address(index),

@@ -1,10 +1,11 @@
 /** Opens the Engine API's listeners: Unix sockets, and TCP sockets with or without mutual TLS. */
+
 import { chmod, lstat, unlink } from "node:fs/promises";
 import { createServer, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import { connect, type Socket } from "node:net";
 import { errorMessage, failure } from "../lib/errors.ts";
-import { formatHostPort } from "../lib/ipv6.ts";
+import { joinAddress } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 import { ApiRequest } from "./api-request.ts";
 import { acceptBareLineFeeds } from "./bare-line-feeds.ts";
@@ -93,7 +94,7 @@ export async function openListener(
       ? createServer(options)
       : withPlainHttpError(createTlsServer({ ...options, ...endpoint.tls, ...mutualTls }));
   prepare(server);
-  await startListening(server, formatHostPort(endpoint), log, () =>
+  await startListening(server, joinAddress(endpoint.host, endpoint.port), log, () =>
     server.listen({ host: endpoint.host, port: endpoint.port }),
   );
   return server;
@@ -110,9 +111,7 @@ export async function openUserListener(
   // A renegotiation could replace the certificate of a connection that is already identified.
   server.on("secureConnection", (socket) => socket.disableRenegotiation());
   prepare(server);
-  await startListening(server, formatHostPort({ host, port }), log, () =>
-    server.listen({ host, port }),
-  );
+  await startListening(server, joinAddress(host, port), log, () => server.listen({ host, port }));
   return server;
 }
 

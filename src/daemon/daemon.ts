@@ -32,6 +32,7 @@ import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
 import type { Clock } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
+import { getHost } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { shoalVersion } from "../lib/version.ts";
@@ -485,7 +486,10 @@ function createRegistryClient(
 ): RegistryClient {
   const swarmRoot = (host: string) => {
     const addresses = swarm()?.local().managers ?? [];
-    const isManager = addresses.some(({ address }) => address.replace(/:\d+$/, "") === host);
+    const alternatives = Object.values(swarm()?.state()?.managerAlternatives ?? {}).flat();
+    const isManager = [...addresses.map(({ address }) => address), ...alternatives]
+      .map(getHost)
+      .includes(host);
     return isManager ? (swarm()?.identity().caPem ?? null) : null;
   };
   const settings = { ...config, certificatesDirectory: "/etc/docker/certs.d", swarmRoot };

@@ -2,6 +2,7 @@
  * The dashboard's HTTP server. It handles sign-in and serves the page, a stream of cluster changes,
  * and the subset of the Engine API that the page uses.
  */
+
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import type { Duplex } from "node:stream";
@@ -11,6 +12,7 @@ import type { SwarmBackend } from "../backend/swarm.ts";
 import type { SystemBackend } from "../backend/system.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../lib/errors.ts";
+import { getHost, joinAddress } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 import { type NodeQueries, SwarmActivity } from "./activity.ts";
 import { Feed } from "./feed.ts";
@@ -101,7 +103,7 @@ export async function openDashboard(options: DashboardOptions): Promise<Dashboar
       reject(
         failure(
           "unavailable",
-          `cannot listen on ${host}:${port} for the dashboard: ${errorMessage(error)}`,
+          `cannot listen on ${joinAddress(host, port)} for the dashboard: ${errorMessage(error)}`,
           error,
         ),
       );
@@ -378,7 +380,7 @@ class DashboardHandler {
       .filter((manager) => manager.nodeId !== nodeId)
       .map((manager) => ({
         ...manager,
-        origin: getManagerOrigin(manager.address.replace(/:\d+$/, "")),
+        origin: getManagerOrigin(getHost(manager.address)),
       }));
   }
 

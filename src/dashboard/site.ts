@@ -1,6 +1,8 @@
 /** What depends on how browsers reach the dashboard: on a manager's own port, or through a route. */
+
 import type { IncomingMessage } from "node:http";
 import { hostname } from "node:os";
+import { isUnspecifiedHost, joinAddress, unmapIpv4Address } from "../lib/host-port.ts";
 import { requireAllowedHost } from "./request-origin.ts";
 
 export interface Site {
@@ -19,8 +21,7 @@ export interface Site {
 
 /** All managers are assumed to use the same port. */
 export function createListenerSite(host: string, port: number, isSecure: boolean): Site {
-  const toOrigin = (name: string) =>
-    `${isSecure ? "https" : "http"}://${name.includes(":") ? `[${name}]` : name}:${port}`;
+  const toOrigin = (name: string) => `${isSecure ? "https" : "http"}://${joinAddress(name, port)}`;
   return {
     isSecure,
     // Browsers share cookies across all ports of a host.
@@ -29,9 +30,9 @@ export function createListenerSite(host: string, port: number, isSecure: boolean
       // With TLS, the browser already verifies the host name against the certificate.
       if (!isSecure) requireAllowedHost(request, [host, hostname()]);
     },
-    getClientAddress: ({ socket }) => socket.remoteAddress ?? "",
+    getClientAddress: ({ socket }) => unmapIpv4Address(socket.remoteAddress),
     getOrigin: (nodeAddress) =>
-      toOrigin(host === "0.0.0.0" || host === "::" ? nodeAddress || "127.0.0.1" : host),
+      toOrigin(isUnspecifiedHost(host) ? nodeAddress || "127.0.0.1" : host),
     getManagerOrigin: toOrigin,
     getAudience: (nodeId) => nodeId,
   };

@@ -1,5 +1,7 @@
 /** Reads the state of Docker and Shoal on all nodes. It changes nothing. */
+
 import { errorMessage, failure } from "../lib/errors.ts";
+import { getHost } from "../lib/host-port.ts";
 import type { NodeJson, ServiceJson, TaskJson } from "../specs/engine-types.ts";
 import { type Engine, isActive } from "./engine.ts";
 import type { NodeRecord } from "./journal.ts";
@@ -121,7 +123,7 @@ async function readUnlistedNetworks(engine: Engine, { services, networks }: Swar
 function toNodeRecord(node: NodeJson | null, local: EngineInfo): NodeRecord {
   if (node === null) return { name: local.Name, address: "", isLocal: true, dockerId: "" };
   // Docker reports 0.0.0.0 as the status address of some managers.
-  const managerAddress = node.ManagerStatus?.Addr?.replace(/:\d+$/, "").replace(/[[\]]/g, "");
+  const managerAddress = node.ManagerStatus?.Addr && getHost(node.ManagerStatus.Addr);
   return {
     name: node.Description?.Hostname ?? node.ID,
     address: managerAddress ?? node.Status.Addr ?? "",

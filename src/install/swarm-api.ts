@@ -1,6 +1,8 @@
 /** The requests that `shoal swarm create` sends to the daemons, each with a deadline. */
+
 import { setTimeout as delay } from "node:timers/promises";
 import { errorMessage, failure } from "../lib/errors.ts";
+import { getPort } from "../lib/host-port.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
 import type { InfoJson, NetworkCheckJson, NodeJson, SwarmJson } from "../specs/engine-types.ts";
 import type { ExistingSwarm, Membership, PlannedServer } from "./plan.ts";
@@ -46,7 +48,7 @@ export async function readSwarm(manager: Api): Promise<SwarmDetails> {
       isManager: Spec.Role === "manager",
     })),
     ports: {
-      cluster: Number(joinAddress.split(":")[1]) || defaultPorts.cluster,
+      cluster: getPort(joinAddress) ?? defaultPorts.cluster,
       dataPath: swarm.DataPathPort || defaultPorts.dataPath,
     },
     joinAddress,

@@ -60,3 +60,10 @@ export function isLoopbackAddress(host: string): boolean {
 export function unmapIpv4Address(address: string | undefined): string {
   return (address ?? "").replace(/^::ffff:(?=\d+\.)/, "");
 }
+
+export type AddressFamily = "IPv4" | "IPv6";
+
+/** Returns the family of an IP address, which may have a port. */
+export function getFamily(address: string): AddressFamily {
+  return getHost(address).includes(":") ? "IPv6" : "IPv4";
+}

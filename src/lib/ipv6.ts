@@ -86,17 +86,6 @@ export function overlaps6(a: Cidr6, b: Cidr6): boolean {
   return contains6(a, b.base) || contains6(b, a.base);
 }
 
-/** Formats `HOST:PORT`, with an IPv6 address in brackets. */
-export function formatHostPort({
-  host,
-  port,
-}: {
-  readonly host: string;
-  readonly port: number;
-}): string {
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
-}
-
 /** Returns the first subnet of the pool with the given prefix length that overlaps none of `used`. */
 export function firstFreeSubnet6(
   pool: Cidr6,

@@ -2,6 +2,13 @@
 
 import { type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import {
+  getFamily,
+  getHost,
+  isUnspecifiedHost,
+  joinAddress,
+  splitAddress,
+} from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
@@ -11,6 +18,7 @@ import type { Node, NodeRole } from "../model/node.ts";
 import type { Store } from "../store/types.ts";
 import type { CertificateAuthority, Identity } from "../wire/authority.ts";
 import type { JoinReply, JoinRequest, RenewReply, RenewRequest } from "../wire/session.ts";
+import { requireJoinAddresses, requireSharedFamily } from "./address-families.ts";
 import { verifyJoinToken } from "./ca/join-token.ts";
 import { currentIssuer } from "./ca/root-rotation.ts";
 import { requireManagerCandidate } from "./common/feature-levels.ts";
@@ -19,7 +27,7 @@ import { commit } from "./control/commit.ts";
 import { useJoinToken } from "./control/join-tokens.ts";
 import { retryOnConflict } from "./control/retry-on-conflict.ts";
 import { joinNode } from "./control/swarm.ts";
-import { managerAddresses } from "./dispatcher/node-rows.ts";
+import { managerAddresses, managerAlternatives } from "./dispatcher/node-rows.ts";
 import type { ProbeHost } from "./dispatcher/stopped-daemons.ts";
 import type { RaftNode } from "./raft-node.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
@@ -57,7 +65,12 @@ export async function admitNode(
   await raft.linearize();
   const cluster = requireCluster(store.view());
   const { role, customToken } = verifyJoinToken(cluster, request.token, clock.now());
+  const clusterAddress = reachableAddress(request.clusterAddress, remoteAddress);
+  const address = getHost(clusterAddress);
+  requireJoinAddresses(store.view(), clusterAddress, request.dataPathAddress ?? address);
   if (role === "manager") {
+    const families = [getFamily(address), ...(request.families ?? [])];
+    requireSharedFamily(store.view(), families, "this node");
     // Shoal's first two releases send no feature level and cannot be told apart, so assume the
     // second release.
     const level = request.featureLevel ?? featureLevels.secrets;
@@ -65,7 +78,6 @@ export async function admitNode(
   }
   const id = random.id();
   const raftId = role === "manager" ? random.id() : null;
-  const clusterAddress = reachableAddress(request.clusterAddress, remoteAddress);
   const certificatePem = await issueNodeCertificate(
     cluster,
     id,
@@ -74,7 +86,6 @@ export async function admitNode(
     authority,
     clock,
   );
-  const address = clusterAddress.replace(/:\d+$/, "");
   const availability = customToken?.availability ?? request.availability;
   const labels = customToken?.labels ?? {};
   const node = { id, role, availability, labels, address, clusterAddress, raftId };
@@ -106,6 +117,7 @@ export async function admitNode(
     certificatePem,
     caPem: cluster.rootCa.certificatePem,
     managers: managerAddresses(store.view()).filter((manager) => manager !== clusterAddress),
+    managerAlternatives: managerAlternatives(store.view()),
     seenAddress: remoteAddress,
     raftId,
   };
@@ -186,11 +198,10 @@ export async function issueNodeCertificate(
  * source address.
  */
 function reachableAddress(listenAddress: string, remoteHost: string): string {
-  const colon = listenAddress.lastIndexOf(":");
-  const host = listenAddress.slice(0, colon);
-  return ["", "0.0.0.0", "[::]"].includes(host)
-    ? `${remoteHost}${listenAddress.slice(colon)}`
-    : listenAddress;
+  const listen = splitAddress(listenAddress);
+  if (listen === null)
+    throw failure("invalid", `joining: invalid listen address "${listenAddress}"`);
+  return joinAddress(isUnspecifiedHost(listen.host) ? remoteHost : listen.host, listen.port);
 }
 
 function validateJoinRequest(request: JoinRequest): void {
@@ -203,7 +214,7 @@ function validateJoinRequest(request: JoinRequest): void {
   if (!["active", "pause", "drain"].includes(request.availability)) {
     throw failure("invalid", `joining: invalid availability "${String(request.availability)}"`);
   }
-  if (!/^[^\s]*:\d{1,5}$/.test(request.clusterAddress)) {
-    throw failure("invalid", `joining: invalid listen address "${request.clusterAddress}"`);
+  if (!isValidString(request.dataPathAddress ?? "") || !Array.isArray(request.families ?? [])) {
+    throw failure("invalid", "joining: the data path address or the address families are invalid");
   }
 }

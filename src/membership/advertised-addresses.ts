@@ -2,16 +2,26 @@
  * Determines the addresses at which other nodes reach this one. They are recomputed for each
  * session, because a host's addresses can change while it is in a swarm.
  */
-import { isIPv4 } from "node:net";
+
+import { isIP } from "node:net";
 import type { AdvertisedAddresses } from "../backend/swarm.ts";
-import { findSourceAddress, type HostInterface, ipv4Interfaces } from "../io/host/info.ts";
-import { onlyAddress } from "./addresses.ts";
+import { findSourceAddress, type HostInterface, listInterfaces } from "../io/host/info.ts";
+import {
+  getFamily,
+  getHost,
+  getPort,
+  isLoopbackAddress,
+  isUnspecifiedHost,
+  joinAddress,
+} from "../lib/host-port.ts";
+import type { NodeDescription } from "../model/node.ts";
+import { listOtherAddresses, onlyAddress, toStableAddress } from "./addresses.ts";
 import type { RequestedAddresses, SwarmState } from "./swarm-state.ts";
 
 export interface OwnAddresses {
   /** The `host:port` at which managers reach this node. */
   readonly clusterAddress: string;
-  /** The IPv4 address for VXLAN traffic. */
+  /** The address for overlay traffic. */
   readonly dataPathAddress: string;
   /** The reason why other nodes cannot reach this one, or null if no problem is known. */
   readonly problem: string | null;
@@ -31,7 +41,7 @@ export interface HostAddresses {
 }
 
 export const thisHost: HostAddresses = {
-  interfaces: ipv4Interfaces,
+  interfaces: listInterfaces,
   sourceAddressFor: findSourceAddress,
 };
 
@@ -52,21 +62,43 @@ export function toRequestedAddresses(
 /** Returns true if the address belongs to this host. */
 export function isLocalAddress(address: string, interfaces: readonly HostInterface[]): boolean {
   return (
-    address.startsWith("127.") ||
-    interfaces.some((hostInterface) => hostInterface.addresses.includes(address))
+    isLoopbackAddress(address) ||
+    interfaces.some(
+      ({ addresses, expiringAddresses = [] }) =>
+        addresses.includes(address) || expiringAddresses.includes(address),
+    )
   );
 }
 
-/** Returns the `host:port` to connect to. A node reaches itself on its listener, because its advertised address may work only from outside. */
+/**
+ * Returns the `host:port` to connect to. A node reaches itself on its listener, because its
+ * advertised address may work only from outside. It reaches a manager at the address that
+ * manager-routes.ts has chosen.
+ */
 export function dialAddress(state: SwarmState | null, address: string): string {
-  if (address !== state?.clusterAddress) return address;
-  const host = state.listenHost === "0.0.0.0" ? "127.0.0.1" : state.listenHost;
-  return `${host}:${state.listenPort}`;
+  if (address !== state?.clusterAddress) return state?.managerRoutes?.[address] ?? address;
+  const host = isUnspecifiedHost(state.listenHost) ? "127.0.0.1" : state.listenHost;
+  return joinAddress(host, state.listenPort);
+}
+
+/** Returns the fields of the node's description that list its addresses of the other family. */
+export async function describeOtherAddresses(
+  { clusterAddress, listenHost, listenPort }: SwarmState,
+  host: HostAddresses = thisHost,
+): Promise<Pick<NodeDescription, "otherAddresses" | "otherAddressesPort">> {
+  const advertised = getHost(clusterAddress);
+  if (isLoopbackAddress(advertised)) return {};
+  const otherAddresses = listOtherAddresses(advertised, await host.interfaces());
+  if (otherAddresses.length === 0) return {};
+  return {
+    otherAddresses,
+    ...(isUnspecifiedHost(listenHost) && { otherAddressesPort: listenPort }),
+  };
 }
 
 /**
  * Returns the node's current addresses. An address that the host still has is kept, so that a node
- * with several addresses does not switch between them.
+ * with several addresses does not switch between them. A new address is of the same family.
  */
 export async function resolveOwnAddresses(
   state: SwarmState,
@@ -76,8 +108,8 @@ export async function resolveOwnAddresses(
   if (requested === undefined || !requested.here)
     return { clusterAddress, dataPathAddress, problem: null };
   const interfaces = await host.interfaces();
-  const { address, port } = splitHostPort(clusterAddress);
-  const advertised = await currentAddress(address, stripPort(requested.advertise), interfaces, () =>
+  const address = getHost(clusterAddress);
+  const advertised = await currentAddress(address, getHost(requested.advertise), interfaces, () =>
     discoverAddress(state, interfaces, host),
   );
   const advertisedAddress = advertised.address;
@@ -87,9 +119,14 @@ export async function resolveOwnAddresses(
           address: dataPathAddress === address ? advertisedAddress : dataPathAddress,
           isLost: false,
         }
-      : await currentAddress(dataPathAddress, requested.dataPath, interfaces, async () => null);
+      : await currentAddress(
+          dataPathAddress,
+          getHost(requested.dataPath),
+          interfaces,
+          async () => null,
+        );
   return {
-    clusterAddress: `${advertisedAddress}:${port}`,
+    clusterAddress: joinAddress(advertisedAddress, getPort(clusterAddress) ?? state.listenPort),
     dataPathAddress: dataPath.address,
     problem: advertised.isLost
       ? lostAddressText(state, address, "--advertise-addr")
@@ -109,9 +146,11 @@ async function currentAddress(
   const newAddress =
     requested === ""
       ? await discover()
-      : isIPv4(requested)
+      : isIP(requested) !== 0
         ? null
-        : (interfaces.find(({ name }) => name === requested)?.addresses[0] ?? null);
+        : (interfaces
+            .find(({ name }) => name === requested)
+            ?.addresses.find((address) => getFamily(address) === getFamily(previous)) ?? null);
   if (newAddress !== null) return { address: newAddress, isLost: false };
   return { address: previous, isLost: true };
 }
@@ -130,25 +169,18 @@ export function lostAddressText(state: SwarmState, address: string, flag: string
  * only address.
  */
 async function discoverAddress(
-  { managers, clusterAddress, listenHost }: SwarmState,
+  state: SwarmState,
   interfaces: readonly HostInterface[],
   host: HostAddresses,
 ): Promise<string | null> {
-  if (listenHost !== "0.0.0.0") return null;
+  const { managers, clusterAddress, listenHost } = state;
+  if (!isUnspecifiedHost(listenHost)) return null;
+  const family = getFamily(clusterAddress);
   for (const manager of managers) {
-    if (manager === clusterAddress) continue;
-    const found = await host.sourceAddressFor(splitHostPort(manager).address);
-    if (found !== null && !found.startsWith("127.")) return found;
+    const address = dialAddress(state, manager);
+    if (manager === clusterAddress || getFamily(address) !== family) continue;
+    const found = await host.sourceAddressFor(getHost(address));
+    if (found !== null && !isLoopbackAddress(found)) return toStableAddress(found, interfaces);
   }
-  return onlyAddress(interfaces);
-}
-
-function splitHostPort(address: string): { readonly address: string; readonly port: string } {
-  const colon = address.lastIndexOf(":");
-  return { address: address.slice(0, colon), port: address.slice(colon + 1) };
-}
-
-/** Removes the port from an interface name or address. */
-function stripPort(text: string): string {
-  return text.replace(/:\d+$/, "");
+  return onlyAddress(interfaces, family);
 }

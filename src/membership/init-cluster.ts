@@ -2,12 +2,15 @@
  * Prepares the certificates, state and initial rows of a new cluster whose first manager is this
  * node.
  */
+
 import type { AdvertisedAddresses, InitRequest } from "../backend/swarm.ts";
 import { certificateAuthority, createNodeKey } from "../io/cluster/certificates.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { type Clock, nsPerMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import { getHost, joinAddress } from "../lib/host-port.ts";
 import type { Random } from "../lib/random.ts";
+import { requireFirstDataPath } from "../manager/address-families.ts";
 import { firstSubnet, validatePools } from "../manager/control/pools.ts";
 import { createCluster } from "../manager/control/swarm.ts";
 import {
@@ -58,6 +61,7 @@ export async function prepareNewCluster(
   const subnetSize = request.subnetSize || defaultSubnetSize;
   validatePools(request.addressPools, subnetSize, routes);
   const spec = { ...defaultClusterSpec, ...request.spec };
+  requireFirstDataPath(spec, dataPathAddress);
   const root = await certificateAuthority.createRoot(clock.now());
   const identity = await createFirstManagerIdentity(
     root,
@@ -80,7 +84,7 @@ export async function prepareNewCluster(
       id: nodeId,
       role: "manager",
       availability: request.availability,
-      address: clusterAddress.replace(/:\d+$/, ""),
+      address: getHost(clusterAddress),
       clusterAddress,
       raftId: state.raftId,
     },
@@ -97,7 +101,7 @@ export async function firstManagerState(
   const interfaces = await thisHost.interfaces();
   const listen = resolveListen(request.listenAddress, interfaces);
   const advertise = resolveAdvertise(request.advertiseAddress, listen, interfaces);
-  const clusterAddress = `${advertise.host}:${advertise.port}`;
+  const clusterAddress = joinAddress(advertise.host, advertise.port);
   return {
     version: 1,
     nodeId: random.id(),

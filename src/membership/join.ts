@@ -6,14 +6,22 @@
 import type { JoinSwarmRequest } from "../backend/swarm.ts";
 import { createNodeKey } from "../io/cluster/certificates.ts";
 import { fetchRoot, requestJoin } from "../io/cluster/client.ts";
+import { toEndpoint } from "../io/cluster/endpoint.ts";
 import type { TlsIdentity } from "../io/cluster/listener.ts";
 import { errorMessage, failure, ShoalError } from "../lib/errors.ts";
+import { getFamily, isUnspecifiedHost, joinAddress } from "../lib/host-port.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
 import { currentLevel } from "../model/feature-level.ts";
 import type { JoinReply, JoinRequest } from "../wire/session.ts";
-import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
+import {
+  listFamilies,
+  resolveAdvertise,
+  resolveDataPath,
+  resolveListen,
+  toStableAddress,
+} from "./addresses.ts";
 import { isLocalAddress, thisHost, toRequestedAddresses } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
@@ -40,17 +48,33 @@ export async function joinCluster(
     request.advertiseAddress === ""
       ? listen
       : resolveAdvertise(request.advertiseAddress, listen, interfaces);
+  const requestedDataPath = resolveDataPath(request.dataPathAddress, { host: "" }, interfaces);
   const { csrPem, keyPem } = await createNodeKey();
   const body = {
     token: request.joinToken.trim(),
     csrPem,
     availability: request.availability,
-    clusterAddress: `${advertised.host}:${advertised.port}`,
+    clusterAddress: joinAddress(advertised.host, advertised.port),
+    ...(requestedDataPath !== "" && { dataPathAddress: requestedDataPath }),
+    families: isUnspecifiedHost(listen.host) ? listFamilies(interfaces) : [],
     hostname: "",
     featureLevel: currentLevel,
   };
   const reply = await joinThroughAny(request.remoteAddresses, digest, body, timeouts);
-  const host = advertised.host === "0.0.0.0" ? reply.seenAddress : advertised.host;
+  const host = isUnspecifiedHost(advertised.host)
+    ? toStableAddress(reply.seenAddress, interfaces)
+    : advertised.host;
+  const dataPathAddress = requestedDataPath || host;
+  const { managerAlternatives } = reply;
+  if (
+    managerAlternatives === undefined &&
+    [host, dataPathAddress].map(getFamily).includes("IPv6")
+  ) {
+    throw failure(
+      "failed-precondition",
+      `this node cannot join with an IPv6 address, because the manager runs an earlier release; upgrade the managers or use IPv4 addresses, and remove the unused entry with \`docker node rm ${reply.nodeId}\``,
+    );
+  }
   const state: SwarmState = {
     version: 1,
     nodeId: reply.nodeId,
@@ -59,10 +83,11 @@ export async function joinCluster(
     raftId: reply.raftId,
     raftBegun: false,
     managers: reply.managers,
+    managerAlternatives,
     listenHost: listen.host,
     listenPort: listen.port,
-    clusterAddress: `${host}:${advertised.port}`,
-    dataPathAddress: resolveDataPath(request.dataPathAddress, { host }, interfaces),
+    clusterAddress: joinAddress(host, advertised.port),
+    dataPathAddress,
     dataPathPort: defaultDataPathPort,
     asked: toRequestedAddresses(request, isLocalAddress(host, interfaces)),
   };
@@ -101,7 +126,8 @@ export async function findReachableManager(
   for (const address of addresses) {
     try {
       await fetchRoot(address, digest);
-      return /:\d+$/.test(address) ? address : `${address}:2377`;
+      const { host, port } = toEndpoint(address);
+      return joinAddress(host, port);
     } catch (error) {
       failures.push(errorMessage(error));
     }

@@ -2,14 +2,12 @@
  * Determines the addresses of a manager that continues as the only one. Addresses that the user
  * does not specify are kept.
  */
+
 import type { AdvertisedAddresses } from "../backend/swarm.ts";
 import type { HostInterface } from "../io/host/info.ts";
-import {
-  type ListenAddress,
-  resolveAdvertise,
-  resolveDataPath,
-  resolveListen,
-} from "./addresses.ts";
+import { present } from "../lib/assert.ts";
+import { isUnspecifiedHost, joinAddress, splitAddress } from "../lib/host-port.ts";
+import { resolveAdvertise, resolveDataPath, resolveListen } from "./addresses.ts";
 import { isLocalAddress, toRequestedAddresses } from "./advertised-addresses.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
@@ -23,7 +21,8 @@ export function resolveSingleManagerAddresses(
   interfaces: readonly HostInterface[],
 ): SwarmState {
   const { listenHost, listenPort, clusterAddress, dataPathAddress } = previousState;
-  const isStillLocal = (host: string) => host === "0.0.0.0" || isLocalAddress(host, interfaces);
+  const isStillLocal = (host: string) =>
+    isUnspecifiedHost(host) || isLocalAddress(host, interfaces);
   const requestedListen = resolveListen(request.listenAddress, interfaces);
   // The Docker CLI always sends a listen address, and 0.0.0.0:2377 is its default.
   const isDefault = requestedListen.host === "0.0.0.0" && requestedListen.port === 2377;
@@ -31,7 +30,7 @@ export function resolveSingleManagerAddresses(
     isDefault && isStillLocal(listenHost)
       ? { host: listenHost, port: listenPort }
       : requestedListen;
-  const previousAdvertise = splitHostPort(clusterAddress);
+  const previousAdvertise = present(splitAddress(clusterAddress), "a valid cluster address");
   const isExternal = previousState.asked?.here === false;
   const keepsAdvertised =
     isDefault &&
@@ -43,7 +42,7 @@ export function resolveSingleManagerAddresses(
   const hasOwnDataPath =
     dataPathAddress !== previousAdvertise.host && isStillLocal(dataPathAddress);
   const keepsDataPath = request.dataPathAddress === "" && hasOwnDataPath;
-  const address = `${advertise.host}:${advertise.port}`;
+  const address = joinAddress(advertise.host, advertise.port);
   const requested = toRequestedAddresses(request, isLocalAddress(advertise.host, interfaces));
   return {
     ...previousState,
@@ -59,9 +58,4 @@ export function resolveSingleManagerAddresses(
       dataPath: keepsDataPath ? (previousState.asked?.dataPath ?? "") : request.dataPathAddress,
     },
   };
-}
-
-function splitHostPort(address: string): ListenAddress {
-  const colon = address.lastIndexOf(":");
-  return { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) };
 }

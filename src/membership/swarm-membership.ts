@@ -31,14 +31,17 @@ import type { ActionGroup } from "../store/types.ts";
 import type { Channel } from "../wire/channel.ts";
 import { clusterPaths, type ToAgent, type ToManager } from "../wire/session.ts";
 import {
+  describeOtherAddresses,
   dialAddress,
   lostAddressText,
   type NodeNetworkContext,
   resolveOwnAddresses,
+  thisHost,
 } from "./advertised-addresses.ts";
 import type { AgentHandle, AgentOptions } from "./agent-contract.ts";
 import { watchUnlockKey } from "./autolock.ts";
 import { clonedText, outdatedLogText, removedText } from "./docker-messages.ts";
+import { ManagerRoutes } from "./manager-routes.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { type OpenedManager, openManager } from "./open-manager.ts";
 import { SwarmAccess } from "./swarm-access.ts";
@@ -81,6 +84,7 @@ export class SwarmMembership {
   #state: SwarmState;
   readonly #certificate: NodeCertificate;
   readonly #access: SwarmAccess;
+  readonly #routes: ManagerRoutes;
   #listener: ClusterListener | null = null;
   #openedManager: OpenedManager | null = null;
   #agent: AgentHandle | null = null;
@@ -88,6 +92,7 @@ export class SwarmMembership {
   #cancelRoleRetry: () => void = () => {};
   #cancelListenerRetry: () => void = () => {};
   #isListenAddressMissing = false;
+  #isClosed = false;
   #rejectionReason: string | null = null;
   #addressProblem: string | null = null;
   /** The address of the manager that was reached most recently. */
@@ -100,6 +105,11 @@ export class SwarmMembership {
   constructor(state: SwarmState, identity: TlsIdentity | null, options: MembershipOptions) {
     this.#state = state;
     this.#options = options;
+    this.#routes = new ManagerRoutes({
+      state: () => this.#state,
+      save: (change) => this.#saveRoutes(change),
+      host: thisHost,
+    });
     this.#access = new SwarmAccess({
       clock: monotonic(options.clock),
       summary: state.rights,
@@ -273,6 +283,7 @@ export class SwarmMembership {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true;
     this.#certificate.close();
     this.#cancelRoleRetry();
     this.#cancelListenerRetry();
@@ -355,6 +366,10 @@ export class SwarmMembership {
     assert(this.#openedManager === null, "no manager is open on this node yet");
     const { files, clock, random, log, onFatal, timeouts } = this.#options;
     const raftId = present(this.#state.raftId, "a manager's raft id");
+    const dial = (manager: string, path: string) =>
+      this.#routes.connect(manager, (address) =>
+        openSocket(address, path, this.identity, timeouts.factor),
+      );
     const opened = await openManager({
       directory: files.raftDirectory(raftId),
       keyFile: files.keyFile,
@@ -362,11 +377,8 @@ export class SwarmMembership {
       isNewCluster,
       hasExistingLog: this.#state.raftBegun,
       identity: () => this.identity,
-      dial: (address) => openSocket(address, clusterPaths.raft, this.identity, timeouts.factor),
-      dialRelay: async (address) =>
-        createWebSocketChannel(
-          await openSocket(address, clusterPaths.relay, this.identity, timeouts.factor),
-        ),
+      dial: (address) => dial(address, clusterPaths.raft),
+      dialRelay: async (address) => createWebSocketChannel(await dial(address, clusterPaths.relay)),
       timeouts,
       clock,
       random,
@@ -440,7 +452,11 @@ export class SwarmMembership {
       describe: async (peers) => {
         await this.#refreshAddresses();
         const { dataPathAddress } = this.#state;
-        const description = await describe({ dataPathAddress, peers, isAlone: this.#isOnlyNode() });
+        await this.#routes.refresh();
+        const description = {
+          ...(await describe({ dataPathAddress, peers, isAlone: this.#isOnlyNode() })),
+          ...(await describeOtherAddresses(this.#state)),
+        };
         return this.isLocked
           ? description
           : { ...description, certificate: this.#certificate.digests };
@@ -475,10 +491,8 @@ export class SwarmMembership {
 
   async #connect(address: string, timeoutFactor: number): Promise<Channel<ToManager, ToAgent>> {
     try {
-      const session = await openSession(
-        dialAddress(this.#state, address),
-        this.identity,
-        timeoutFactor,
+      const session = await this.#routes.connect(address, (chosen) =>
+        openSession(chosen, this.identity, timeoutFactor),
       );
       this.#lastReachedManager = address;
       return session;
@@ -536,9 +550,17 @@ export class SwarmMembership {
     const { files, log, isCurrent } = this.#options;
     if (!isCurrent(this)) return;
     const managers = message.managers.length > 0 ? message.managers : this.#state.managers;
-    const { rights } = message;
-    if (!isDeepStrictEqual([managers, rights], [this.#state.managers, this.#state.rights])) {
-      await this.#saveState({ managers, rights });
+    const known = {
+      managers,
+      rights: message.rights,
+      managerAlternatives: message.managerAlternatives,
+    };
+    const { rights, managerAlternatives } = this.#state;
+    if (
+      !isDeepStrictEqual(known, { managers: this.#state.managers, rights, managerAlternatives })
+    ) {
+      await this.#saveState(known);
+      await this.#routes.refresh();
     }
     if (message.root !== undefined) await this.#certificate.applyTrustedRoot(message.root);
     const { role, raftId } = message;
@@ -579,6 +601,20 @@ export class SwarmMembership {
           .catch(onFatal);
       });
     }
+  }
+
+  /** The routes also apply if they cannot be saved, because they can be chosen again. */
+  #saveRoutes(change: Pick<SwarmState, "managerRoutes">): Promise<void> {
+    const { saves, files, isCurrent, log } = this.#options;
+    return saves.run(async () => {
+      this.#state = { ...this.#state, ...change };
+      if (this.#isClosed || !isCurrent(this)) return;
+      await files
+        .saveState(this.#state)
+        .catch((error: unknown) =>
+          log.warn({ error: errorMessage(error) }, "saving the managers' addresses failed"),
+        );
+    });
   }
 
   #saveState(change: Partial<SwarmState>): Promise<void> {

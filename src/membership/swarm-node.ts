@@ -12,9 +12,11 @@ import { type FindImage, ImageNameServer } from "../io/cluster/image-names.ts";
 import type { ClusterHandlers, TlsIdentity } from "../io/cluster/listener.ts";
 import { present } from "../lib/assert.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
+import { getHost } from "../lib/host-port.ts";
 import { SerialQueue } from "../lib/serial-queue.ts";
 import { Timeouts } from "../lib/timeouts.ts";
 import { absenceWarnings } from "../manager/absence-warnings.ts";
+import { dataPathWarnings } from "../manager/address-families.ts";
 import { parseTokenDigest } from "../manager/ca/join-token.ts";
 import { rotationWarnings } from "../manager/ca/root-rotation.ts";
 import { parseUnlockKey } from "../manager/ca/unlock-key.ts";
@@ -354,7 +356,7 @@ class DefaultSwarmNode implements SwarmNode {
     return {
       state: this.#stateName(),
       nodeId: state?.nodeId ?? "",
-      nodeAddress: state?.clusterAddress.replace(/:\d+$/, "") ?? "",
+      nodeAddress: getHost(state?.clusterAddress ?? ""),
       error: membership?.isLocked ? lockedText : (membership?.problem ?? ""),
       controlAvailable: manager !== null,
       managers:
@@ -380,6 +382,7 @@ class DefaultSwarmNode implements SwarmNode {
           ...swarmLabelWarnings(view),
           ...encryptionWarnings(view),
           ...mtuWarnings(view),
+          ...dataPathWarnings(view),
           ...listDeliveryFailures(view).map((text) => `WARNING: ${text}`),
           ...listHttpWarnings(view, clock.now()),
           ...(cluster ? raftTickWarnings(cluster.spec) : []),

@@ -2,6 +2,7 @@
  * Persists a node's swarm state, such as its identity and the managers' addresses, in
  * DATA_ROOT/swarm.
  */
+
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isRoot, isValidChain, parseIdentity } from "../io/cluster/certificates.ts";
@@ -16,6 +17,7 @@ import type { InstantMs } from "../lib/clock.ts";
 import { errorMessage, failure, type ShoalError } from "../lib/errors.ts";
 import type { NodeRole } from "../model/node.ts";
 import type { RightsSummary } from "../wire/node-rights.ts";
+import type { ManagerAlternatives } from "../wire/session.ts";
 
 /** The addresses that the user specified when the node joined or created the swarm. */
 export interface RequestedAddresses {
@@ -45,11 +47,15 @@ export interface SwarmState {
   readonly outdatedRaftId?: string;
   /** The last known `host:port` addresses of the managers. */
   readonly managers: readonly string[];
+  /** Absent if the leader runs an earlier release. */
+  readonly managerAlternatives?: ManagerAlternatives | undefined;
+  /** The `host:port` that this node dials for each manager that has alternatives. */
+  readonly managerRoutes?: Readonly<Record<string, string>>;
   readonly listenHost: string;
   readonly listenPort: number;
   /** The `host:port` at which other nodes reach this one. */
   readonly clusterAddress: string;
-  /** The IPv4 address for VXLAN traffic. */
+  /** The address for overlay traffic. */
   readonly dataPathAddress: string;
   readonly dataPathPort: number;
   /**

@@ -1,8 +1,10 @@
 /** Serves this node's metrics at /metrics for Prometheus. */
+
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { promisify } from "node:util";
 import { constants, gzip } from "node:zlib";
 import { errorMessage, failure } from "../lib/errors.ts";
+import { joinAddress } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 
 export interface MetricsServer {
@@ -48,7 +50,7 @@ export async function openMetrics(options: {
       reject(
         failure(
           "unavailable",
-          `cannot listen on ${host}:${port} for the metrics: ${reason}`,
+          `cannot listen on ${joinAddress(host, port)} for the metrics: ${reason}`,
           error,
         ),
       );

@@ -44,3 +44,6 @@ export const defaultDataRoot = "/var/lib/shoal";
 
 /** The directories with CDI specifications. A later one overrides an earlier one. */
 export const cdiSpecDirectories: readonly string[] = ["/etc/cdi", "/var/run/cdi"];
+
+/** The TCP port on which nodes reach each other. */
+export const defaultClusterPort = 2377;

@@ -7,6 +7,9 @@ import { type GenericResource, noResources, type Resources } from "./resources.t
 import type { Labels, Stored } from "./stored.ts";
 import type { VolumeDriverStatus } from "./volume-driver.ts";
 
+/** The maximum length of `NodeDescription.otherAddresses`. */
+export const otherAddressesMax = 4;
+
 export type NodeRole = "worker" | "manager";
 export type Availability = "active" | "pause" | "drain";
 /** The digests that identify a node's current certificate. */
@@ -46,8 +49,15 @@ export interface NodeDescription {
   readonly genericResources: readonly GenericResource[];
   readonly engineVersion: string;
   readonly engineLabels: Labels;
-  /** The IPv4 address on which the node receives VXLAN traffic. */
+  /** The address on which the node receives overlay traffic. An IPv6 address requires the mesh. */
   readonly dataPathAddress: string;
+  /**
+   * The node's stable addresses of the family that it does not advertise, best first. Absent if it
+   * has none, or runs an earlier release.
+   */
+  readonly otherAddresses?: readonly string[];
+  /** The cluster port at `otherAddresses`. Absent if the node listens on one address only. */
+  readonly otherAddressesPort?: number;
   /**
    * True if `dataPathAddress` is not assigned to any of the node's interfaces, for example behind
    * 1:1 NAT.
@@ -151,7 +161,7 @@ export interface Node extends Stored {
   /** Set while the node is down. */
   readonly silence?: NodeSilence | null;
   readonly stateMessage: string;
-  /** The node's IPv4 address as seen by the managers. */
+  /** The node's IP address as seen by the managers. */
   readonly address: string;
   /** `host:port` where this node listens for managers. */
   readonly clusterAddress: string;

@@ -1,5 +1,6 @@
 /** The protocol between a node's agent and a manager, over one mutual-TLS WebSocket at /session. */
 
+import type { AddressFamily } from "../lib/host-port.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
 import type { Network } from "../model/network.ts";
 import type { NodeDescription, NodeLoad, NodeRole } from "../model/node.ts";
@@ -131,6 +132,8 @@ export type ToAgent =
   | {
       readonly kind: "membership";
       readonly managers: readonly string[];
+      /** Absent if no manager has any, or if the leader runs an earlier release. */
+      readonly managerAlternatives?: ManagerAlternatives;
       readonly role: NodeRole;
       readonly raftId: string | null;
       readonly dataPathPort: number;
@@ -196,6 +199,8 @@ export type ToAgent =
       /** The leader's `host:port`, if known. */
       readonly leader: string | null;
     };
+/** The other `host:port` addresses of managers, by the address that they advertise. */
+export type ManagerAlternatives = Readonly<Record<string, readonly string[]>>;
 export interface RebootOrder {
   /** It stays the same when the order is repeated. */
   readonly id: string;
@@ -482,6 +487,10 @@ export interface JoinRequest {
    * request's source address.
    */
   readonly clusterAddress: string;
+  /** Absent if the node uses the host of `clusterAddress`, or runs an earlier release. */
+  readonly dataPathAddress?: string;
+  /** The families on which the node listens, besides that of `clusterAddress`. */
+  readonly families?: readonly AddressFamily[];
   readonly hostname: string;
   /** Absent in the first two releases. */
   readonly featureLevel?: number;
@@ -494,6 +503,8 @@ export interface JoinReply {
   readonly caPem: string;
   /** The `host:port` of every manager. */
   readonly managers: readonly string[];
+  /** Managers of earlier releases do not send this field. */
+  readonly managerAlternatives?: ManagerAlternatives;
   /** The joining node's address as seen by the manager. */
   readonly seenAddress: string;
   /** The Raft peer ID, if the node joins as a manager. */

@@ -4,6 +4,7 @@ import { isIP } from "node:net";
 import type { QuotaBackend, UserBackend } from "../../backend/access.ts";
 import type { SwarmAccess } from "../../daemon/common/store-access.ts";
 import { failure } from "../../lib/errors.ts";
+import { joinAddress } from "../../lib/host-port.ts";
 import { hasDelegation, listDelegates } from "../control/delegation.ts";
 import { computeStackUsage, listQuotaWarnings, removeQuota, setQuota } from "../control/quotas.ts";
 import {
@@ -77,8 +78,7 @@ export function createUserBackend(
       }));
       // Wait until the server certificate contains the new host.
       if (host !== null) await listener.requireAddress();
-      const target = host ?? own.host;
-      const address = `${target.includes(":") ? `[${target}]` : target}:${own.port}`;
+      const address = joinAddress(host ?? own.host, own.port);
       const contextArchive = await createContextArchive(user.spec.name, address, {
         "ca.pem": listTrustedAuthorities(authority)
           .map((trusted) => trusted.certificatePem)

@@ -23,6 +23,7 @@ import { fenceNode } from "../../manager/control/fence.ts";
 import { removeNode, updateNode } from "../../manager/control/nodes.ts";
 import { updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
+import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { taskName } from "../../model/task.ts";
 import { createStackBackend } from "../../stacks/backend/stacks.ts";
@@ -122,7 +123,11 @@ export function createClusterBackend(
       }));
     },
     recoveryPreview: () =>
-      recoveryPreview(swarm.managerOrNull() ?? swarm.manager(), swarm.state()?.nodeId ?? ""),
+      recoveryPreview(
+        swarm.managerOrNull() ?? swarm.manager(),
+        swarm.state()?.nodeId ?? "",
+        (address) => dialAddress(swarm.state(), address),
+      ),
     async backup() {
       const manager = swarm.manager();
       return await takeBackup(manager, swarm.state()?.nodeId ?? "", clock.now());

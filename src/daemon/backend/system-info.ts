@@ -4,7 +4,7 @@ import { hostname } from "node:os";
 import type { SystemInfo } from "../../backend/system.ts";
 import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
-import { formatHostPort } from "../../lib/ipv6.ts";
+import { joinAddress } from "../../lib/host-port.ts";
 import { shoalVersion } from "../../lib/version.ts";
 import { builtInRuntime, nvidiaRuntime } from "../../model/runtimes.ts";
 import type { Config } from "../config/config.ts";
@@ -101,7 +101,7 @@ function unencryptedApiWarnings({ hosts, tls }: Pick<Config, "hosts" | "tls">): 
   return hosts.flatMap((host) =>
     host.kind === "tcp"
       ? [
-          `WARNING: API is accessible on http://${formatHostPort(host)} without encryption.\n         Access to the remote API is equivalent to root access on the host.`,
+          `WARNING: API is accessible on http://${joinAddress(host.host, host.port)} without encryption.\n         Access to the remote API is equivalent to root access on the host.`,
         ]
       : [],
   );

@@ -9,10 +9,11 @@ import { join, resolve } from "node:path";
 import type { ContainerDefaults } from "../../engine/containers/defaults.ts";
 import type { ResolvConf } from "../../engine/containers/etc-files.ts";
 import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
+import { joinAddress, splitAddress } from "../../lib/host-port.ts";
 import { parseCidr } from "../../lib/ipv4.ts";
-import { formatHostPort, parseCidr6, parseIpv6 } from "../../lib/ipv6.ts";
+import { parseCidr6, parseIpv6 } from "../../lib/ipv6.ts";
 import type { AutoJoinSettings } from "../../membership/auto-join.ts";
-import { defaultDataRoot } from "../../model/defaults.ts";
+import { defaultClusterPort, defaultDataRoot } from "../../model/defaults.ts";
 import { parseGenericResources } from "../../model/generic-resources.ts";
 import { logDrivers, parseLogOptions } from "../../model/log-options.ts";
 import type { Proxies } from "../../model/proxies.ts";
@@ -272,8 +273,9 @@ function readAutoJoin(settings: Settings): AutoJoinSettings | null {
     throw failure("invalid", "the settings join and join-token-file must be given together");
   }
   for (const address of managers) {
-    const [, host, port = "2377"] = /^(\w[\w.-]*)(?::(\d{1,5}))?$/.exec(address) ?? [];
-    if (host === undefined || !isPort(port)) throw invalid("join", address, "HOST or HOST:PORT");
+    if (!/^[\w:][\w.:-]*$/.test(splitAddress(address, defaultClusterPort)?.host ?? "")) {
+      throw invalid("join", address, "HOST or HOST:PORT");
+    }
   }
   return { managers, tokenFile: resolve(tokenFile) };
 }
@@ -304,7 +306,7 @@ function readTlsFiles(settings: Settings, hosts: readonly ApiAddress[]): TlsFile
     if (exposedHost?.kind === "tcp") {
       throw failure(
         "invalid",
-        `tcp://${formatHostPort(exposedHost)} without TLS would give root access on this host to anyone who can reach it: use 127.0.0.1, or --tlscacert, --tlscert and --tlskey`,
+        `tcp://${joinAddress(exposedHost.host, exposedHost.port)} without TLS would give root access on this host to anyone who can reach it: use 127.0.0.1, or --tlscacert, --tlscert and --tlskey`,
       );
     }
     return null;
@@ -455,9 +457,9 @@ function parseHost(text: string, defaultPort: number): ApiAddress {
 /** Parses `ADDRESS:PORT`, `[ADDRESS]:PORT`, or `:PORT` for all addresses. */
 function parseListenAddress(name: string, text: string | null): ListenAddress | null {
   if (text === null) return null;
-  const [, host, port = ""] = /^([^:[\]]*|\[[0-9A-Fa-f:]+\]):(\d{1,5})$/.exec(text) ?? [];
-  if (host === undefined || !isPort(port)) throw invalid(name, text, "ADDRESS:PORT");
-  return { host: host.replace(/^\[|\]$/g, "") || "0.0.0.0", port: Number(port) };
+  const address = splitAddress(text);
+  if (address === null) throw invalid(name, text, "ADDRESS:PORT");
+  return { host: address.host || "0.0.0.0", port: address.port };
 }
 
 function readRegistryConfig(settings: Settings): RegistryConfig | null {

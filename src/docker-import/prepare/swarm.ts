@@ -1,7 +1,8 @@
 /** Forms a Shoal swarm from the nodes of Docker's swarm, with the same roles and labels. */
-import { isIPv6 } from "node:net";
+
 import { isDeepStrictEqual } from "node:util";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { getPort, joinAddress } from "../../lib/host-port.ts";
 import { importClusterPort, importDataPathPort } from "../../model/defaults.ts";
 import type { NetworkCheckJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import type { Engine } from "../engine.ts";
@@ -29,7 +30,7 @@ export async function formSwarm(
   const { Swarm: swarm } = await shoal.get<EngineInfo>("/info");
   const self = await shoal.get<NodeJson>(`/nodes/${swarm?.NodeID}`);
   const managerAddress = self.ManagerStatus?.Addr ?? "";
-  const port = Number(managerAddress.split(":").at(-1));
+  const port = getPort(managerAddress) ?? 0;
   const dataPathPort = swarm?.Cluster?.DataPathPort;
   if ((ports.cluster ?? port) !== port || (ports.dataPath ?? dataPathPort) !== dataPathPort) {
     const reason = `Shoal's swarm already exists with the ports ${port} and ${dataPathPort}`;
@@ -109,9 +110,7 @@ async function enterSwarm(engine: Engine, path: string, request: object): Promis
 
 function buildAddresses(session: Session, host: HostInventory, port: number) {
   const address = host.docker?.info.Swarm?.NodeAddr || session.getNode(host.name).address;
-  return isIPv6(address)
-    ? { ListenAddr: `[::]:${port}`, AdvertiseAddr: `[${address}]:${port}` }
-    : { ListenAddr: `0.0.0.0:${port}`, AdvertiseAddr: `${address}:${port}` };
+  return { ListenAddr: `0.0.0.0:${port}`, AdvertiseAddr: joinAddress(address, port) };
 }
 
 /** Gives a new swarm the ingress subnet of Docker's, so that it overlaps no imported network. */

@@ -1,6 +1,8 @@
 /** Validates changes to the HTTP settings. Their values become part of the proxy's configuration. */
+
 import { defaultUserPort } from "../../access/model/user.ts";
 import { errorMessage, failure, type ShoalError } from "../../lib/errors.ts";
+import { getHost, getPort } from "../../lib/host-port.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { isDeepEqual } from "../../manager/common/dirty.ts";
 import { requireLevel } from "../../manager/common/feature-levels.ts";
@@ -229,7 +231,7 @@ function checkPorts(view: View, before: HttpSettings, settings: HttpSettings): v
     throw refuse(`the managers accept users on port ${defaultUserPort}; choose another one`);
   }
   for (const { clusterAddress } of view.table("nodes").all()) {
-    const port = Number(clusterAddress.split(":").at(-1));
+    const port = getPort(clusterAddress) ?? 0;
     if (ports.includes(port)) throw refuse(`the nodes use port ${port} to reach each other`);
   }
 }
@@ -244,7 +246,12 @@ function checkConstraints(view: View, settings: HttpSettings): void {
 function checkAddress(view: View, address: string): void {
   for (const node of view.table("nodes").all()) {
     const { description, clusterAddress } = node;
-    const own = [node.address, description?.dataPathAddress, clusterAddress.split(":")[0]];
+    const own = [
+      node.address,
+      description?.dataPathAddress,
+      getHost(clusterAddress),
+      ...(description?.otherAddresses ?? []),
+    ];
     if (!own.includes(address)) continue;
     throw refuse(
       `${address} is the address of node ${description?.hostname ?? node.id}; the shared address moves between nodes, so choose an unused one`,

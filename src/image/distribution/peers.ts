@@ -4,6 +4,8 @@ import { requestImageHolders } from "../../io/cluster/client.ts";
 import type { FindImage } from "../../io/cluster/image-names.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { ShoalError } from "../../lib/errors.ts";
+import { getPort } from "../../lib/host-port.ts";
+import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
 import type { PeerBlobs } from "../store/content/peer-blobs.ts";
@@ -15,9 +17,10 @@ export function managersAsPeers(swarm: () => SwarmNode): PeerOptions {
       swarm()
         .local()
         .managers.map(({ address }) => address)
-        .filter((address) => address !== swarm().state()?.clusterAddress),
+        .filter((address) => address !== swarm().state()?.clusterAddress)
+        .map((address) => dialAddress(swarm().state(), address)),
     identity: () => swarm().identity(),
-    port: () => swarm().state()?.clusterAddress.split(":").at(-1) ?? "",
+    port: () => String(getPort(swarm().state()?.clusterAddress ?? "") ?? ""),
     clock: systemClock,
   };
 }
@@ -43,7 +46,10 @@ export async function holdersAsPeers(
 export function findOnManagers(swarm: () => SwarmNode, localBlobs: PeerBlobs): FindImage {
   const peers = managersAsPeers(swarm);
   const addresses = () =>
-    managersToQuery(swarm().manager().store.view().table("nodes").all(), swarm().state()?.nodeId);
+    managersToQuery(
+      swarm().manager().store.view().table("nodes").all(),
+      swarm().state()?.nodeId,
+    ).map((address) => dialAddress(swarm().state(), address));
   return async (name, platform, signal) => {
     const localResult = localBlobs.findByName(name, platform).catch((error: unknown) => {
       if (!(error instanceof ShoalError)) throw error;

@@ -2,11 +2,13 @@
  * Resolves the endpoints of a registry: its mirrors, HTTPS, and plain HTTP where allowed (moby
  * registry/service_v2.go).
  */
+
 import { lookup } from "node:dns/promises";
 import { readdir, readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
+import { getHost } from "../../lib/host-port.ts";
 import type { RegistryCredentials } from "../../model/registry.ts";
 import { isInCidr } from "./http/proxy.ts";
 
@@ -100,7 +102,7 @@ async function loadSecuritySettings(
 ): Promise<{ readonly tls: EndpointTls; readonly insecure: boolean }> {
   const insecure = await isInsecure(host, settings.insecureRegistries);
   const tls = await readTls(settings.certificatesDirectory, host, !insecure);
-  const swarmRoot = settings.swarmRoot?.(host.replace(/:\d+$/, "")) ?? null;
+  const swarmRoot = settings.swarmRoot?.(getHost(host)) ?? null;
   return { tls: swarmRoot === null ? tls : { ...tls, swarmRoot }, insecure };
 }
 
@@ -110,7 +112,7 @@ async function loadSecuritySettings(
  */
 async function isInsecure(host: string, insecureRegistries: readonly string[]): Promise<boolean> {
   if (insecureRegistries.includes(host)) return true;
-  const name = host.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
+  const name = getHost(host);
   if (insecureRegistries.includes(name)) return true;
   const blocks = [...alwaysInsecure, ...insecureRegistries.filter((item) => item.includes("/"))];
   // Docker Hub is never in an insecure CIDR block, so skip the DNS lookup for this common case.

@@ -14,6 +14,7 @@ import { ConnectionLimit, listenerCaps } from "../../io/connections/connection-l
 import { inFaultScope, reportFault } from "../../io/faults/fault-scope.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { joinAddress } from "../../lib/host-port.ts";
 import type { Log } from "../../lib/log.ts";
 import { RegistryError, toErrorResponse } from "./errors.ts";
 import { cleanupIntervalMs } from "./limits.ts";
@@ -169,7 +170,7 @@ function listen(server: TcpServer | Server, host: string, port: number, log: Log
     server.once("listening", resolve);
     server.on("error", (error) => {
       if (server.listening) log.error({ error: error.message }, "the registry's listener failed");
-      const message = `cannot listen on ${host}:${port} for the registry: ${error.message}`;
+      const message = `cannot listen on ${joinAddress(host, port)} for the registry: ${error.message}`;
       reject(failure("unavailable", message, error));
     });
     server.listen({ host, port });

@@ -15,6 +15,7 @@ import {
 } from "node:tls";
 import { WebSocket } from "ws";
 import { type ErrorCode, errorMessage, failure, ShoalError } from "../../lib/errors.ts";
+import { joinAddress } from "../../lib/host-port.ts";
 import type { BackupSnapshot } from "../../volumes/model/backup-snapshot.ts";
 import type { Identity } from "../../wire/authority.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
@@ -39,6 +40,7 @@ import type { UsedImagesReply, UsedImagesRequest } from "../../wire/used-images.
 import type { VolumeProbe, VolumeRequest } from "../../wire/volumes.ts";
 import { raftSocketOptions } from "../raft-transport/raft-transport.ts";
 import { identityFromSubject, rootDigest } from "./certificates.ts";
+import { toEndpoint } from "./endpoint.ts";
 import { engineProtocol, type TlsIdentity } from "./listener.ts";
 import { createWebSocketChannel } from "./ws-channel.ts";
 
@@ -55,24 +57,13 @@ const volumeRemovalTimeoutMs = 10 * 60_000;
  */
 const blobAgent = new Agent({ keepAlive: true, maxCachedSessions: 0 });
 
-/** Splits `host:port`. The port defaults to 2377. */
-function splitAddress(address: string): { readonly host: string; readonly port: number } {
-  const match = /^(.*?)(?::(\d+))?$/.exec(address.trim());
-  const host = match?.[1] ?? "";
-  const port = match?.[2] === undefined ? 2377 : Number(match[2]);
-  if (host === "" || port < 1 || port > 65_535) {
-    throw failure("invalid", `invalid address "${address}": it must be HOST or HOST:PORT`);
-  }
-  return { host, port };
-}
-
 /**
  * Fetches the cluster's root certificate from `address`, and rejects it unless it matches `digest`.
  */
 export async function fetchRoot(address: string, digest: string): Promise<string> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const body = await requestJson(
-    { host, port, path: clusterPaths.ca, method: "GET", rejectUnauthorized: false },
+    { ...endpoint, path: clusterPaths.ca, method: "GET", rejectUnauthorized: false },
     null,
     `asking ${address} for its CA`,
   );
@@ -93,10 +84,9 @@ export async function requestJoin(
   body: JoinRequest,
   timeoutFactor = 1,
 ): Promise<JoinReply> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const options = {
-    host,
-    port,
+    ...endpoint,
     path: clusterPaths.join,
     timeout: Math.round(requestTimeoutMs * timeoutFactor),
     method: "POST",
@@ -112,11 +102,10 @@ export async function requestRenewal(
   identity: TlsIdentity,
   csrPem: string,
 ): Promise<RenewReply> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const options = {
     ...clientOptions(identity, "manager"),
-    host,
-    port,
+    ...endpoint,
     path: clusterPaths.renew,
     method: "POST",
   };
@@ -137,11 +126,10 @@ export async function requestAttachment(
   request: AttachmentRequest,
   operation: string,
 ): Promise<unknown> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const options = {
     ...clientOptions(identity, "manager"),
-    host,
-    port,
+    ...endpoint,
     path: clusterPaths.attachments,
     method: "POST",
   };
@@ -157,9 +145,9 @@ export async function requestNodeRights(
   identity: TlsIdentity,
   nodeId: string,
 ): Promise<NodeRights> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const path = `${clusterPaths.nodeRights}?${new URLSearchParams({ node: nodeId })}`;
-  const options = { ...clientOptions(identity, "manager"), host, port, path, method: "GET" };
+  const options = { ...clientOptions(identity, "manager"), ...endpoint, path, method: "GET" };
   try {
     const reply = await requestJson(
       options,
@@ -179,7 +167,7 @@ export async function requestImageHolders(
   image: string,
 ): Promise<readonly string[]> {
   const path = `${clusterPaths.imageHolders}?${new URLSearchParams({ image })}`;
-  const options = { ...clientOptions(identity, "manager"), ...splitAddress(address), path };
+  const options = { ...clientOptions(identity, "manager"), ...toEndpoint(address), path };
   return (await requestJson(options, null, `asking ${address}`)) as readonly string[];
 }
 
@@ -192,7 +180,7 @@ export async function requestRegistryLogins(
   const path = clusterPaths.registryLogins;
   const options = {
     ...clientOptions(identity, "manager"),
-    ...splitAddress(address),
+    ...toEndpoint(address),
     path,
     method: "POST",
   };
@@ -214,9 +202,9 @@ export async function requestUsedImages(
   identity: TlsIdentity,
   request: UsedImagesRequest,
 ): Promise<UsedImagesReply> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const path = clusterPaths.usedImages;
-  const options = { ...clientOptions(identity, "manager"), host, port, path, method: "POST" };
+  const options = { ...clientOptions(identity, "manager"), ...endpoint, path, method: "POST" };
   try {
     return (await requestJson(options, request, `asking ${address}`)) as UsedImagesReply;
   } catch (error) {
@@ -230,9 +218,9 @@ export async function requestNetworkCheck(
   identity: TlsIdentity,
   request: NetworkCheckRequest,
 ): Promise<NetworkCheckReply> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const path = clusterPaths.networkCheck;
-  const options = { ...clientOptions(identity, null), host, port, path, method: "POST" };
+  const options = { ...clientOptions(identity, null), ...endpoint, path, method: "POST" };
   return (await requestJson(options, request, `asking ${address}`)) as NetworkCheckReply;
 }
 
@@ -280,7 +268,7 @@ function postToNode(
   path: string,
   timeout: number,
 ) {
-  const peer = { ...splitAddress(address), checkServerIdentity: requireNodeCertificate(nodeId) };
+  const peer = { ...toEndpoint(address), checkServerIdentity: requireNodeCertificate(nodeId) };
   return { ...clientOptions(identity, null), ...peer, path, method: "POST", timeout };
 }
 
@@ -302,11 +290,12 @@ export async function openSocket(
   identity: TlsIdentity,
   timeoutFactor = 1,
 ): Promise<WebSocket> {
-  const { host, port } = splitAddress(address);
-  const socket = new WebSocket(`wss://${host}:${port}${path}`, {
+  const { host, port, ...lookupOptions } = toEndpoint(address);
+  const socket = new WebSocket(`wss://${joinAddress(host, port)}${path}`, {
     // The TLS options are passed through an agent, because the ws types only allow a
     // checkServerIdentity that returns a boolean.
     agent: new Agent({
+      ...lookupOptions,
       secureContext: getSecureContext(identity),
       checkServerIdentity: requireManagerCertificate,
     }),
@@ -386,14 +375,13 @@ async function openRawStream(
   path: string,
   checkServerIdentity: typeof requireManagerCertificate,
 ): Promise<Duplex> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const operation = `connecting to ${address}`;
   return await new Promise((resolve, reject) => {
     const outgoing = request({
       ...clientOptions(identity, null),
       checkServerIdentity,
-      host,
-      port,
+      ...endpoint,
       path,
       agent: false,
       ...halfOpen,
@@ -431,12 +419,11 @@ export async function* readLogs(
   signal: AbortSignal,
   idleMsMax: number = requestTimeoutMs,
 ): AsyncIterable<string> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const response = await send(
     {
       ...clientOptions(identity, null),
-      host,
-      port,
+      ...endpoint,
       path: `${clusterPaths.logs}?${query}`,
       method: "GET",
       signal,
@@ -480,13 +467,12 @@ export async function getBlob(
   path: string,
   signal: AbortSignal,
 ): Promise<{ readonly blob: IncomingMessage } | { readonly holders: readonly string[] }> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   const operation = `asking ${address} for an image`;
   const response = await send(
     {
       ...clientOptions(identity, null),
-      host,
-      port,
+      ...endpoint,
       path: `${clusterPaths.blobs}/${path}`,
       method: "GET",
       agent: blobAgent,
@@ -505,9 +491,13 @@ export async function getBlob(
 
 /** Returns true if a server accepts TLS connections at `address`. */
 export async function acceptsTls(address: string): Promise<boolean> {
-  const { host, port } = splitAddress(address);
+  const endpoint = toEndpoint(address);
   return await new Promise((resolve) => {
-    const socket = connectTls({ host, port, rejectUnauthorized: false, timeout: connectTimeoutMs });
+    const socket = connectTls({
+      ...endpoint,
+      rejectUnauthorized: false,
+      timeout: connectTimeoutMs,
+    });
     const finish = (ok: boolean) => {
       socket.destroy();
       resolve(ok);

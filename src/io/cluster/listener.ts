@@ -10,6 +10,7 @@ import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import { type WebSocket, WebSocketServer } from "ws";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../../lib/errors.ts";
+import { joinAddress, unmapIpv4Address } from "../../lib/host-port.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Identity } from "../../wire/authority.ts";
@@ -21,6 +22,7 @@ import {
 } from "../../wire/limits.ts";
 import { clusterPaths } from "../../wire/session.ts";
 import { ConnectionLimit, listenerCaps } from "../connections/connection-limit.ts";
+import { listenDualStack } from "../connections/dual-stack.ts";
 import { keyDigest } from "./authority-keys.ts";
 import { identityFromSubject } from "./certificates.ts";
 import { waitForDrain } from "./drained.ts";
@@ -160,7 +162,13 @@ export async function listenForCluster(
   handlers: ClusterHandlers,
   log: Log,
 ): Promise<ClusterListener> {
-  const listener = new MutualTlsListener(`${host}:${port}`, identity, clusterId, handlers, log);
+  const listener = new MutualTlsListener(
+    joinAddress(host, port),
+    identity,
+    clusterId,
+    handlers,
+    log,
+  );
   await listener.listen(host, port);
   return listener;
 }
@@ -215,7 +223,7 @@ class MutualTlsListener implements ClusterListener {
     this.#server.on("tlsClientError", (error) =>
       log.debug({ error: error.message }, "TLS handshake failed"),
     );
-    await listen(this.#server, host, port);
+    await listenDualStack(host, (address) => listen(this.#server, address, port));
     this.#server.on("error", (error) =>
       log.error({ error: error.message }, "the cluster listener failed"),
     );
@@ -478,7 +486,11 @@ async function listen(server: Server, host: string, port: number): Promise<void>
     server.once("error", (error: NodeJS.ErrnoException) => {
       const reason = error.code === "EADDRINUSE" ? "the address is already in use" : error.message;
       reject(
-        failure("unavailable", `listening for the cluster on ${host}:${port}: ${reason}`, error),
+        failure(
+          "unavailable",
+          `listening for the cluster on ${joinAddress(host, port)}: ${reason}`,
+          error,
+        ),
       );
     });
     server.listen(port, host, () => {
@@ -498,11 +510,6 @@ export function getPeerIdentity(socket: TLSSocket): Identity | null {
 
 function firstValue(value: string | string[] | undefined): string | undefined {
   return Array.isArray(value) ? value[0] : value;
-}
-
-/** Converts an IPv4-mapped address from a dual-stack socket to plain IPv4. */
-function unmapIpv4Address(address: string | undefined): string {
-  return (address ?? "").replace(/^::ffff:/, "");
 }
 
 async function readBody(request: IncomingMessage): Promise<unknown> {

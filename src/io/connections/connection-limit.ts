@@ -2,11 +2,13 @@
  * Caps the connections of a listener at a share of the process's open-file limit, so that one listener cannot exhaust
  * the file descriptors of the others. At the cap an idle connection is closed to make room for a new one.
  */
+
 import { readFileSync } from "node:fs";
 import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
 import type { Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { Server as TlsServer } from "node:tls";
+import { unmapIpv4Address } from "../../lib/host-port.ts";
 import type { Log } from "../../lib/log.ts";
 
 export type ListenerKind = "cluster" | "unixApi" | "tcpApi" | "registry" | "dashboard" | "metrics";
@@ -144,7 +146,7 @@ export class ConnectionLimit {
   #admit(socket: Socket, isPlainHttp: boolean): boolean {
     const { share, max } = this.#cap;
     const limit = Math.max(1, Math.min(max, Math.floor(this.#openFilesMax() * share)));
-    const address = socket.remoteAddress ?? "";
+    const address = unmapIpv4Address(socket.remoteAddress);
     while (this.#connections.size >= limit) {
       this.#logLimit(limit, address);
       const evicted = this.#nextToEvict(address);

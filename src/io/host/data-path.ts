@@ -1,7 +1,8 @@
 /** Inspects the host's data path, which carries VXLAN packets to the other nodes. */
 
-import { isIPv4 } from "node:net";
+import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
+import { isLoopbackAddress } from "../../lib/host-port.ts";
 import { execute } from "../programs/execute.ts";
 import { findSourceAddress } from "./info.ts";
 
@@ -21,7 +22,7 @@ export interface DataPath {
   readonly mtu: number;
 }
 export interface DataPathHost {
-  /** Returns the host's IPv4 addresses, each with the MTU of its interface. */
+  /** Returns the host's addresses, each with the MTU of its interface. */
   addresses(): Promise<ReadonlyMap<string, number>>;
   /** Returns the source address of the route to a host, or null if there is no route. */
   sourceAddressFor(host: string): Promise<string | null>;
@@ -37,8 +38,11 @@ export async function inspectDataPath(
   host: DataPathHost = { addresses: readAddresses, sourceAddressFor: findSourceAddress },
 ): Promise<DataPath> {
   const addresses = await host.addresses();
-  const isExternal = !addresses.has(address) && !address.startsWith("127.");
-  const targets = peers.filter(isIPv4).sort().slice(0, peersMax);
+  const isExternal = !addresses.has(address) && !isLoopbackAddress(address);
+  const targets = peers
+    .filter((peer) => isIP(peer) !== 0)
+    .sort()
+    .slice(0, peersMax);
   // Until peers are known, use the route to the external address as an approximation.
   if (isExternal && targets.length === 0) targets.push(address);
   const sources = await Promise.all(targets.map((target) => host.sourceAddressFor(target)));
@@ -52,7 +56,7 @@ export async function inspectDataPath(
  * detected.
  */
 async function readAddresses(): Promise<ReadonlyMap<string, number>> {
-  const args = ["-j", "-4", "address", "show"];
+  const args = ["-j", "address", "show"];
   const { problem, stdout: text } = await execute("ip", args, { timeoutMs: ipTimeoutMs });
   if (problem !== null || text === "") {
     const entries = Object.values(networkInterfaces()).flatMap((list) => list ?? []);

@@ -4,6 +4,7 @@ import { createSocket } from "node:dgram";
 import { readFileSync } from "node:fs";
 import { readFile, statfs } from "node:fs/promises";
 import { availableParallelism, machine, networkInterfaces, release, totalmem } from "node:os";
+import { formatIpv6 } from "../../lib/ipv6.ts";
 import type { CgroupSupport } from "../../model/cgroup-support.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
 import { checkStorage, type StorageCheck } from "../native/storage-check.ts";
@@ -19,6 +20,9 @@ const anyPort = 9;
 
 /** The device group of the interfaces that the core creates, as `ip` prints it. */
 const deviceGroup = String(0x73686f61);
+const meshInterfacePrefix = "wg-shoal-";
+/** The IFA_F flags of an IPv6 address (rtnetlink(7)). */
+const ipv6Flags = { temporary: 0x01, duplicate: 0x08, deprecated: 0x20 } as const;
 
 export interface HostInfo {
   readonly kernelVersion: string;
@@ -195,29 +199,51 @@ export interface HostInterface {
   readonly name: string;
   /**
    * The link type from the kernel, such as "bridge", "veth" or "vxlan". It is "device" for a
-   * network card and "shoal" for one of Shoal's bridges.
+   * network card and "shoal" for one of Shoal's interfaces.
    */
   readonly kind: string;
-  /** The IPv4 addresses in dotted notation. */
+  /** The IPv4 addresses, and the stable global and unique local IPv6 addresses. */
   readonly addresses: readonly string[];
+  /** The temporary and deprecated IPv6 addresses, which the host will give up. */
+  readonly expiringAddresses?: readonly string[];
 }
 
 /**
- * Returns the interfaces in this namespace that have an IPv4 address, except the loopback. The
- * swarm's shared address is omitted, because it moves between nodes.
+ * Returns the interfaces in this namespace that have an address, except the loopback. The swarm's
+ * shared address is omitted, because it moves between nodes.
  */
-export async function ipv4Interfaces(): Promise<readonly HostInterface[]> {
+export async function listInterfaces(): Promise<readonly HostInterface[]> {
   const interfaces = networkInterfaces();
   const { links, sharedAddresses } = await currentLinks(interfaces);
+  // The file is missing if the kernel has no IPv6.
+  const ipv6 = parseIpv6Table(await readFile("/proc/self/net/if_inet6", "utf8").catch(() => ""));
   return Object.entries(interfaces).flatMap(([name, entries]) => {
-    const addresses = (entries ?? [])
-      .filter((entry) => entry.family === "IPv4" && !entry.internal)
+    const all = (entries ?? [])
+      .filter(
+        ({ address, family, internal }) => !internal && (family === "IPv4" || ipv6.has(address)),
+      )
       .map((entry) => entry.address)
       .filter((address) => !sharedAddresses.includes(address));
-    return addresses.length === 0
-      ? []
-      : [{ name, kind: links.get(name)?.kind ?? "device", addresses }];
+    const addresses = all.filter((address) => ipv6.get(address) !== "expiring");
+    const expiringAddresses = all.filter((address) => ipv6.get(address) === "expiring");
+    const kind = name.startsWith(meshInterfacePrefix)
+      ? "shoal"
+      : (links.get(name)?.kind ?? "device");
+    return all.length === 0 ? [] : [{ name, kind, addresses, expiringAddresses }];
   });
+}
+
+/** Returns the usable addresses of global scope in the text of /proc/net/if_inet6. */
+export function parseIpv6Table(table: string): ReadonlyMap<string, "stable" | "expiring"> {
+  return new Map(
+    table.split("\n").flatMap((line) => {
+      const [, digits, flagDigits] = /^([0-9a-f]{32}) \S+ \S+ 00 (\S+)/.exec(line) ?? [];
+      const flags = Number.parseInt(flagDigits ?? "", 16);
+      if (digits === undefined || (flags & ipv6Flags.duplicate) !== 0) return [];
+      const isExpiring = (flags & (ipv6Flags.temporary | ipv6Flags.deprecated)) !== 0;
+      return [[formatIpv6(BigInt(`0x${digits}`)), isExpiring ? "expiring" : "stable"] as const];
+    }),
+  );
 }
 
 /**
@@ -225,11 +251,12 @@ export async function ipv4Interfaces(): Promise<readonly HostInterface[]> {
  * sent.
  */
 export async function findSourceAddress(host: string): Promise<string | null> {
-  const socket = createSocket("udp4");
+  const socket = createSocket(host.includes(":") ? "udp6" : "udp4");
   try {
     return await new Promise((resolve) => {
       socket.once("error", () => resolve(null));
-      socket.connect(anyPort, host, () => resolve(socket.address().address));
+      socket.once("connect", () => resolve(socket.address().address));
+      socket.connect(anyPort, host);
     });
   } finally {
     socket.close();

@@ -6,6 +6,7 @@ import { validateNodeSpec } from "../../model/validate.ts";
 import type { RaftStatus } from "../../raft/types.ts";
 import { checkRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
+import { listNodeFamilies, requireSharedFamily } from "../address-families.ts";
 import { requireManagerCandidate } from "../common/feature-levels.ts";
 import { lookUp, requireCluster } from "../common/lookup.ts";
 import { quorumWithout } from "../raft-membership.ts";
@@ -32,6 +33,7 @@ export function updateNode(
   if (node.spec.role === "worker" && spec.role === "manager" && node.description !== null) {
     const { description } = node;
     requireManagerCandidate(view, describedLevel(description), `node ${description.hostname}`);
+    requireSharedFamily(view, listNodeFamilies(node), `node ${description.hostname}`);
   }
   const checks: Action[] = [];
   if (node.spec.role === "manager" && spec.role === "worker") {

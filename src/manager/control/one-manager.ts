@@ -2,6 +2,7 @@
  * Recovers a cluster with a single manager after the others are lost, based on that manager's
  * store.
  */
+import { getHost } from "../../lib/host-port.ts";
 import { type Node, withoutManager } from "../../model/node.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
@@ -43,7 +44,7 @@ export function makeSoleManager(view: View, survivor: SurvivingManager): ActionG
 }
 
 function writeManagerRow(view: View, { nodeId, raftId, clusterAddress }: SurvivingManager): Action {
-  const address = clusterAddress.replace(/:\d+$/, "");
+  const address = getHost(clusterAddress);
   const manager = { raftId, address: clusterAddress };
   const node = view.table("nodes").get(nodeId);
   if (node === undefined) {

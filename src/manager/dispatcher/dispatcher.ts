@@ -42,7 +42,7 @@ import {
 } from "./leaving-tasks.ts";
 import { arrivingMsMax, assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
 import { LogSessions } from "./log-sessions.ts";
-import { findCluster, managerAddresses } from "./node-rows.ts";
+import { describeManager, findCluster, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
 import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
@@ -515,9 +515,7 @@ class LeaderDispatcher implements Dispatcher {
       this.#releaseTasks(this.#leavingTasks.markNodeLost(after.id));
     }
     if (before !== null) this.#states.observe(before.id, after);
-    if (JSON.stringify(before?.manager ?? null) !== JSON.stringify(after?.manager ?? null)) {
-      this.#markMembershipStale();
-    }
+    if (describeManager(before) !== describeManager(after)) this.#markMembershipStale();
   }
 
   #markMembershipStale(): void {

@@ -1,10 +1,16 @@
 /** Helpers with which the dispatcher reads and writes node rows and the cluster row. */
 
+import {
+  isLoopbackAddress,
+  isUnspecifiedHost,
+  joinAddress,
+  splitAddress,
+} from "../../lib/host-port.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Node } from "../../model/node.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
-import type { TrustedRoot } from "../../wire/session.ts";
+import type { ManagerAlternatives, TrustedRoot } from "../../wire/session.ts";
 
 /** Returns the cluster row, or null if it does not exist yet. */
 export function findCluster(view: View): Cluster | null {
@@ -34,6 +40,28 @@ export function managerAddresses(view: View): readonly string[] {
   return addresses;
 }
 
+/** Returns the other addresses at which the managers listen. */
+export function managerAlternatives(view: View): ManagerAlternatives {
+  const alternatives: Record<string, readonly string[]> = {};
+  for (const node of view.table("nodes").by("manager", "yes")) {
+    const addresses = listAlternatives(node);
+    if (node.manager !== null && addresses.length > 0)
+      alternatives[node.manager.address] = addresses;
+  }
+  return alternatives;
+}
+
+/** Returns each `host:port` at which a node listens, besides the one that it advertises. */
+export function listAlternatives({ description }: Node): readonly string[] {
+  const { otherAddresses = [], otherAddressesPort: port } = description ?? {};
+  return port === undefined ? [] : otherAddresses.map((host) => joinAddress(host, port));
+}
+
+/** Returns what other nodes know about a manager, as a value that can be compared. */
+export function describeManager(node: Node | null): string {
+  return node?.manager == null ? "" : JSON.stringify([node.manager, listAlternatives(node)]);
+}
+
 /**
  * Returns the address that the node reports, or its source address if it listens on all addresses.
  */
@@ -42,15 +70,14 @@ export function resolveNodeAddress(
   sourceAddress: string,
   node: Node,
 ): Pick<Node, "address" | "clusterAddress"> {
-  const colon = listenAddress.lastIndexOf(":");
-  if (colon < 0) return { address: node.address, clusterAddress: node.clusterAddress };
-  const host = listenAddress.slice(0, colon);
-  if (!["", "0.0.0.0", "[::]"].includes(host))
-    return { address: host, clusterAddress: listenAddress };
+  const listen = splitAddress(listenAddress);
+  if (listen === null) return { address: node.address, clusterAddress: node.clusterAddress };
+  if (!isUnspecifiedHost(listen.host))
+    return { address: listen.host, clusterAddress: listenAddress };
   // An agent on a manager's host connects from a loopback address, which other nodes cannot use.
   const address =
-    sourceAddress === "" || sourceAddress.startsWith("127.") ? node.address : sourceAddress;
-  return { address, clusterAddress: address + listenAddress.slice(colon) };
+    sourceAddress === "" || isLoopbackAddress(sourceAddress) ? node.address : sourceAddress;
+  return { address, clusterAddress: joinAddress(address, listen.port) };
 }
 
 /** Returns the action that updates a node, or null if no field would change. */

@@ -1,8 +1,11 @@
 /** Validates the agents' reports and converts them to row changes. */
 
 import type { InstantMs } from "../../lib/clock.ts";
+import { parseIpv4 } from "../../lib/ipv4.ts";
+import { parseIpv6 } from "../../lib/ipv6.ts";
 import { nodeDevicesMax } from "../../model/device-reservations.ts";
 import type { ConditionEffect, NodeDescription } from "../../model/node.ts";
+import { otherAddressesMax } from "../../model/node.ts";
 import { conditionEffects } from "../../model/node-conditions.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { Task, TaskStatus } from "../../model/task.ts";
@@ -94,6 +97,8 @@ export function isDescription(value: unknown): value is NodeDescription {
     isNumber(value["resources"]["nanoCpus"]) &&
     isNumber(value["resources"]["memoryBytes"]) &&
     isNumber(value["underlayMtu"]) &&
+    isOtherAddresses(value["otherAddresses"] ?? []) &&
+    Number.isInteger(value["otherAddressesPort"] ?? 0) &&
     (value["externalDataPath"] ?? true) === true &&
     [value["routes"], value["nameServers"] ?? [], value["runtimes"] ?? []].every(
       (list) => Array.isArray(list) && list.every((item) => typeof item === "string"),
@@ -110,6 +115,12 @@ export function isDescription(value: unknown): value is NodeDescription {
     (value["boot"] === undefined || isBootStatus(value["boot"])) &&
     JSON.stringify(value).length <= descriptionLengthMax
   );
+}
+
+function isOtherAddresses(value: unknown): boolean {
+  const isAddress = (text: unknown) =>
+    typeof text === "string" && (parseIpv4(text) ?? parseIpv6(text)) !== null;
+  return Array.isArray(value) && value.length <= otherAddressesMax && value.every(isAddress);
 }
 
 function isBootStatus(value: unknown): boolean {

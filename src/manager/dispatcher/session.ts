@@ -18,7 +18,12 @@ import {
   missedHeartbeatsMax,
   nodesPerScaleStep,
 } from "./limits.ts";
-import { findCluster, resolveNodeAddress, trustedRootField } from "./node-rows.ts";
+import {
+  findCluster,
+  managerAlternatives,
+  resolveNodeAddress,
+  trustedRootField,
+} from "./node-rows.ts";
 
 export type AgentChannel = Channel<ToAgent, ToManager>;
 
@@ -154,12 +159,14 @@ export function buildMembershipMessage(
   view: View,
 ): Extract<ToAgent, { readonly kind: "membership" }> {
   const ownAddress = resolveNodeAddress(listenAddress, peer.address, node).clusterAddress;
+  const alternatives = managerAlternatives(view);
   // A node is a manager from when it gets a Raft ID until Raft has removed it. Its certificate
   // reflects that role.
   return {
     kind: "membership",
     // The node's row may still have its old address.
     managers: managers.map((address) => (address === node.manager?.address ? ownAddress : address)),
+    ...(Object.keys(alternatives).length > 0 && { managerAlternatives: alternatives }),
     role: node.manager === null ? "worker" : "manager",
     raftId: node.manager?.raftId ?? null,
     dataPathPort: cluster?.dataPathPort ?? 0,

@@ -7,9 +7,12 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { InitRequest, JoinSwarmRequest } from "../../backend/swarm.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
+import { joinAddress } from "../../lib/host-port.ts";
 import { silentLog } from "../../lib/log.ts";
+import { currentLevel } from "../../model/feature-level.ts";
 import type { NodeDescription } from "../../model/node.ts";
 import { createAgent } from "../../worker/agent.ts";
 import { FakeExecutor, FakeNetworks, MemoryWorkerDb } from "../../worker/testing/fakes.ts";
@@ -28,6 +31,7 @@ const description: NodeDescription = {
   dataPathAddress: "127.0.0.1",
   underlayMtu: 1500,
   routes: [],
+  featureLevel: currentLevel,
 };
 
 export class LoopbackNodes {
@@ -118,8 +122,8 @@ export class LoopbackNodes {
   }
 
   /** Creates a swarm and returns the address for joining it. */
-  async init(node: SwarmNode): Promise<string> {
-    const address = await freeAddress();
+  async init(node: SwarmNode, given: Partial<InitRequest> = {}): Promise<string> {
+    const address = given.advertiseAddress ?? (await freeAddress());
     await node.init({
       listenAddress: address,
       advertiseAddress: address,
@@ -131,11 +135,17 @@ export class LoopbackNodes {
       addressPools: [],
       subnetSize: 0,
       spec: {},
+      ...given,
     });
     return address;
   }
 
-  async join(node: SwarmNode, joinToken: string, remote: string): Promise<void> {
+  async join(
+    node: SwarmNode,
+    joinToken: string,
+    remote: string,
+    given: Partial<JoinSwarmRequest> = {},
+  ): Promise<void> {
     const address = await freeAddress();
     await node.join({
       listenAddress: address,
@@ -144,15 +154,16 @@ export class LoopbackNodes {
       remoteAddresses: [remote],
       joinToken,
       availability: "active",
+      ...given,
     });
   }
 }
 
-async function freeAddress(): Promise<string> {
+export async function freeAddress(host = "127.0.0.1"): Promise<string> {
   return await new Promise((resolve) => {
-    const probe = createServer().listen(0, "127.0.0.1", () => {
+    const probe = createServer().listen(0, host, () => {
       const { port } = probe.address() as { port: number };
-      probe.close(() => resolve(`127.0.0.1:${port}`));
+      probe.close(() => resolve(joinAddress(host, port)));
     });
   });
 }

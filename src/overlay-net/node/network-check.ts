@@ -1,5 +1,6 @@
 /** Tests a node's connectivity to other nodes for `shoal network doctor`. */
 
+import { getFamily } from "../../lib/host-port.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { NetworkCheckReply, NetworkCheckRequest, PeerCheck } from "../../wire/session.ts";
@@ -48,7 +49,9 @@ export async function checkNetworks(
   }
 
   const noResults: ReadonlyMap<string, boolean> = new Map();
-  const getDataPathAddress = (peer: Peer) => peer.dataPathAddress;
+  // The core pings only IPv4 addresses.
+  const getDataPathAddress = ({ dataPathAddress }: Peer) =>
+    getFamily(dataPathAddress) === "IPv4" ? dataPathAddress : null;
   const getIngressAddress = (peer: Peer) => peer.ingressAddress;
   const connectionLimit = new Semaphore(connectionsMax);
   const [connected, direct, forwarded, overlay, fullMtu] = await Promise.all([

@@ -150,3 +150,8 @@ export function firstFreeSubnet(
   }
   return null;
 }
+
+/** VXLAN runs over IPv4. A node with an IPv6 data path has no tunnel until it has a mesh address. */
+export function isTunnelAddress(nodeAddress: string): boolean {
+  return !nodeAddress.includes(":");
+}

@@ -1,6 +1,7 @@
 /**
  * Diagnoses a swarm's networks by turning the check results of its nodes into findings with advice.
  */
+import { getPort } from "../../lib/host-port.ts";
 import { overlaps, parseCidr } from "../../lib/ipv4.ts";
 import type { Network } from "../../model/network.ts";
 import type { NetworkCheckReply, PeerCheck } from "../../wire/session.ts";
@@ -71,7 +72,7 @@ function pairFindings(
   const finding = (check: string, problem: Finding["problem"]): Finding => {
     return { node: name, peer: peer.name, check, problem };
   };
-  const port = peer.clusterAddress.split(":").at(-1);
+  const port = getPort(peer.clusterAddress);
   const findings = [
     finding(
       `tcp ${port}`,

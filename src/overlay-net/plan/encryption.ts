@@ -1,8 +1,10 @@
 /** Plans the encryption of overlay traffic between this node and other nodes. */
+
 import { isEncrypted, type NetworkSecrets } from "../../model/encryption.ts";
 import type { Network } from "../../model/network.ts";
 import type { NativeEncryption, NetworkOp } from "../../wire/native.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
+import { isTunnelAddress } from "./addresses.ts";
 
 export interface DesiredEncryption {
   readonly port: number;
@@ -39,7 +41,7 @@ export function planEncryption(
   networks: readonly Network[],
 ): DesiredEncryption | null {
   const ids = new Set(networks.filter(isEncrypted).map(({ id }) => id));
-  if (ids.size === 0) return null;
+  if (ids.size === 0 || !isTunnelAddress(localAddress)) return null;
   const remotes = new Set(
     peers.filter(({ networkId }) => ids.has(networkId)).map(({ nodeAddress }) => nodeAddress),
   );
@@ -47,7 +49,7 @@ export function planEncryption(
   return {
     port: encryptedPort(dataPathPort),
     local: localAddress,
-    remotes: [...remotes].sort(),
+    remotes: [...remotes].filter(isTunnelAddress).sort(),
     secrets: secrets ?? null,
   };
 }

@@ -2,6 +2,7 @@
  * Computes the desired networks and ports of a node from its assignment. The code is pure, so the
  * simulator runs the same logic.
  */
+
 import { assert } from "../../lib/assert.ts";
 import { formatIpv4, overlaps, parseCidr, parseIpv4 } from "../../lib/ipv4.ts";
 import { isEncrypted, type NetworkSecrets } from "../../model/encryption.ts";
@@ -9,6 +10,7 @@ import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { NativeHostBridge, NativeSandbox } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
+import { isTunnelAddress } from "./addresses.ts";
 import { backendsByService, orderBackends } from "./backends.ts";
 import type { DesiredPort } from "./desired-port.ts";
 import { type DesiredEncryption, encryptedPort, planEncryption } from "./encryption.ts";
@@ -212,14 +214,17 @@ export function planNetworks(input: PlanInput): NetworkState {
     if (bridge === null) continue;
     if (!spec.ingress && !isUsed(id)) continue;
     const linkAddress = spec.internal ? null : links.allocate(vni);
-    const remotePeers = peers.filter((peer) => peer.nodeId !== input.nodeId);
+    const remotePeers = peers.filter(
+      (peer) => peer.nodeId !== input.nodeId && isTunnelAddress(peer.nodeAddress),
+    );
     sandboxes.set(sandboxName(vni), {
       sandbox: sandboxName(vni),
       networkId: id,
       bridge,
       vxlan: {
         vni,
-        local: input.isExternal ? "0.0.0.0" : input.localAddress,
+        local:
+          input.isExternal || !isTunnelAddress(input.localAddress) ? "0.0.0.0" : input.localAddress,
         mtu,
         ...(isEncrypted(network)
           ? { port: encryptedPort(input.dataPathPort), encrypted: true }

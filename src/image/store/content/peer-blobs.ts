@@ -2,10 +2,12 @@
  * Serves image blobs to other nodes by digest. Blobs cannot be listed, so a node can only request
  * digests that it learned from the cluster.
  */
+
 import type { ServerResponse } from "node:http";
 import { waitForDrain } from "../../../io/cluster/drained.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import { bracketHost } from "../../../lib/host-port.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { type Digest, isDigest } from "../../format/content-store.ts";
 import type { ImageContents, ImageStore } from "../../format/image-store.ts";
@@ -108,7 +110,7 @@ export class PeerBlobs {
       throw failure("not-found", `${digest} is not stored on this node`);
     }
     const port = query.get("port") ?? "";
-    const requester = `${address}:${port}`;
+    const requester = `${bracketHost(address)}:${port}`;
     const recipients = this.#recipients.get(digest);
     const shouldRefer =
       query.has("refer") &&
