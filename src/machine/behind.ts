@@ -1,6 +1,7 @@
 /** Decides the addresses of a machine from what it is behind: a NAT router, an IPv6-only network or nothing. */
+
 import { failure } from "../lib/errors.ts";
-import { formatHostPort } from "../lib/ipv6.ts";
+import { joinAddress } from "../lib/host-port.ts";
 import {
   getIpv6Address,
   getMachineSubnet,
@@ -106,5 +107,5 @@ export function getInterfaceAddresses(
 /** Returns the `HOST:PORT` at which `machine` joins the swarm of `manager`. */
 export function getJoinAddress(manager: MachineRecord, machine: MachineRecord): string {
   const ipv6 = machine.behind === "ipv6-only" ? findIpv6Address(manager) : null;
-  return formatHostPort({ host: ipv6 ?? getReachableAddress(manager), port: swarmPort });
+  return joinAddress(ipv6 ?? getReachableAddress(manager), swarmPort);
 }

@@ -1,7 +1,8 @@
 /** `shoal machine create` and the flags that it shares with `cluster create`. */
+
 import { isIPv6 } from "node:net";
 import { failure } from "../../lib/errors.ts";
-import { formatHostPort } from "../../lib/ipv6.ts";
+import { joinAddress } from "../../lib/host-port.ts";
 import { hasRouter, parseBehind, swarmPort } from "../../machine/behind.ts";
 import { PreCreateFailure } from "../../machine/provision.ts";
 import {
@@ -280,7 +281,7 @@ function swarmPlan(flags: Flags): SwarmPlan | null {
   const remote = join.slice(separatorIndex + 1);
   const token = join.slice(0, separatorIndex);
   if (isIPv6(remote)) {
-    return { kind: "join", token, remote: formatHostPort({ host: remote, port: swarmPort }) };
+    return { kind: "join", token, remote: joinAddress(remote, swarmPort) };
   }
   return { kind: "join", token, remote: /:\d+$/.test(remote) ? remote : `${remote}:${swarmPort}` };
 }

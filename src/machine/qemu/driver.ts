@@ -2,13 +2,14 @@
  * A driver that runs machines in QEMU. Each has its own kernel, disk and address, and connects to
  * the same switch as netns machines.
  */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { accessSync, constants, existsSync, readFileSync } from "node:fs";
 import { chmod, copyFile, mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { failure } from "../../lib/errors.ts";
-import { formatHostPort } from "../../lib/ipv6.ts";
+import { joinAddress } from "../../lib/host-port.ts";
 import { getReachableAddress } from "../behind.ts";
 import type { Driver, DriverDependencies, DriverFeatures, SpawnOptions } from "../driver.ts";
 import { fillDiskScript, freeDiskScript } from "../faults/full-disk.ts";
@@ -318,7 +319,7 @@ export class QemuDriver implements Driver {
     return getReachableAddress(machine);
   }
   url(machine: MachineRecord): string {
-    return `tcp://${formatHostPort({ host: this.address(machine), port: defaultApiPort })}`;
+    return `tcp://${joinAddress(this.address(machine), defaultApiPort)}`;
   }
   async logTail(machine: MachineRecord): Promise<string> {
     return logTail(this.#file(machine, "machine.log"));
