@@ -398,8 +398,9 @@ const ownNetworks: readonly Intended[] = [
     ],
   },
   {
-    difference: "A port is published on `::` only if the container has an IPv6 address.",
-    reason: "Shoal has no userland proxy that would translate IPv6 to IPv4.",
+    difference: "A port is listed on `::` only if the container has an IPv6 address.",
+    reason:
+      "For other containers, the userland proxy serves only TCP, and only as an addition to the IPv4 port.",
     rules: [
       { key: /^NetworkSettings\.Ports\.\d+\/\w+\.1\.Host(Ip|Port)$/, shoal: absent },
       { key: /^line .* -> \[::\]:/, shoal: absent, command: /^docker port/ },

@@ -21,6 +21,13 @@ export interface PublishedPort {
    * The host address to listen on, or absent for all addresses. Only standalone containers use it.
    */
   readonly hostAddress?: string;
+  /** True if the port was requested on `0.0.0.0`, which excludes the IPv6 addresses. */
+  readonly ipv4Only?: true;
+}
+
+/** Returns true if the port is requested on all IPv4 and all IPv6 addresses. */
+export function isOnBothFamilies({ hostAddress, ipv4Only }: PublishedPort): boolean {
+  return hostAddress === undefined && ipv4Only !== true;
 }
 
 /**

@@ -105,7 +105,10 @@ export type NetworkOp =
        * sandbox.
        */
       readonly direct?: true;
-      /** If true, this port on `::1` only adds that address to the same port on all addresses. */
+      /**
+       * If true, the core's proxy serves this port on `::` or `::1`, in addition to the same port on
+       * all IPv4 addresses. Its target is an IPv4 address that the host can reach.
+       */
       readonly implied?: true;
     }
   | {
@@ -113,6 +116,8 @@ export type NetworkOp =
       readonly protocol: "tcp" | "udp" | "sctp";
       readonly port: number;
       readonly address?: string;
+      /** Must be true if it was in port-put. */
+      readonly implied?: true;
     }
   /**
    * Creates the VXLAN device `vxlan0` in the host namespace, moves it to the sandbox and attaches
@@ -247,6 +252,8 @@ export interface NativePort {
   readonly targets: readonly NativeTarget[];
   /** See `keepsClient` in port-put. */
   readonly keepsClient?: true;
+  /** See `implied` in port-put. */
+  readonly implied?: true;
 }
 
 /** The state of a sandbox as read from the kernel, with the same field names as NetworkOp. */

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import type { Container } from "../../model/container.ts";
 import type { EndpointConfig } from "../../model/host-config.ts";
-import type { PublishedPort } from "../../model/port.ts";
+import { isOnBothFamilies, type PublishedPort } from "../../model/port.ts";
 
 /** Docker's name for the default network. */
 const defaultNetwork = "bridge";
@@ -87,7 +87,7 @@ function publishedPorts({
   if (hostConfig?.endpoints.length === 0) return [];
   if (!networks.some(({ ipv6 }) => ipv6 !== undefined && ipv6.gateway !== "")) return ports;
   return ports.flatMap((port) =>
-    port.hostAddress === undefined ? [port, { ...port, hostAddress: anyIpv6Address }] : [port],
+    isOnBothFamilies(port) ? [port, { ...port, hostAddress: anyIpv6Address }] : [port],
   );
 }
 

@@ -87,8 +87,9 @@ function readHostAddress(
   address: string,
   protocol: PortRange["protocol"],
   binding: GoJsonReader,
-): Pick<PublishedPort, "hostAddress"> {
-  if (address === "" || address === "0.0.0.0") return {};
+): Pick<PublishedPort, "hostAddress" | "ipv4Only"> {
+  if (address === "") return {};
+  if (address === "0.0.0.0") return { ipv4Only: true };
   if (isIPv4(address)) return { hostAddress: address };
   const ipv6 = parseIpv6(address);
   // The kernel cannot forward ::1, and the core's proxy for it handles only TCP.

@@ -269,7 +269,7 @@ export const dockerdKeys: readonly DockerdKey[] = [
   ),
   defineKey("swarm-raft-election-tick", "count", [0], raftTiming, useSlowdown),
   defineKey("swarm-raft-heartbeat-tick", "count", [0], raftTiming, useSlowdown),
-  defineKey("userland-proxy-path", "text", anyValue, "The proxy for ports on [::1] is built in."),
+  defineKey("userland-proxy-path", "text", anyValue, "The userland proxy is built in."),
   defineKey("userns-remap", "text", [""], "Shoal does not remap user IDs.", rootOnly),
 ];
 

@@ -185,10 +185,7 @@ const settings: readonly Setting[] = [
     ...text("tlsverify", "Verify client certificates (always enabled with TLS)"),
     kind: "switch",
   },
-  toggle(
-    "userland-proxy",
-    "Also serve the published TCP ports of containers at [::1] (default true)",
-  ),
+  toggle("userland-proxy", "Serve published TCP ports over IPv6 through a proxy (default true)"),
 ];
 
 function text(key: string, help: string): Setting {

@@ -63,7 +63,7 @@ export interface NodeNetworksOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly firewall?: HostFirewall;
-  /** If true, ports on all addresses are also opened on `::1`. */
+  /** If true, the core's proxy serves the TCP ports that the kernel cannot forward over IPv6. */
   readonly userlandProxy?: boolean;
   /** Returns the node-local networks. The first one is the default network. */
   readonly locals: () => readonly LocalNetwork[];

@@ -41,7 +41,7 @@ export class ProxyNetworks {
       const network = this.#localNetworks().find((item) => item.id === networkId);
       if (network !== undefined) this.#users.getAllocator(network).restore(id, address);
     }
-    this.#users.put({ id, containerId: id, ...connection, dns: null, names: [] });
+    this.#register(id, connection);
   }
 
   /** Gives a created container its interfaces, without ports. */
@@ -55,7 +55,7 @@ export class ProxyNetworks {
       ? gatewayAttachment({ network, hasIpv6: wantsIpv6 }, address, mac)
       : localAttachment(network, address, mac);
     const connection = { attachments: [overlay, uplink], hostPorts: [] };
-    this.#users.put({ id, containerId: id, ...connection, dns: null, names: [] });
+    this.#register(id, connection);
     await this.#reconciler.applyFor(id);
     return connection;
   }
@@ -100,5 +100,11 @@ export class ProxyNetworks {
 
   async release(id: string): Promise<void> {
     if (this.#users.remove(id)) await this.#reconciler.applyRelease();
+  }
+
+  /** Routes can allow only some subnets, so a remote client must never appear as the host. */
+  #register(id: string, connection: ProxyConnection): void {
+    const user = { id, containerId: id, ...connection, dns: null, names: [] };
+    this.#users.put({ ...user, needsClientAddress: true });
   }
 }

@@ -107,7 +107,7 @@ export function toKernelState(desired: NetworkState): KernelState {
       ports: ports.map(({ port }) => port),
     })),
     ports: [...desired.published.values()].map(
-      ({ sandbox: _sandbox, userId: _userId, direct: _direct, implied: _implied, ...port }) => port,
+      ({ sandbox: _sandbox, userId: _userId, direct: _direct, ...port }) => port,
     ),
     encryption: toKernelEncryption(desired.encryption),
   };
@@ -281,8 +281,13 @@ function closingSteps(
   actual: readonly NativePort[],
   desired: NetworkState["published"],
 ): readonly NetworkOp[] {
+  const isKept = (item: NativePort) => {
+    const port = desired.get(portKey(publishedPort(item)));
+    // A port is closed before it moves between the proxy and the kernel.
+    return port !== undefined && port.implied === item.implied;
+  };
   return actual
-    .filter((item) => !desired.has(portKey(publishedPort(item))))
+    .filter((item) => !isKept(item))
     .map(({ targets: _targets, keepsClient: _keepsClient, ...port }) => ({
       op: "port-remove",
       ...port,
@@ -306,6 +311,7 @@ function publicationSteps(
 function hasSameTargets(actual: NativePort | undefined, desired: NativePort): boolean {
   if (
     actual === undefined ||
+    actual.implied !== desired.implied ||
     !haveSameItems(actual.targets.map(formatTarget), desired.targets.map(formatTarget))
   ) {
     return false;

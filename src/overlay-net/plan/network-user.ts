@@ -31,6 +31,8 @@ export interface NetworkUser {
   readonly attachments: readonly UserAttachment[];
   /** The published host ports, each with its assigned number. */
   readonly hostPorts: readonly PublishedPort[];
+  /** If true, remote clients reach the ports only in ways that preserve their addresses. */
+  readonly needsClientAddress?: true;
 }
 
 /** Returns the attachment with the settings of its interface. */

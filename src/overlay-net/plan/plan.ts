@@ -33,7 +33,7 @@ import {
   type DesiredPublication,
   publishHost,
   publishIngress,
-  publishOnIpv6Loopback,
+  publishThroughProxy,
 } from "./published-ports.ts";
 
 export interface PlanInput {
@@ -52,7 +52,7 @@ export interface PlanInput {
   /** The node-local networks. */
   readonly locals: readonly LocalNetwork[];
   readonly users: readonly NetworkUser[];
-  /** If true, ports on all addresses are also opened on `::1`. */
+  /** If true, the core's proxy serves the TCP ports that the kernel cannot forward over IPv6. */
   readonly userlandProxy?: boolean;
   /** The secrets for encrypted networks. Absent if they are not known yet. */
   readonly secrets?: NetworkSecrets;
@@ -265,7 +265,7 @@ export function planNetworks(input: PlanInput): NetworkState {
     overlappingSandboxes,
     hostBridgeNetworkIds,
   );
-  if (input.userlandProxy) publishOnIpv6Loopback(published);
+  if (input.userlandProxy) publishThroughProxy(published, users);
   const activeNetworks = input.networks.filter(({ vni }) => sandboxes.has(sandboxName(vni)));
   return {
     sandboxes,

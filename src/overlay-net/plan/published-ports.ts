@@ -1,5 +1,5 @@
 /** Plans which host ports are forwarded to which containers. */
-import { type PublishedPort, portKey } from "../../model/port.ts";
+import { isOnBothFamilies, type PublishedPort, portKey } from "../../model/port.ts";
 import type { NativePort, NativeTarget } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { backendsByService, orderBackends } from "./backends.ts";
@@ -15,8 +15,6 @@ export interface DesiredPublication extends NativePort {
   readonly sandbox?: string;
   /** True if the target is a container on a host bridge. */
   readonly direct?: true;
-  /** True for a port on `::1` that exists because the port is open on all addresses. */
-  readonly implied?: true;
 }
 
 /**
@@ -82,7 +80,7 @@ export function publishHost(
         published.set(portKey(port), { ...publication(port, [target], options), ...direct });
       }
       // Add the IPv6 port after the IPv4 port, whose socket reserves the port for both families.
-      if (ipv6 !== undefined && (isIpv6Port || port.hostAddress === undefined)) {
+      if (ipv6 !== undefined && (isIpv6Port || isOnBothFamilies(port))) {
         const ipv6Port = { ...port, hostAddress: port.hostAddress ?? anyIpv6Address };
         const target = { address: ipv6.address, port: port.target };
         const options = { userId: id, sandbox: undefined, keepsClient: false };
@@ -95,14 +93,39 @@ export function publishHost(
 }
 
 /**
- * Also opens on `::1` the TCP ports of containers on host bridges that are open on all addresses.
- * The kernel cannot forward that address, so the core proxies it.
+ * Opens the TCP ports that are on all addresses over IPv6 too, through the core's proxy. The proxy
+ * hides the client's address, so it serves only `::1` if the target depends on that address, or if
+ * the kernel forwards the other addresses.
  */
-export function publishOnIpv6Loopback(published: Map<string, DesiredPublication>): void {
-  for (const port of [...published.values()]) {
-    if (port.protocol !== "tcp" || port.address !== undefined || !port.direct) continue;
-    const implied = { ...port, address: ipv6Loopback, implied: true } as const;
-    published.set(portKey(publishedPort(implied)), implied);
+export function publishThroughProxy(
+  published: Map<string, DesiredPublication>,
+  users: readonly NetworkUser[],
+): void {
+  const usersById = new Map(users.map((user) => [user.id, user]));
+  const ipv4OnlyKeys = new Set(
+    users.flatMap(({ hostPorts, id }) =>
+      hostPorts.filter(({ ipv4Only }) => ipv4Only).map((port) => `${id} ${portKey(port)}`),
+    ),
+  );
+  for (const [key, ipv4Port] of [...published]) {
+    const { direct, keepsClient, port, protocol, targets, userId } = ipv4Port;
+    if (protocol !== "tcp" || ipv4Port.address !== undefined) continue;
+    // Without a listener, a port that has no target refuses connections, as it does over IPv4.
+    if (targets.length === 0 || ipv4OnlyKeys.has(`${userId} ${key}`)) continue;
+    const keyOn = (hostAddress: string) => portKey({ protocol, published: port, hostAddress });
+    const needsClientAddress =
+      userId === null ? keepsClient : usersById.get(userId)?.needsClientAddress;
+    const address =
+      needsClientAddress || published.has(keyOn(anyIpv6Address)) ? ipv6Loopback : anyIpv6Address;
+    published.set(keyOn(address), {
+      protocol,
+      port,
+      address,
+      // The host has no route into a sandbox, and the IPv4 port already balances its targets.
+      targets: direct ? targets : [{ address: "127.0.0.1", port }],
+      implied: true,
+      userId,
+    });
   }
 }
 

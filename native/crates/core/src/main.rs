@@ -24,8 +24,8 @@ mod validate;
 mod watcher;
 mod zygote;
 
-use shoal_net::loopback_proxy::relay;
 use shoal_net::resolver::hold_lookups;
+use shoal_net::userland_proxy::relay;
 use shoal_protocol::Failure;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
@@ -137,7 +137,7 @@ fn check_storage(directory: &std::path::Path) -> Result<(), Failure> {
 fn run_relay() -> Result<(), Failure> {
     let channel = std::io::stdin().as_fd().try_clone_to_owned();
     let outcome = channel.and_then(relay::run);
-    outcome.map_err(|error| Failure::io("relaying connections to ports on [::1]", &error))
+    outcome.map_err(|error| Failure::io("relaying IPv6 connections to published ports", &error))
 }
 
 fn exit_code(outcome: Result<(), Failure>) -> ExitCode {

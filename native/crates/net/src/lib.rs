@@ -9,7 +9,6 @@ mod host_firewall;
 pub mod interface;
 pub mod ipv6;
 pub mod link;
-pub mod loopback_proxy;
 pub mod macvlan;
 mod mtu;
 pub mod named_netns;
@@ -40,6 +39,7 @@ pub mod snapshot;
 pub mod stale;
 pub mod types;
 pub mod uplink;
+pub mod userland_proxy;
 pub mod veth;
 pub mod vni;
 

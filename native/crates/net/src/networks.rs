@@ -6,7 +6,6 @@ use crate::error::SandboxError;
 use crate::host_bridge::{self, HostBridgeSnapshot};
 use crate::ipv6;
 use crate::link::{self, BRIDGE, Vxlan};
-use crate::loopback_proxy::LoopbackPorts;
 use crate::macvlan;
 use crate::mtu;
 use crate::named_netns::{self, NamedNetns};
@@ -24,6 +23,7 @@ use crate::snapshot::{self, Snapshot};
 use crate::stale::StaleFlows;
 use crate::types::{self, Address, Cidr, checked_mtu};
 use crate::uplink::{self, Host};
+use crate::userland_proxy::ProxiedPorts;
 use crate::veth::Endpoint;
 use crate::vni;
 use serde::Deserialize;
@@ -44,7 +44,7 @@ pub struct Networks {
     host: Host,
     ports: Ports,
     ipv6_ports: Ipv6Ports,
-    loopback_ports: LoopbackPorts,
+    proxied_ports: ProxiedPorts,
     encryption: Encryption,
 }
 
@@ -68,7 +68,7 @@ impl Networks {
             host,
             ports,
             ipv6_ports,
-            loopback_ports: LoopbackPorts::default(),
+            proxied_ports: ProxiedPorts::default(),
             encryption: Encryption::default(),
         })
     }
@@ -92,7 +92,7 @@ impl Networks {
                     sandboxes: &mut self.sandboxes,
                     ipv4: &mut self.ports,
                     ipv6: &mut self.ipv6_ports,
-                    loopback: &mut self.loopback_ports,
+                    proxied: &mut self.proxied_ports,
                     stale: &mut stale,
                 };
                 failures.append(&mut batch.apply(&ports));
@@ -151,7 +151,7 @@ impl Networks {
             .all(&mut self.host, &mut self.sandboxes, &uplinks)
             .map_err(read_error)?;
         ports.extend(self.ipv6_ports.all(&mut self.host).map_err(read_error)?);
-        ports.extend(self.loopback_ports.all());
+        ports.extend(self.proxied_ports.all());
         Ok((snapshots, ports))
     }
 

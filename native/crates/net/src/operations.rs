@@ -176,7 +176,8 @@ pub struct PortPut {
     /// Whether the single target is a container on a host bridge.
     #[serde(default)]
     pub direct: bool,
-    /// Whether this port on `::1` only adds that address to the same port on all addresses.
+    /// Whether the proxy serves this port on `::` or `::1`, in addition to the same port on all
+    /// IPv4 addresses.
     #[serde(default)]
     pub implied: bool,
 }
@@ -187,6 +188,9 @@ pub struct PortRemove {
     pub protocol: Protocol,
     pub port: u16,
     pub address: Option<String>,
+    /// Whether the port was published with `implied`.
+    #[serde(default)]
+    pub implied: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]

@@ -1,7 +1,6 @@
 //! Applies consecutive operations on published ports as one batch, so that a large port range takes a few reads and transactions.
 
 use crate::error::SandboxError;
-use crate::loopback_proxy::{LoopbackPorts, is_loopback};
 use crate::operations::{Operation, PortPut, PortRemove};
 use crate::ports::Ports;
 use crate::ports_ipv6::Ipv6Ports;
@@ -9,6 +8,7 @@ use crate::sandboxes::Sandboxes;
 use crate::stale::StaleFlows;
 use crate::types;
 use crate::uplink::Host;
+use crate::userland_proxy::{ProxiedPorts, is_proxied};
 use shoal_protocol::Failure;
 use std::collections::HashSet;
 use std::mem::discriminant;
@@ -26,7 +26,7 @@ pub struct PortBatch<'a> {
     pub sandboxes: &'a mut Sandboxes,
     pub ipv4: &'a mut Ports,
     pub ipv6: &'a mut Ipv6Ports,
-    pub loopback: &'a mut LoopbackPorts,
+    pub proxied: &'a mut ProxiedPorts,
     pub stale: &'a mut StaleFlows,
 }
 
@@ -48,6 +48,7 @@ pub fn leading_batch(operations: &[Result<Operation, Failure>]) -> Vec<&Operatio
                 protocol,
                 port,
                 address,
+                ..
             })) = next
             else {
                 return false;
@@ -88,23 +89,25 @@ impl PortBatch<'_> {
     }
 
     fn batch(&mut self, port_operations: &[&Operation]) -> BatchResult {
-        // Both are indexed by address family: IPv4, IPv6, and `::1`, which needs a proxy.
+        // Both are indexed by address family: IPv4, IPv6, and IPv6 through the proxy.
         let mut puts = [Vec::new(), Vec::new(), Vec::new()];
         let mut removals = [Vec::new(), Vec::new(), Vec::new()];
         let mut families = Vec::with_capacity(port_operations.len());
         for operation in port_operations {
-            let family = |address: &Option<String>| {
+            let family = |address: &Option<String>, implied| {
+                if is_proxied(address.as_deref(), implied) {
+                    return 2;
+                }
                 usize::from(address.as_ref().is_some_and(|text| text.contains(':')))
-                    + usize::from(is_loopback(address.as_deref()))
             };
             match operation {
                 Operation::PortPut(put) => {
-                    families.push(family(&put.address));
-                    puts[family(&put.address)].push(put);
+                    families.push(family(&put.address, put.implied));
+                    puts[family(&put.address, put.implied)].push(put);
                 }
                 Operation::PortRemove(removal) => {
-                    families.push(family(&removal.address));
-                    removals[family(&removal.address)].push(removal);
+                    families.push(family(&removal.address, removal.implied));
+                    removals[family(&removal.address, removal.implied)].push(removal);
                 }
                 _ => unreachable!("a batch has only port operations"),
             }
@@ -114,7 +117,7 @@ impl PortBatch<'_> {
             sandboxes,
             ipv4,
             ipv6,
-            loopback,
+            proxied,
             stale,
         } = self;
         // IPv4 goes first, because its wildcard socket reserves the port for both families.
@@ -122,13 +125,13 @@ impl PortBatch<'_> {
             [
                 ipv4.remove(host, sandboxes, &removals[0], stale)?,
                 ipv6.remove(host, &removals[1])?,
-                loopback.remove(&removals[2]),
+                proxied.remove(&removals[2]),
             ]
         } else {
             [
                 ipv4.put(host, sandboxes, &puts[0], stale)?,
                 ipv6.put(host, &puts[1], ipv4)?,
-                loopback.put(host, &puts[2], ipv4)?,
+                proxied.put(host, &puts[2], ipv4)?,
             ]
         };
         let mut results = results.map(Vec::into_iter);

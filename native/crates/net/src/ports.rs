@@ -12,7 +12,7 @@ use crate::netlink::socket::NetlinkError;
 use crate::operations::{PortPut, PortRemove, Protocol, Target};
 use crate::port::{Port, sandbox_port_key};
 use crate::port_run::BatchResult;
-use crate::reservation::{self, Reservation};
+use crate::reservation::{self, Ipv6Side, Reservation};
 use crate::sandboxes::Sandboxes;
 use crate::services::{self, CLIENT_PRESERVING_PORTS, PORTS};
 use crate::stale::StaleFlows;
@@ -39,6 +39,8 @@ pub struct PortSnapshot {
     pub targets: Vec<TargetSnapshot>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_client: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub implied: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -63,9 +65,8 @@ impl Ports {
         let reserved = published
             .into_keys()
             .filter_map(|port| {
-                let reserved =
-                    namespace::inside(&host.namespace, || reservation::reserve(port)).ok()?;
-                Some((port, reserved))
+                let reserve = || reservation::reserve(port, Ipv6Side::Optional);
+                Some((port, namespace::inside(&host.namespace, reserve).ok()?))
             })
             .collect();
         Self { reserved }
@@ -105,12 +106,13 @@ impl Ports {
                         targets.len()
                     )));
                 };
-                self.reserve(host, port)?;
+                // Like dockerd, refuse a container's port if a process has its IPv6 side.
+                self.reserve(host, port, Ipv6Side::Required)?;
                 changes.push(Change::new(&before, port, Some(target)));
                 return Ok(());
             }
             let host_uplink = find_uplink(&uplinks, requested.sandbox.as_deref(), &targets)?;
-            self.reserve(host, port)?;
+            self.reserve(host, port, Ipv6Side::Optional)?;
             let after = host_uplink.map(|host_uplink| {
                 let destination = choose_sandbox_port(&before, &used, port, host_uplink.address);
                 let destination = SocketAddrV4::new(host_uplink.address, destination);
@@ -150,7 +152,7 @@ impl Ports {
     }
 
     /// Reserves a port, so that no host process or other published port can use it.
-    fn reserve(&mut self, host: &Host, port: Port) -> Result<(), SandboxError> {
+    fn reserve(&mut self, host: &Host, port: Port, ipv6: Ipv6Side) -> Result<(), SandboxError> {
         if self.reserved.contains_key(&port) {
             return Ok(());
         }
@@ -169,7 +171,7 @@ impl Ports {
                 "port {port} is taken: {other} is already published"
             )));
         }
-        let reserved = namespace::inside(&host.namespace, || reservation::reserve(port))
+        let reserved = namespace::inside(&host.namespace, || reservation::reserve(port, ipv6))
             .map_err(|error| reservation_error(port, error))?;
         self.reserved.insert(port, reserved);
         Ok(())
@@ -288,6 +290,7 @@ impl Ports {
                 address: port.address.map(IpAddr::from),
                 targets,
                 keeps_client,
+                implied: false,
             })
             .collect())
     }

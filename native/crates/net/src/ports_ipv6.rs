@@ -61,8 +61,9 @@ impl Ipv6Ports {
                 }
             };
             if let Entry::Vacant(slot) = self.reserved.entry(port) {
+                let wildcard = ipv4.wildcard(port.protocol, port.number);
                 let is_covered_by_ipv4 =
-                    port.address.is_none() && ipv4.wildcard(port.protocol, port.number).is_some();
+                    port.address.is_none() && wildcard.is_some_and(Reservation::is_dual_stack);
                 slot.insert(if is_covered_by_ipv4 {
                     None
                 } else {
@@ -112,6 +113,7 @@ impl Ipv6Ports {
                 address: Some(port.address.unwrap_or(Ipv6Addr::UNSPECIFIED).into()),
                 targets,
                 keeps_client: false,
+                implied: false,
             })
             .collect())
     }

@@ -4,7 +4,9 @@
 use crate::operations::Protocol;
 use crate::port::Port;
 use rustix::io::Errno;
-use rustix::net::sockopt::{set_ipv6_v6only, set_socket_recv_buffer_size, set_socket_reuseaddr};
+use rustix::net::sockopt::{
+    ipv6_v6only, set_ipv6_v6only, set_socket_recv_buffer_size, set_socket_reuseaddr,
+};
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType, ipproto};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -16,10 +18,38 @@ pub struct Reservation {
     socket: Option<OwnedFd>,
 }
 
+impl Reservation {
+    /// Returns whether it holds the port on all addresses of both families.
+    pub fn is_dual_stack(&self) -> bool {
+        let is_ipv6_only = self.socket.as_ref().map(ipv6_v6only);
+        matches!(is_ipv6_only, None | Some(Ok(false)))
+    }
+}
+
+/// Whether a port on all addresses needs its IPv6 side to be free too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ipv6Side {
+    Required,
+    /// A process that uses the port only over IPv6 keeps it.
+    Optional,
+}
+
 /// Reserves a port in the calling thread's namespace. Fails with EADDRINUSE if a process is using
 /// it.
-pub fn reserve(port: Port) -> io::Result<Reservation> {
-    let socket = match bind(port, false) {
+pub fn reserve(port: Port, ipv6: Ipv6Side) -> io::Result<Reservation> {
+    let may_omit_ipv6 = ipv6 == Ipv6Side::Optional && port.address.is_none();
+    let socket = match bind_unused(port) {
+        Err(error) if is_address_in_use(&error) && may_omit_ipv6 => bind_unused(Port {
+            address: Some(Ipv4Addr::UNSPECIFIED),
+            ..port
+        })?,
+        other => other?,
+    };
+    Ok(Reservation { socket })
+}
+
+fn bind_unused(port: Port) -> io::Result<Option<OwnedFd>> {
+    match bind(port, false) {
         // Connections of a server that has exited may still be in TIME_WAIT, which should not block
         // the reservation.
         Err(error) if is_address_in_use(&error) && port.protocol == Protocol::Tcp => {
@@ -28,11 +58,10 @@ pub fn reserve(port: Port) -> io::Result<Reservation> {
                 net::listen(probe, 0)?;
             }
             drop(probe);
-            bind(port, true)?
+            bind(port, true)
         }
-        other => other?,
-    };
-    Ok(Reservation { socket })
+        other => other,
+    }
 }
 
 /// Reserves a port on one IPv6 address, or on all of them.
@@ -41,8 +70,10 @@ pub fn reserve_ipv6(protocol: Protocol, address: Ipv6Addr, port: u16) -> io::Res
     Ok(Reservation { socket })
 }
 
-/// Listens on `[::1]`. `wildcard` is the reservation of the same port on all addresses, if any.
-pub fn listen_on_ipv6_loopback(
+/// Listens for IPv6 connections. `wildcard` is the reservation of the same port on all addresses, if
+/// any.
+pub fn listen_on_ipv6(
+    address: Ipv6Addr,
     port: u16,
     wildcard: Option<&Reservation>,
 ) -> io::Result<TcpListener> {
@@ -51,13 +82,17 @@ pub fn listen_on_ipv6_loopback(
         Some(socket) => set_socket_reuseaddr(socket, reuse),
         None => Ok(()),
     };
+    let (family, kind) = (AddressFamily::INET6, SocketType::STREAM);
+    let listener = net::socket_with(family, kind, SocketFlags::CLOEXEC, None)?;
+    set_socket_reuseaddr(&listener, true)?;
+    set_ipv6_v6only(&listener, true)?;
     allow_reuse(true)?;
-    let listener = TcpListener::bind((Ipv6Addr::LOCALHOST, port));
-    allow_reuse(false)?;
-    let listener = listener?;
     // The kernel lowers the backlog to its own maximum.
-    net::listen(&listener, i32::MAX)?;
-    Ok(listener)
+    let listening = net::bind(&listener, &SocketAddr::from((address, port)))
+        .and_then(|()| net::listen(&listener, i32::MAX));
+    allow_reuse(false)?;
+    listening?;
+    Ok(listener.into())
 }
 
 /// Returns whether binding an IPv6 address failed because the host has IPv6 disabled.

@@ -15,11 +15,12 @@ use std::net::{SocketAddrV4, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
-/// The maximum number of connections. Further ones are closed immediately.
-const CONNECTIONS_MAX: usize = 16_384;
+/// The maximum number of connections. One target can have half of them, which is fewer than the
+/// kernel has source ports.
+const CONNECTIONS_MAX: usize = 32_768;
 /// The most that is copied in one direction before other connections get their turn.
 const CHUNK_BYTES: usize = 256 * 1024;
-/// The idle time after which the kernel checks that the container still exists.
+/// The idle time after which the kernel checks that the client and the container still exist.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 /// The token of the channel. Connections count from 1.
 const CHANNEL: u64 = 0;
@@ -42,13 +43,15 @@ pub fn run(channel: OwnedFd) -> io::Result<()> {
     let poll = Poll::new()?;
     poll.add(&channel, CHANNEL, EventFlags::IN)?;
     let mut is_open = true;
-    let mut connections = HashMap::new();
+    let mut connections = HashMap::<u64, Connection>::new();
+    let mut quota = Quota::new(CONNECTIONS_MAX);
     let mut last_token = CHANNEL;
     let mut buffer = vec![0; CHUNK_BYTES];
     while is_open || !connections.is_empty() {
         for ready in poll.wait(None)? {
             if let Some(connection) = connections.get_mut(&ready.token) {
-                if !Connection::advance(connection, &poll, ready.token, &mut buffer) {
+                if !connection.advance(&poll, ready.token, &mut buffer) {
+                    quota.release(connection.target);
                     connections.remove(&ready.token);
                 }
             } else if ready.token == CHANNEL {
@@ -57,10 +60,11 @@ pub fn run(channel: OwnedFd) -> io::Result<()> {
                         is_open = false;
                         poll.remove(&channel)?;
                     }
-                    Received::Client(client, target) if connections.len() < CONNECTIONS_MAX => {
+                    Received::Client(client, target) if quota.admits(target) => {
                         last_token += 1;
                         // A failure closes the client's connection, which tells the client.
                         if let Ok(opened) = Connection::open(client, target, &poll, last_token) {
+                            quota.take(target);
                             connections.insert(last_token, opened);
                         }
                     }
@@ -70,6 +74,36 @@ pub fn run(channel: OwnedFd) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Admits a connection while its target has fewer than remain free, so that the clients of one port
+/// cannot lock out those of the others.
+struct Quota {
+    free: usize,
+    used: HashMap<SocketAddrV4, usize>,
+}
+
+impl Quota {
+    fn new(free: usize) -> Self {
+        let used = HashMap::new();
+        Self { free, used }
+    }
+
+    fn admits(&self, target: SocketAddrV4) -> bool {
+        self.used.get(&target).copied().unwrap_or(0) < self.free
+    }
+
+    fn take(&mut self, target: SocketAddrV4) {
+        self.free -= 1;
+        *self.used.entry(target).or_default() += 1;
+    }
+
+    fn release(&mut self, target: SocketAddrV4) {
+        self.free += 1;
+        if let Some(count @ 2..) = self.used.remove(&target) {
+            self.used.insert(target, count - 1);
+        }
+    }
 }
 
 enum Received {
@@ -101,6 +135,7 @@ fn receive(channel: &OwnedFd) -> io::Result<Received> {
 struct Connection {
     /// The client's socket and the target's.
     sockets: [OwnedFd; 2],
+    target: SocketAddrV4,
     is_connected: bool,
     /// Whether the input of each socket has ended.
     has_ended: [bool; 2],
@@ -110,19 +145,20 @@ impl Connection {
     fn open(client: OwnedFd, target: SocketAddrV4, poll: &Poll, token: u64) -> io::Result<Self> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let server = net::socket_with(AddressFamily::INET, SocketType::STREAM, flags, None)?;
-        sockopt::set_socket_keepalive(&server, true)?;
-        sockopt::set_tcp_keepidle(&server, KEEPALIVE_IDLE)?;
         match net::connect(&server, &target) {
             Ok(()) | Err(Errno::INPROGRESS) => {}
             Err(error) => return Err(error.into()),
         }
         let sockets = [client, server];
         for socket in &sockets {
+            sockopt::set_socket_keepalive(socket, true)?;
+            sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE)?;
             sockopt::set_tcp_nodelay(socket, true)?;
             poll.add(socket, token, EDGES)?;
         }
         Ok(Self {
             sockets,
+            target,
             is_connected: false,
             has_ended: [false; 2],
         })
@@ -235,6 +271,26 @@ mod tests {
             server.join().unwrap();
             relay.join().unwrap().unwrap();
         }
+    }
+
+    #[test]
+    fn a_busy_target_leaves_connections_for_the_others() {
+        let target = |port| SocketAddrV4::new([127, 0, 0, 1].into(), port);
+        let mut quota = Quota::new(16);
+        let mut fill = |port| {
+            let mut count = 0;
+            while quota.admits(target(port)) {
+                quota.take(target(port));
+                count += 1;
+            }
+            count
+        };
+        assert_eq!([1, 2, 3, 4, 5, 6].map(&mut fill), [8, 4, 2, 1, 1, 0]);
+        for _ in 0..8 {
+            quota.release(target(1));
+        }
+        assert!(quota.admits(target(6)));
+        assert!(!quota.used.contains_key(&target(1)));
     }
 
     fn assert_reset(mut client: TcpStream, relay: JoinHandle<io::Result<()>>) {

@@ -1,4 +1,4 @@
-//! Accepts the connections to all ports on `[::1]` on one thread, and passes them to the relay.
+//! Accepts the connections to all proxied ports on one thread, and passes them to the relay.
 
 use super::relay;
 use crate::poll::Poll;
@@ -42,13 +42,13 @@ impl Acceptor {
         let serve = move || {
             loop {
                 if let Err(error) = serving.serve_once() {
-                    eprintln!("shoal-core: forwarding a connection to a port on [::1]: {error}");
+                    eprintln!("shoal-core: forwarding an IPv6 connection: {error}");
                     thread::sleep(RETRY_DELAY);
                 }
             }
         };
         thread::Builder::new()
-            .name("loopback".into())
+            .name("userland-proxy".into())
             .spawn(serve)?;
         Ok(Self { shared })
     }

@@ -1,6 +1,8 @@
-//! TCP ports that are published on `[::1]`. The kernel cannot forward them, because a packet with
-//! the source address `::1` cannot leave the loopback interface. The core accepts each connection
-//! and passes it to the relay process, which copies the bytes to the container's IPv4 address.
+//! TCP ports that are reached over IPv6 although their targets have only IPv4, and those on `[::1]`,
+//! because a packet with that source address cannot leave the loopback interface. The kernel can
+//! forward neither. The core accepts each connection and passes it to the relay process, which
+//! copies the bytes to an IPv4 address: that of a container, or the same port on 127.0.0.1, where
+//! the kernel balances the connection like any other.
 
 mod acceptor;
 pub mod relay;
@@ -17,20 +19,26 @@ use acceptor::Acceptor;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 
-/// Returns whether an operation's host address is `::1`.
-pub fn is_loopback(address: Option<&str>) -> bool {
-    address.is_some_and(|text| text.parse() == Ok(Ipv6Addr::LOCALHOST))
+/// Returns whether the proxy serves the port of an operation.
+pub fn is_proxied(address: Option<&str>, implied: bool) -> bool {
+    implied || address.is_some_and(|text| text.parse() == Ok(Ipv6Addr::LOCALHOST))
 }
 
-/// The ports on `[::1]`. A new core has none until the daemon publishes them again.
+/// The proxied ports. A new core has none until the daemon publishes them again.
 #[derive(Default)]
-pub struct LoopbackPorts {
-    targets: BTreeMap<u16, SocketAddrV4>,
+pub struct ProxiedPorts {
+    ports: BTreeMap<u16, ProxiedPort>,
     /// Started for the first port.
     acceptor: Option<Acceptor>,
 }
 
-impl LoopbackPorts {
+struct ProxiedPort {
+    address: Ipv6Addr,
+    target: SocketAddrV4,
+    implied: bool,
+}
+
+impl ProxiedPorts {
     /// Sends each port's new connections to its target.
     pub fn put(&mut self, host: &Host, requested: &[&PortPut], ipv4: &Ports) -> BatchResult {
         if requested.is_empty() {
@@ -49,8 +57,10 @@ impl LoopbackPorts {
     fn put_one(&mut self, requested: &PortPut, ipv4: &Ports) -> Result<(), SandboxError> {
         let number = requested.port;
         let port = Port::read(requested.protocol, number, requested.address.as_deref())?;
-        let (Protocol::Tcp, true, [target]) =
-            (port.protocol, requested.direct, &requested.targets[..])
+        let address = port.address.unwrap_or(Ipv6Addr::UNSPECIFIED);
+        let implied = requested.implied;
+        let is_reachable = requested.direct || implied;
+        let (Protocol::Tcp, true, [target]) = (port.protocol, is_reachable, &requested.targets[..])
         else {
             return Err(SandboxError::Invalid(format!(
                 "port {port} must be a TCP port of one container whose network has a bridge on the host; publish it on 127.0.0.1 instead"
@@ -61,32 +71,48 @@ impl LoopbackPorts {
             Some(acceptor) => acceptor,
             empty => empty.insert(Acceptor::start()?),
         };
-        if self.targets.contains_key(&number) {
+        if let Some(existing) = self.ports.get(&number) {
+            if existing.address != address {
+                return Err(SandboxError::Conflict(format!(
+                    "port {port} is taken: it is already published on {}",
+                    existing.address
+                )));
+            }
             acceptor.set_target(number, target);
         } else {
             let wildcard = ipv4.wildcard(Protocol::Tcp, number);
-            if requested.implied && wildcard.is_none() {
+            if implied && wildcard.is_none() {
                 // A listener would keep the port on all addresses from being reserved later.
                 return Err(SandboxError::Conflict(format!(
                     "port {port} waits for the same port on all addresses"
                 )));
             }
-            match reservation::listen_on_ipv6_loopback(number, wildcard) {
+            match reservation::listen_on_ipv6(address, number, wildcard) {
                 Ok(listener) => acceptor.add(number, listener, target)?,
                 // A port on all addresses also works on a host without IPv6.
-                Err(error) if requested.implied && reservation::lacks_ipv6(&error) => {}
+                Err(error) if implied && reservation::lacks_ipv6(&error) => {}
                 Err(error) => return Err(reservation_error::<Ipv6Addr>(port, error)),
             }
         }
-        self.targets.insert(number, target);
+        let proxied = ProxiedPort {
+            address,
+            target,
+            implied,
+        };
+        self.ports.insert(number, proxied);
         Ok(())
     }
 
     /// Closes the ports. Their established connections continue.
     pub fn remove(&mut self, requested: &[&PortRemove]) -> Vec<Result<(), SandboxError>> {
         let remove_one = |removal: &&PortRemove| {
+            let address = removal
+                .address
+                .as_deref()
+                .and_then(|text| text.parse().ok());
             if removal.protocol == Protocol::Tcp
-                && self.targets.remove(&removal.port).is_some()
+                && self.ports.get(&removal.port).map(|port| port.address) == address
+                && self.ports.remove(&removal.port).is_some()
                 && let Some(acceptor) = &self.acceptor
             {
                 acceptor.remove(removal.port);
@@ -98,12 +124,13 @@ impl LoopbackPorts {
 
     /// Returns all ports in sorted order.
     pub fn all(&self) -> impl Iterator<Item = PortSnapshot> {
-        self.targets.iter().map(|(port, target)| PortSnapshot {
+        self.ports.iter().map(|(number, port)| PortSnapshot {
             protocol: Protocol::Tcp,
-            port: *port,
-            address: Some(Ipv6Addr::LOCALHOST.into()),
-            targets: vec![SocketAddr::from(*target).into()],
+            port: *number,
+            address: Some(port.address.into()),
+            targets: vec![SocketAddr::from(port.target).into()],
             keeps_client: false,
+            implied: port.implied,
         })
     }
 }
