@@ -25,7 +25,7 @@ Priority: optional
 Installed-Size: $(du -sk "$tree/usr" | cut -f1)
 Depends: $libraries, init-system-helpers (>= 1.54), iproute2, haproxy, iputils-arping | arping, rsync (>= 3.1.3), restic
 Recommends: iptables, ca-certificates, openssh-client, restic (>= 0.14), haproxy (>= 2.6)
-Suggests: docker-cli | docker.io
+Suggests: docker-cli | docker.io, wireguard-go
 Node-Version: $node_version
 Description: $description
  Services on a swarm of machines, driven by the docker command.

@@ -155,3 +155,25 @@ test.skipIf(!isLong)(
   },
   90_000,
 );
+
+test.runIf(isLong)(
+  "warns about VXLAN on a public address until the firewall restricts it",
+  async () => {
+    await node.destroy();
+    node = await LoneNode.create("exposed");
+    await node.start();
+    await node.init();
+    const exposure = async () => (await doctor())("VXLAN exposure");
+    expect((await exposure())?.Status).toBe("ok");
+    await node.inside("ip", "address", "add", "203.0.113.5/32", "dev", "lo");
+    expect(await exposure()).toMatchObject({
+      Status: "warning",
+      Message: "UDP 4789 is open on the public address 203.0.113.5, and the mesh is off.",
+    });
+    const rule = "iptables -I INPUT ! -s 10.199.0.0/24 -p udp --dport 4789 -j DROP";
+    await node.inside("sh", "-ec", rule);
+    expect((await exposure())?.Status).toBe("ok");
+    expect((await doctor())("WireGuard")?.Status).toBe("ok");
+  },
+  60_000,
+);

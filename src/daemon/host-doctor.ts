@@ -5,6 +5,7 @@
 import { join, resolve } from "node:path";
 import { pingDaemon, readDaemonWarnings } from "../doctor/adapters/daemon.ts";
 import { readFirewall } from "../doctor/adapters/firewall.ts";
+import { readMesh } from "../doctor/adapters/mesh.ts";
 import { readNetwork } from "../doctor/adapters/network.ts";
 import {
   type Daemon,
@@ -97,6 +98,9 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     clock: await readClock(),
     programs: await readPrograms(),
     network: await readNetwork(config?.dns.nameservers ?? []),
+    mesh: await readMesh(
+      swarm ? [swarm.dataPathAddress, swarm.clusterAddress.replace(/:\d+$/, "")] : [],
+    ),
   };
 }
 

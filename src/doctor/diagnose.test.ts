@@ -1,10 +1,18 @@
 import { expect, test } from "vitest";
 import { fullCgroupSupport } from "../model/cgroup-support.ts";
 import { diagnoseHost } from "./diagnose.ts";
-import type { HostFacts, KernelFacts, NetworkFacts, SocketFacts, StorageFacts } from "./types.ts";
+import { parseIptables } from "./parse-rules.ts";
+import type {
+  HostFacts,
+  KernelFacts,
+  MeshFacts,
+  NetworkFacts,
+  SocketFacts,
+  StorageFacts,
+} from "./types.ts";
 
 const modules =
-  "overlay veth bridge vxlan br_netfilter nf_tables nft_ct nft_nat nft_fib_ipv4 nft_masq nft_numgen nft_reject_inet esp4".split(
+  "overlay veth bridge vxlan br_netfilter nf_tables nft_ct nft_nat nft_fib_ipv4 nft_masq nft_numgen nft_reject_inet esp4 wireguard".split(
     " ",
   );
 const installedWithout = (absent: string) =>
@@ -50,6 +58,16 @@ const network = (change: Partial<NetworkFacts>) => ({
     ...change,
   },
 });
+const mesh = (change: Partial<MeshFacts>) => ({
+  mesh: {
+    isOn: false,
+    hasWireGuardGo: false,
+    hasTunDevice: true,
+    addresses: [{ address: "192.168.1.2", device: "eth0" }],
+    advertised: ["192.168.1.2"],
+    ...change,
+  },
+});
 /** Each route is `DEVICE CIDR`. */
 const routed = (routes: readonly string[], ...nameServers: string[]) =>
   network({
@@ -92,6 +110,7 @@ const healthy: HostFacts = {
   osRelease: "ID=debian\nVERSION_ID=12",
   ...kernel({}),
   ...storage({}),
+  ...mesh({}),
   ...sockets({}),
   ...routed(["eth0 192.168.1.0/24"], "192.168.1.1"),
 };
@@ -241,4 +260,59 @@ test("fails if a Shoal network overlaps the address of a name server", () => {
     status: "failed",
     message: "The host routes 10.0.0.2 into Shoal's network 10.0.0.0/24.",
   });
+});
+
+const onEth1 = (address: string) => mesh({ addresses: [{ address, device: "eth1" }] });
+const filtered = (rules: string) => ({
+  ...onEth1("203.0.113.5"),
+  firewall: [parseIptables("iptables", rules.replaceAll("; ", "\n"))],
+});
+const vxlanRule = "-p udp -m udp --dport 4789";
+const ufwRules = [
+  "-P INPUT DROP; -N ufw-not-local; -A INPUT -i lo -j ACCEPT; -A INPUT -j ufw-not-local",
+  "-A ufw-not-local -m addrtype --dst-type LOCAL -j RETURN; -A ufw-not-local -j DROP",
+].join("; ");
+
+test.each<[string, Partial<HostFacts>, boolean]>([
+  ["a private address", {}, false],
+  ["a carrier's address", onEth1("100.64.0.5"), false],
+  ["a public address that is not advertised", onEth1("203.0.113.5"), true],
+  ["one-to-one NAT", mesh({ advertised: ["203.0.113.5"] }), true],
+  ["the mesh", mesh({ advertised: ["203.0.113.5"], isOn: true }), false],
+  ["no swarm", { ...onEth1("203.0.113.5"), inSwarm: false }, false],
+  ["a bridge network", { ...onEth1("203.0.113.5"), ...network({ ownDevices: ["eth1"] }) }, false],
+  [
+    "ufw for the nodes",
+    filtered(`${ufwRules}; -A INPUT -s 10.0.0.0/8 ${vxlanRule} -j ACCEPT`),
+    false,
+  ],
+  ["ufw for all sources", filtered(`${ufwRules}; -A INPUT ${vxlanRule} -j ACCEPT`), true],
+  [
+    "a rule against others",
+    filtered(`-P INPUT ACCEPT; -A INPUT ! -s 10.0.0.0/8 ${vxlanRule} -j DROP`),
+    false,
+  ],
+  ["a rule against one host", filtered("-P INPUT ACCEPT; -A INPUT -s 192.0.2.9/32 -j DROP"), true],
+  ["a rule for another interface", filtered("-P INPUT ACCEPT; -A INPUT -i eth0 -j DROP"), true],
+])("the exposure of VXLAN with %s", (_, change, isExposed) => {
+  const warning = {
+    status: "warning",
+    message: "UDP 4789 is open on the public address 203.0.113.5, and the mesh is off.",
+    commands: ["shoal swarm update --mesh on"],
+  };
+  const problems = problemsOf({ inSwarm: true, ...change });
+  expect(problems.filter(({ check }) => check === "VXLAN exposure")).toMatchObject(
+    isExposed ? [warning] : [],
+  );
+});
+
+test.each<[Partial<MeshFacts>, string[]]>([
+  [{ hasWireGuardGo: true }, []],
+  [{}, ["provide wireguard-go."]],
+  [{ hasWireGuardGo: true, hasTunDevice: false }, ["provide /dev/net/tun."]],
+])("a kernel without WireGuard gets at most a note: %j", (change, advice) => {
+  const facts = { ...kernel({ installed: installedWithout("wireguard") }), ...mesh(change) };
+  expect(problemsOf(facts)).toMatchObject(
+    advice.map((text) => ({ status: "note", advice: expect.stringContaining(text) })),
+  );
 });

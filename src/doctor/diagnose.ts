@@ -5,6 +5,7 @@ import { dockerSwarmFindings } from "./docker-swarm.ts";
 import { firewallFindings } from "./firewall.ts";
 import { httpProxyFindings } from "./http-proxy.ts";
 import { kernelFindings } from "./kernel.ts";
+import { meshFindings } from "./mesh.ts";
 import { programFindings } from "./programs.ts";
 import { socketFindings } from "./sockets.ts";
 import { type Finding, type HostFacts, type StorageFacts, skipped } from "./types.ts";
@@ -26,6 +27,7 @@ export function diagnoseHost(facts: HostFacts): readonly Finding[] {
       ? [skipped("data root", storage)]
       : [fileSystemFinding(storage), spaceFinding(storage)]),
     ...firewallFindings(facts),
+    ...meshFindings(facts),
     ...dockerSwarmFindings(facts),
     ...socketFindings(facts),
     clockFinding(facts),

@@ -4,10 +4,16 @@ import { type NftListing, parseIptables, parseNft } from "./parse-rules.ts";
 import type { Ruleset } from "./ruleset.ts";
 
 /** Returns `CHECK STATUS` and the commands of each problem. */
-function summarizeProblems(ruleset: Ruleset, iptables = true, daemonPid: number | null = 1) {
+function summarizeProblems(
+  ruleset: Ruleset,
+  iptables = true,
+  daemonPid: number | null = 1,
+  isOn = false,
+) {
   return firewallFindings({
     daemonPid,
     firewall: [ruleset],
+    mesh: { isOn },
     network: {
       routes: [],
       nameServers: [],
@@ -134,4 +140,12 @@ test.each([
   expect(summarizeProblems(parseNft(`inet ${table}`, { nftables } as NftListing))).toEqual(
     expected,
   );
+});
+
+test("with the mesh, the host needs WireGuard's port instead of VXLAN's", () => {
+  const ruleset = iptables("-P INPUT DROP; -A INPUT -p tcp --dport 2377 -j ACCEPT");
+  expect(summarizeProblems(ruleset, true, 1, true)).toEqual([
+    "firewall input warning",
+    "iptables -I INPUT -s NODE_SUBNET -p udp --dport 2377 -j ACCEPT",
+  ]);
 });

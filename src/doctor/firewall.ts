@@ -10,7 +10,9 @@ import {
 import { computeVerdict, type Ruleset } from "./ruleset.ts";
 import { type Finding, type HostFacts, skipped } from "./types.ts";
 
-type Facts = Pick<HostFacts, "daemonPid" | "firewall" | "network" | "settings">;
+type Facts = Pick<HostFacts, "daemonPid" | "firewall" | "network" | "settings"> & {
+  readonly mesh: Pick<HostFacts["mesh"], "isOn">;
+};
 
 /** The interfaces that are checked on a host where Shoal has not created any yet. */
 const defaultInterfaces = ["docker0", "docker_gwbridge"];
@@ -62,11 +64,11 @@ function forwardFindings(allRulesets: readonly Ruleset[], facts: Facts): readonl
   }));
 }
 
-function inputFindings(filter: Filter, { network, settings }: Facts): readonly Finding[] {
+function inputFindings(filter: Filter, { mesh, network, settings }: Facts): readonly Finding[] {
   const { chain, ruleset } = filter;
   const ports = [
     { protocol: "tcp", port: settings.clusterPort },
-    { protocol: "udp", port: settings.dataPathPort },
+    { protocol: "udp", port: mesh.isOn ? settings.clusterPort : settings.dataPathPort },
   ] as const;
   const blockedPorts = ports.filter((port) => {
     const packet = { ...port, in: network.uplink ?? "", out: "", states: ["new"] };
@@ -85,8 +87,8 @@ function inputFindings(filter: Filter, { network, settings }: Facts): readonly F
       : `${ruleset.tool} -I INPUT -s NODE_SUBNET -p ${protocol} --dport ${port} -j ACCEPT`;
   });
   const names = blockedPorts.map(({ port, protocol }) => `${protocol} ${port}`).join(" and ");
-  const advice =
-    "If other nodes connect through this interface, open the ports to them only, because VXLAN is not authenticated. Replace NODE_SUBNET with their subnet.";
+  const restriction = mesh.isOn ? "" : " only, because VXLAN is not authenticated";
+  const advice = `If other nodes connect through this interface, open the ports to them${restriction}. Replace NODE_SUBNET with their subnet.`;
   return [
     {
       check: "firewall input",

@@ -51,7 +51,8 @@ function iptablesRule(words: readonly string[]): readonly Rule[] {
       return [{ conditions, action, target: value }];
     }
     if (!word.startsWith("-") || word === "-m" || word === "--comment") continue;
-    const field = iptablesFields.get(word) ?? "other";
+    const isToHost = word === "--dst-type" && value === "LOCAL";
+    const field = isToHost ? "toHost" : (iptablesFields.get(word) ?? "other");
     const values = (field === "state" ? value.toLowerCase() : value).split(",");
     conditions.push({ field, values, negated: words[index - 1] === "!" });
   }

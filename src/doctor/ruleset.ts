@@ -8,7 +8,16 @@ export interface Condition {
    * The packet field to match. `other` represents every match that the model does not evaluate,
    * such as a source address.
    */
-  readonly field: "in" | "out" | "inGroup" | "outGroup" | "protocol" | "port" | "state" | "other";
+  readonly field:
+    | "in"
+    | "out"
+    | "inGroup"
+    | "outGroup"
+    | "protocol"
+    | "port"
+    | "state"
+    | "toHost"
+    | "other";
   /**
    * The values, of which one must match. An interface name can end in the wildcard `+`, and a port
    * can be a range `FROM:TO`.
@@ -45,6 +54,8 @@ export interface Ruleset {
 export interface Packet {
   readonly in: string;
   readonly out: string;
+  /** True if the destination is known to be an address of the host. */
+  readonly toHost?: true;
   /** The device groups of the two interfaces. The default is 0. */
   readonly inGroup?: string;
   readonly outGroup?: string;
@@ -101,7 +112,8 @@ export function computeVerdict({ chains }: Ruleset, baseChain: Chain, packet: Pa
  */
 function evaluateCondition({ field, negated, values }: Condition, packet: Packet): boolean | null {
   const { port } = packet;
-  if (field === "other" || (field === "port" && port === null)) {
+  if (field === "toHost" && packet.toHost) return !negated;
+  if (field === "other" || field === "toHost" || (field === "port" && port === null)) {
     return packet.failsUnknownMatches ? negated : null;
   }
   const found = values.some((value) => {

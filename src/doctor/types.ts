@@ -89,6 +89,22 @@ export interface NetworkFacts {
   readonly hasIptables: boolean;
 }
 
+export interface HostAddress {
+  readonly address: string;
+  readonly device: string;
+}
+
+export interface MeshFacts {
+  /** Whether this node has the mesh's interface. */
+  readonly isOn: boolean;
+  readonly hasWireGuardGo: boolean;
+  readonly hasTunDevice: boolean;
+  /** The IPv4 addresses of the host's interfaces. */
+  readonly addresses: readonly HostAddress[];
+  /** The addresses that this node advertises to the swarm. Behind NAT, no interface has them. */
+  readonly advertised: readonly string[];
+}
+
 export interface Settings {
   readonly clusterPort: number;
   readonly dataPathPort: number;
@@ -128,5 +144,6 @@ export interface HostFacts {
   readonly sockets: SocketFacts | Unavailable;
   readonly clock: { readonly synchronized: boolean } | Unavailable;
   readonly network: NetworkFacts;
+  readonly mesh: MeshFacts;
   readonly programs: ProgramFacts;
 }

@@ -1,0 +1,22 @@
+/** Reads the facts for the checks of the mesh, without loading a kernel module. */
+import { existsSync } from "node:fs";
+import { networkInterfaces } from "node:os";
+import { readText, toolOutput } from "../../io/host/read.ts";
+import type { MeshFacts } from "../types.ts";
+
+export async function readMesh(advertised: readonly string[]): Promise<MeshFacts> {
+  const addresses = Object.entries(networkInterfaces()).flatMap(([label, items = []]) =>
+    items
+      .filter(({ family }) => family === "IPv4")
+      // An address can have a label such as `eth0:1`.
+      .map(({ address }) => ({ address, device: label.replace(/:.*/, "") })),
+  );
+  return {
+    isOn: /^\s*wg-shoal-/m.test(readText("/proc/net/dev") ?? ""),
+    hasWireGuardGo: (await toolOutput("wireguard-go", "--version")) !== null,
+    // Opening the device would load its module.
+    hasTunDevice: existsSync("/dev/net/tun"),
+    addresses,
+    advertised,
+  };
+}
