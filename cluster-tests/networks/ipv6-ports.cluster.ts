@@ -1,6 +1,7 @@
 /** Verifies that published ports answer over IPv6, although their containers have only IPv4. */
+import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { isLong } from "../lib/command.ts";
+import { isLong, programs } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 let node: LoneNode;
@@ -126,6 +127,26 @@ test.runIf(isLong)(
     await sh(node, "ip6tables -F INPUT");
   },
   40_000,
+);
+
+test.runIf(isLong)(
+  "a route is served on ports 80 and 443, with the client's address in its header and its log",
+  async () => {
+    const echo = `mkdir /tmp/cgi-bin; cd /tmp/cgi-bin; printf '#!/bin/sh\\necho; echo $HTTP_X_FORWARDED_FOR\\n' >ip; chmod +x ip`;
+    await node.docker(
+      ...["service", "create", "-d", "--no-resolve-image", "--name=site"],
+      ...["--label=shoal.http=site.test:80", "busybox", "sh", "-c", `${echo}; ${script}`],
+    );
+    const flags = ["-fsSLk", "--noproxy", "*", "-m2", "--connect-to", "::[fd99::1]:"];
+    // Port 80 redirects to port 443.
+    const get = () => client.tryInside("curl", ...flags, "http://site.test/cgi-bin/ip");
+    await expect.poll(async () => (await get()).out.trim(), { timeout: 30_000 }).toBe("fd99::2");
+    const shoal = [join(programs, "shoal"), "-H", `unix://${node.socket}`] as const;
+    await expect
+      .poll(() => node.inside(...shoal, "http", "logs"), { timeout })
+      .toContain("fd99::2");
+  },
+  60_000,
 );
 
 test.runIf(isLong)(

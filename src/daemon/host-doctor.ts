@@ -25,6 +25,7 @@ import { awaitsImport } from "../doctor/docker-swarm.ts";
 import type { HostFacts, Settings } from "../doctor/types.ts";
 import { readChecked } from "../io/files/checked-json.ts";
 import { errorMessage } from "../lib/errors.ts";
+import { getHost } from "../lib/host-port.ts";
 import type { SwarmState } from "../membership/swarm-state.ts";
 import {
   defaultDataPathPort,
@@ -98,9 +99,7 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     clock: await readClock(),
     programs: await readPrograms(),
     network: await readNetwork(config?.dns.nameservers ?? []),
-    mesh: await readMesh(
-      swarm ? [swarm.dataPathAddress, swarm.clusterAddress.replace(/:\d+$/, "")] : [],
-    ),
+    mesh: await readMesh(swarm ? [swarm.dataPathAddress, getHost(swarm.clusterAddress)] : []),
   };
 }
 

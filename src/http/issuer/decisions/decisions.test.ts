@@ -1,6 +1,9 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { InstantMs } from "../../../lib/clock.ts";
+import { testDescription } from "../../../manager/testing/rows.ts";
+import { currentLevel } from "../../../model/feature-level.ts";
+import { RouteFixture, routedSpec } from "../../control/testing/route-fixture.ts";
 import type { AcmeOrigin, Certificate } from "../../model/host.ts";
 import { dayMs, hourMs, minuteMs } from "../limits.ts";
 import {
@@ -11,7 +14,7 @@ import {
   recordFailure,
   settle,
 } from "./attempts.ts";
-import { explainProbes, mayProbe, type ProbeResult } from "./name-check.ts";
+import { explainProbes, listEntries, mayProbe, type ProbeResult } from "./name-check.ts";
 import { getRenewalTime } from "./renewal.ts";
 
 const day = (count: number) => ((1000 + count) * dayMs) as InstantMs;
@@ -93,7 +96,8 @@ describe("the next attempt", () => {
 });
 
 describe("the check of a name", () => {
-  const entries = { serving: ["192.0.2.1"], known: new Set(["192.0.2.1"]), httpPort: 80 };
+  const known = new Set(["192.0.2.1", "fd00::1"]);
+  const entries = { serving: ["192.0.2.1"], known, httpPort: 80 };
   test.each<[Record<string, ProbeResult | null>, string | null]>([
     [{}, "a.test has no DNS record; point it to an entry node"],
     [
@@ -109,8 +113,27 @@ describe("the check of a name", () => {
       "a.test points to 2001:db8::1, where no entry node answers",
     ],
     [{ "192.0.2.9": "answered", "2001:db8::1": "unknown" }, null],
+    [{ "192.0.2.1": "unknown", "fd00::1": "answered" }, null],
+    [
+      { "fd00::1": "closed" },
+      "a.test points to fd00::1, but its port 80 is closed; check its firewall",
+    ],
   ])("explains %j", (results, expected) => {
     expect(explainProbes("a.test", new Map(Object.entries(results)), entries)).toBe(expected);
+  });
+
+  test("knows an entry node's addresses of both families", async () => {
+    const fixture = new RouteFixture();
+    const httpProxy = { isServing: true, problem: null };
+    const description = testDescription({
+      featureLevel: currentLevel,
+      httpProxy,
+      otherAddresses: ["fd00::7"],
+    });
+    fixture.cluster.setNode("n1", { description });
+    await fixture.put(routedSpec("web", "a.test:80"));
+    const listed = listEntries(fixture.view);
+    expect(["fd00::7", "fd00::8"].filter((ip) => mayProbe(ip, listed))).toEqual(["fd00::7"]);
   });
 
   test("leaves out addresses of the leader's own host and link", () => {

@@ -21,7 +21,12 @@ export function listEntries(view: View): Entries {
   const { address: shared, httpPort } = getHttpSettings(view);
   const nodes = [...view.table("nodes").all()].filter((node) => isServingEntry(view, node));
   const serving = nodes.map(({ address }) => address);
-  const others = [shared, ...nodes.map(({ description }) => description?.dataPathAddress)];
+  const reported = nodes.flatMap(({ description }) =>
+    description === null
+      ? []
+      : [description.dataPathAddress, ...(description.otherAddresses ?? [])],
+  );
+  const others = [shared, ...reported];
   return { serving, known: new Set([...serving, ...others.filter((ip) => ip != null)]), httpPort };
 }
 
@@ -37,14 +42,21 @@ export function explainProbes(
   { known, httpPort }: Entries,
 ): string | null {
   if (results.size === 0) return `${name} has no DNS record; point it to an entry node`;
+  // The leader may lack an address family that the entry nodes have.
+  const isPlausible = (ip: string, result: ProbeResult | null) =>
+    result === "answered" || (result === "unknown" && (ip.includes(":") || known.has(ip)));
   const [address, result] =
-    [...results]
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-      .find(([ip, one]) => one !== "answered" && !(one === "unknown" && ip.includes(":"))) ?? [];
+    [...results].sort(([a], [b]) => (a < b ? -1 : 1)).find(([ip, one]) => !isPlausible(ip, one)) ??
+    [];
   if (address === undefined) return null;
   const subject = `${name} points to ${address}`;
-  if (address.includes(":")) return `${subject}, where no entry node answers`;
-  if (!known.has(address)) return `${subject}, which is not an entry node`;
+  if (!known.has(address)) {
+    // A node can have IPv6 addresses that it does not report.
+    const reason = address.includes(":")
+      ? "where no entry node answers"
+      : "which is not an entry node";
+    return `${subject}, ${reason}`;
+  }
   const advice =
     httpPort === validationPort ? "check its firewall" : `forward it to port ${httpPort}`;
   return result === "wrong-answer"
