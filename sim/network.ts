@@ -69,6 +69,8 @@ export class SimNetwork {
   readonly #cutLinks = new Set<string>();
   /** The stalled links. `a>b` maps to the earliest time at which messages from a reach b. */
   readonly #stalledUntil = new Map<string, number>();
+  /** The delay in each direction between a distant host and all others. */
+  readonly #distances = new Map<string, number>();
   readonly #peers = new Map<PeerId, Peer>();
   readonly #listeners = new Map<string, { readonly process: Process; readonly accept: Accept }>();
   readonly #streams = new Set<Stream>();
@@ -113,6 +115,24 @@ export class SimNetwork {
     this.#stalledUntil.set(`${from}>${to}`, until);
   }
 
+  /** Delays everything between `host` and other hosts by half of `roundTripMs` in each direction. */
+  setDistance(host: string, roundTripMs: number): void {
+    this.#distances.set(host, roundTripMs / 2);
+  }
+
+  /**
+   * Gives the NAT in front of `host` a new public address, which ends the streams that the host has
+   * dialed. The other ends notice nothing. With `isReset`, the host's own ends get a reset.
+   */
+  changePublicAddress(host: string, isReset: boolean): void {
+    for (const stream of [...this.#streams]) {
+      const [dialer, listener] = stream.ends;
+      if (dialer.host !== host || listener.host === host) continue;
+      stream.broken = true;
+      if (isReset) this.#closeEnd(stream, dialer, "reset");
+    }
+  }
+
   /** Returns true if packets pass in both directions between two hosts. */
   isReachable(a: string, b: string): boolean {
     return !this.#isCut(a, b) && !this.#isCut(b, a);
@@ -122,8 +142,14 @@ export class SimNetwork {
     return this.#cutLinks.has(`${a}>${b}`);
   }
 
+  #distanceMs(from: string, to: string): number {
+    return from === to ? 0 : (this.#distances.get(from) ?? 0) + (this.#distances.get(to) ?? 0);
+  }
+
   #arrivalTime(from: string, to: string): number {
-    const delayed = this.#world.after(this.#random.between(0, this.conditions.delayMsMax));
+    const delayMs =
+      this.#distanceMs(from, to) + this.#random.between(0, this.conditions.delayMsMax);
+    const delayed = this.#world.after(delayMs);
     return Math.max(delayed, this.#stalledUntil.get(`${from}>${to}`) ?? 0);
   }
 
@@ -294,7 +320,9 @@ export class SimNetwork {
           process,
         );
       };
-      this.#world.schedule(this.#arrivalTime(from, to), `connect:${from}>${to}`, () => {
+      // TLS and the WebSocket upgrade take two more round trips.
+      const arrival = this.#arrivalTime(from, to) + 4 * this.#distanceMs(from, to);
+      this.#world.schedule(arrival, `connect:${from}>${to}`, () => {
         if (!process.alive) return;
         const listener = this.#listeners.get(to);
         if (this.#isCut(from, to) || this.#isCut(to, from)) {

@@ -58,6 +58,7 @@ function drawServerLabels({ random, team }: EditContext): Labels {
     { "shoal.restart.delay_max": "2s" },
     { "shoal.node-grace": "20s" },
     { "shoal.publish": "keep" },
+    { "shoal.balance": "nearest" },
     { "shoal.drain": "start-first" },
     { "shoal.reboot": "allow" },
     team.user === "root" ? { "shoal.api": "discover" } : { "shoal.api": `user:${team.user}` },

@@ -12,7 +12,11 @@ import { addCertificate, findUser } from "../../src/access/control/users.ts";
 import type { Caller } from "../../src/backend/requests.ts";
 import { createStoreAccess } from "../../src/daemon/common/store-access.ts";
 import { present } from "../../src/lib/assert.ts";
-import { backendsByService, orderBackends } from "../../src/overlay-net/plan/backends.ts";
+import {
+  backendsByService,
+  findOrigin,
+  planBackends,
+} from "../../src/overlay-net/plan/backends.ts";
 import {
   decideAccess,
   hasStackPolicy,
@@ -196,7 +200,8 @@ export class SimulatedSite implements Site {
     );
     const ingressId = networks.find(({ spec }) => spec.ingress)?.id;
     const serving = backendsByService(peers.filter(({ networkId }) => networkId === ingressId));
-    const backends = orderBackends(serving.get(endpoint?.key ?? "") ?? [], endpoint?.canaryShare);
+    const origin = findOrigin(peers, entry.routes?.nodeId ?? "");
+    const backends = planBackends(serving.get(endpoint?.key ?? "") ?? [], endpoint ?? {}, origin);
     const peer = backends[this.#turn++ % backends.length];
     const target = peer && this.#findById(peer.nodeId);
     if (peer === undefined || target === undefined) throw new Error("the port has no backend");

@@ -60,6 +60,16 @@ const activate: Verb = {
   },
 };
 
+const changeZone: Verb = {
+  name: "change-zone",
+  theme: "nodes",
+  weight: () => 1.5,
+  async run({ operator, random }) {
+    const [zone, node] = [random.pick(["east", "west"]), random.pick(operator.nodes)];
+    await operator.must("root", `shoal node update --label-add shoal.zone=${zone} ${node}`);
+  },
+};
+
 const changeRole: Verb = {
   name: "demote-and-promote",
   theme: "nodes",
@@ -142,4 +152,4 @@ const loseNode: Verb = {
   },
 };
 
-export const nodeVerbs: readonly Verb[] = [drain, activate, changeRole, loseNode];
+export const nodeVerbs: readonly Verb[] = [drain, activate, changeZone, changeRole, loseNode];

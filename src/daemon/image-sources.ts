@@ -1,7 +1,12 @@
 /** Connects the node's image store to its sources: registries, and the managers of its swarm. */
 
 import type { RegistryBackend } from "../backend/registry.ts";
-import { findOnManagers, holdersAsPeers, managersAsPeers } from "../image/distribution/peers.ts";
+import {
+  findNearPeers,
+  findOnManagers,
+  holdersAsPeers,
+  managersAsPeers,
+} from "../image/distribution/peers.ts";
 import { createTaskImages } from "../image/distribution/task-images.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
@@ -59,6 +64,7 @@ export function imageSources(
       ...common,
       logins: (request) => fetchRegistryLogins(swarm(), request),
       peers: (digest, signal) => findPeers(peers, digest, signal),
+      nearPeers: (image) => (digest, signal) => findNearPeers(peers, image, digest, signal),
       async holders(image) {
         const holders = await holdersAsPeers(swarm, image);
         return holders && ((digest, signal) => findPeers(holders, digest, signal));

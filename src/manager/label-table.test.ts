@@ -24,6 +24,7 @@ const switchValues: Labels = {
   "shoal.reboot": "allow",
   "shoal.rebalance": "auto",
   "shoal.logs": "off",
+  "shoal.balance": "nearest",
   "shoal.http.sticky": "true",
 };
 

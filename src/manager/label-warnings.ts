@@ -2,6 +2,7 @@
  * Warns about labels on swarm objects that have no effect, or that take effect only after the
  * managers are upgraded.
  */
+import { balanceWarnings } from "../distance/control/warnings.ts";
 import { usedLabels } from "../model/label-effects.ts";
 import { labelWarnings } from "../model/label-warnings.ts";
 import type { LabelTarget } from "../model/labels.ts";
@@ -21,6 +22,7 @@ export function serviceLabelWarnings(view: View, spec: ServiceSpec): string[] {
   const volumeLabels = Object.assign({}, ...mounts.map(({ volume }) => volume?.labels));
   return [
     ...targetWarnings(view, "service", spec.labels),
+    ...balanceWarnings(spec),
     ...labelWarnings("container", labels),
     ...labelWarnings("volume", volumeLabels),
   ];

@@ -7,7 +7,7 @@ import type { ImageNameServer } from "../io/cluster/image-names.ts";
 import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { createWebSocketChannel } from "../io/cluster/ws-channel.ts";
 import { failure } from "../lib/errors.ts";
-import { findImageHolders } from "../manager/control/image-holders.ts";
+import { findImageHolders, findNearImageSources } from "../manager/control/image-holders.ts";
 import type { Manager } from "../manager/manager.ts";
 import { getNodeRights } from "../manager/node-rights.ts";
 import type { NodeRightsReply } from "../wire/node-rights.ts";
@@ -96,7 +96,12 @@ export function createClusterHandlers(options: {
     usedImages: options.usedImages,
     snapshots: options.snapshots,
     volumes: options.volumes,
-    imageHolders: (image) => findImageHolders(requireManager().store.view(), image),
+    imageHolders: (image, nodeId, isNear) =>
+      (isNear ? findNearImageSources : findImageHolders)(
+        requireManager().store.view(),
+        image,
+        nodeId,
+      ),
     async nodeRights(nodeId: string): Promise<NodeRightsReply> {
       const { raft, store } = requireManager();
       await raft.linearize();

@@ -6,6 +6,7 @@
 import { listDeliveryFailures } from "../alerts/control/receivers.ts";
 import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
 import type { LocalSwarm } from "../backend/system.ts";
+import { distantManagerWarnings } from "../distance/control/warnings.ts";
 import { listHttpWarnings } from "../http/control/warnings.ts";
 import { rootDigest } from "../io/cluster/certificates.ts";
 import { type FindImage, ImageNameServer } from "../io/cluster/image-names.ts";
@@ -377,6 +378,7 @@ class DefaultSwarmNode implements SwarmNode {
           ...absenceWarnings(view),
           ...conditionWarnings(view, state?.nodeId ?? ""),
           ...raftDiskWarnings(manager.raft.diskStatus(), view),
+          ...distantManagerWarnings(view),
           ...massOutageWarnings(view),
           ...rotationWarnings(view, clock.now()),
           ...swarmLabelWarnings(view),

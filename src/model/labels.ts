@@ -8,6 +8,7 @@ import { failure, type ShoalError } from "../lib/errors.ts";
 import { type AllowRule, allowFromRules } from "./allow-from.ts";
 import { type BackupRetention, backupRetention } from "./backup-retention.ts";
 import { type DeviceReservation, deviceReservations } from "./device-reservations.ts";
+import { type DistanceLabelValues, distanceLabels } from "./distance-labels.ts";
 import { featureLevels } from "./feature-level.ts";
 import * as http from "./http-labels.ts";
 import {
@@ -28,7 +29,7 @@ export type { LabelChange, LabelDefinition, LabelTarget } from "./label-definiti
 const { secrets, stagedFailover } = featureLevels;
 
 /** The value of each label. The compiler checks the table against this type. */
-interface LabelValues extends LogLabelValues {
+interface LabelValues extends DistanceLabelValues, LogLabelValues {
   affinity: readonly string[] | null;
   alert: boolean;
   alertCalm: number | null;
@@ -277,6 +278,7 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "warning",
     nodeLevel: secrets,
   }),
+  ...distanceLabels,
   drain: label({
     key: "shoal.drain",
     targets: ["service"],

@@ -94,6 +94,14 @@ export interface NodeDescription {
   readonly httpProxy?: HttpProxyStatus;
   /** Absent in earlier releases. */
   readonly boot?: BootStatus;
+  /** Absent unless the node is distant from the leader. See distance/model/round-trip.ts. */
+  readonly roundTrip?: RoundTrip;
+}
+/** The round trip of a node's session to the leader, including a follower that relays it. */
+export interface RoundTrip {
+  readonly medianMs: number;
+  /** The median deviation from `medianMs`. */
+  readonly variationMs: number;
 }
 export interface BootStatus {
   /** Changes with each boot of the host. */

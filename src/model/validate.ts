@@ -160,6 +160,11 @@ export function validateNodeSpec(spec: NodeSpec): void {
   for (const key of Object.keys(spec.labels)) {
     if (key === "") throw invalid("a node label must have a name");
   }
+  try {
+    validateLabelValues("node", spec.labels);
+  } catch (error) {
+    throw invalid(errorMessage(error));
+  }
 }
 
 /** Throws ShoalError("invalid") for the first validation error. */

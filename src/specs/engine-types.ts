@@ -217,6 +217,12 @@ export interface NodeJson {
     readonly Message?: string;
     /** An extension of Shoal. */
     readonly RebootRequired?: boolean;
+    /** An extension of Shoal. Only distant nodes have it. The values are in nanoseconds. */
+    readonly Distance?: {
+      readonly RoundTrip: number;
+      readonly Variation: number;
+      readonly ExtraTimeout: number;
+    };
     readonly Conditions?: readonly { readonly Kind: string; readonly Effect: string }[];
   };
   readonly ManagerStatus?: {

@@ -40,6 +40,8 @@ export interface ProxyService {
   readonly canaryHeader: string | null;
   /** If true, its routes are not redirected to HTTPS, even if their host has other routes that are. */
   readonly isPlainHttp?: true;
+  /** True if the service has the label `shoal.balance=nearest`. */
+  readonly prefersNearest?: true;
   readonly isSticky: boolean;
   readonly timeoutMs: number;
   readonly allowedSubnets: readonly string[] | null;

@@ -37,4 +37,8 @@ export interface RelayBatch {
    * window.
    */
   readonly acknowledgedBytes: number;
+  /** The time on the sender's monotonic clock. Earlier releases do not send it. */
+  readonly sentAtMs?: number;
+  /** The last `sentAtMs` that the sender received, plus the time since then. */
+  readonly echoMs?: number;
 }

@@ -180,7 +180,8 @@ export type ToAgent =
   | ({ readonly kind: "http" } & HttpAssignment)
   /** How far the node's clock is ahead of the swarm's. It answers heartbeats with `wallClockMs`. */
   | { readonly kind: "clock-offset"; readonly offsetMs: number }
-  | { readonly kind: "heartbeat-reply"; readonly sequence: number }
+  /** A follower adds its own round trip to the leader. Earlier releases do not. */
+  | { readonly kind: "heartbeat-reply"; readonly sequence: number; readonly relayMs?: number }
   /** The tasks of a `lease-request` that may run. */
   | ({ readonly kind: "lease-grant" } & LeaseMessage)
   /** `image` is null if no manager has an image with that name. */
@@ -257,6 +258,8 @@ export interface ServiceEndpoint {
   readonly ingressPorts: readonly IngressPort[];
   /** The percentage of new connections for canaries. If absent, every task gets an equal share. */
   readonly canaryShare?: number;
+  /** True if the service has the label `shoal.balance=nearest`. */
+  readonly prefersNearest?: true;
 }
 export interface IngressPort extends PublishedPort {
   /**
@@ -323,6 +326,8 @@ export interface NetworkPeer {
    * not send it.
    */
   readonly suspect?: true;
+  /** The zone of the peer's node, if it has one. */
+  readonly zone?: string;
   /** The stack of the peer's service, if it has one. */
   readonly stack?: string;
   /** True if the peer's service has the label `shoal.allow-from`. */
@@ -426,7 +431,8 @@ export const clusterPaths = {
   nodeRights: "/shoal/v1/node-rights",
   /**
    * GET ?image=REFERENCE on a manager, with a node's certificate. Returns the `host:port` of nodes
-   * that have run the image. Earlier releases return 404.
+   * that have run the image. With `near`, it returns the managers and such nodes in the caller's
+   * zone. Earlier releases return 404, or ignore `near`.
    */
   imageHolders: "/shoal/v1/image-holders",
   /**

@@ -2,6 +2,7 @@
  * Sends the agent's heartbeats on one connection to a manager, and uses the replies to assess that
  * connection.
  */
+import { type RoundTripMeter, replyTimeMs } from "../distance/model/round-trip.ts";
 import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import { normalDelayMs, type TimeoutMultiplier } from "../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
@@ -19,6 +20,9 @@ export interface HeartbeatsOptions {
   readonly timeouts: Timeouts;
   /** The timeout multiplier for this node's network link. It outlives the connection. */
   readonly linkMultiplier: TimeoutMultiplier;
+  /** It outlives the connection too. */
+  readonly meter: RoundTripMeter;
+  readonly onRoundTripChange: () => void;
   readonly send: (sequence: number) => void;
   /** Called when a reply is overdue. The connection may still recover. */
   readonly onOverdue: () => void;
@@ -73,15 +77,15 @@ export class Heartbeats {
 
   /**
    * Records a reply. It also acknowledges all earlier heartbeats, which the manager may have left
-   * unanswered during an election.
+   * unanswered during an election. `relayMs` is that manager's round trip to the leader.
    */
-  noteReply(sequence: number): void {
+  noteReply(sequence: number, relayMs: number): void {
     const sentAt = this.#unanswered.get(sequence);
     if (sentAt === undefined) return;
     for (const earlier of this.#unanswered.keys()) {
       if (earlier <= sequence) this.#unanswered.delete(earlier);
     }
-    const { clock, linkMultiplier } = this.#options;
+    const { clock, linkMultiplier, meter, onRoundTripChange } = this.#options;
     const now = clock.now();
     this.#shortestRoundTripMs = Math.min(this.#shortestRoundTripMs, now - sentAt);
     if (sequence > this.#delayedThrough) {
@@ -94,6 +98,7 @@ export class Heartbeats {
     this.#isOverdue = false;
     this.#cancelDeadline();
     if (this.#unanswered.size > 0) this.#setDeadline();
+    if (meter.note(now - sentAt + relayMs)) onRoundTripChange();
   }
 
   #sendHeartbeat(): void {
@@ -110,11 +115,12 @@ export class Heartbeats {
   }
 
   #setDeadline(): void {
-    const { clock, timeouts, linkMultiplier, onOverdue, onAbandoned } = this.#options;
+    const { clock, timeouts, linkMultiplier, meter, onOverdue, onAbandoned } = this.#options;
     const scale = Math.max(this.#scale, timeouts.minimumFactor);
     const periods = scale > 1 ? scaledOverduePeriods * scale : overduePeriods;
     const multiplier = Math.max(timeouts.patience, linkMultiplier.factor);
-    const overdueMs = Math.round(this.#periodMs * (periods + multiplier - 1));
+    const overdueMs =
+      Math.round(this.#periodMs * (periods + multiplier - 1)) + replyTimeMs(meter.current);
     const abandonMs = overdueMs * abandonAfterOverdueTimes;
     const now = clock.now();
     this.#cancelDeadline = clock.wakeAt(after(now, overdueMs), () => {

@@ -43,6 +43,8 @@ export const welcomeTimeoutMs = 3_000;
  * likely to succeed than a stalled one.
  */
 export const linkDialMultiplierMax = 3;
+/** The round trips of the TCP, TLS and WebSocket handshakes and of the hello. */
+export const handshakeRoundTrips = 4;
 /** The heartbeat interval until a welcome specifies one. */
 export const defaultHeartbeatMs = 1_000;
 /**

@@ -2,13 +2,14 @@
  * The agent's session with the leader. The agent can connect through any manager, and reconnects
  * whenever the session is lost.
  */
+import { RoundTripMeter, replyTimeMs } from "../distance/model/round-trip.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { TimeoutMultiplier } from "../lib/timeout-multiplier.ts";
 import { Timeouts } from "../lib/timeouts.ts";
-import type { NodeLoad } from "../model/node.ts";
+import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { ToAgent, ToManager } from "../wire/session.ts";
 import { dialRace } from "./dial-race.ts";
@@ -16,6 +17,7 @@ import { Heartbeats } from "./heartbeats.ts";
 import {
   defaultHeartbeatMs,
   dialStaggerMs,
+  handshakeRoundTrips,
   linkDialMultiplierMax,
   reconnectMsMax,
   reconnectMsMin,
@@ -63,6 +65,9 @@ export class Session {
   readonly #clock: Clock;
   readonly #timeouts: Timeouts;
   readonly #linkMultiplier = new TimeoutMultiplier();
+  readonly #meter = new RoundTripMeter();
+  /** The agent's last description. The session adds the round trip whenever it sends one. */
+  #description: NodeDescription | null = null;
   /**
    * The managers whose connections have failed since the last welcome message, oldest failure
    * first.
@@ -82,11 +87,8 @@ export class Session {
    */
   #swarmSizeFactor: number;
   #helloCount = 0;
-  /**
-   * A node description that changed after the hello message was sent. It is sent after the welcome
-   * message.
-   */
-  #unsentDescription: ToManager | null = null;
+  /** True if the description changed after the hello message. It is sent after the welcome message. */
+  #isDescriptionUnsent = false;
   #problem: string | null = null;
   #cancelRetry: () => void = () => {};
 
@@ -122,8 +124,10 @@ export class Session {
    * message contains the full state. A node description is kept until the welcome message arrives.
    */
   send(message: ToManager): void {
-    if (this.#welcomed) this.#connection?.channel.send(message);
-    else if (message.kind === "describe") this.#unsentDescription = message;
+    if (message.kind === "describe") {
+      this.#description = message.description;
+      this.#sendDescription();
+    } else if (this.#welcomed) this.#connection?.channel.send(message);
   }
 
   /**
@@ -142,6 +146,18 @@ export class Session {
     return !this.#stopped && (this.#connection?.heartbeats.isOverdue ?? true);
   }
 
+  #sendDescription(): void {
+    this.#isDescriptionUnsent = !this.#welcomed;
+    if (!this.#welcomed || this.#description === null) return;
+    const description = this.#withRoundTrip(this.#description);
+    this.#connection?.channel.send({ kind: "describe", description });
+  }
+
+  #withRoundTrip(description: NodeDescription): NodeDescription {
+    const roundTrip = this.#meter.current;
+    return roundTrip === null ? description : { ...description, roundTrip };
+  }
+
   #adaptiveTimeoutFactor(): number {
     return Math.max(this.#timeouts.patience, this.#linkMultiplier.factor);
   }
@@ -149,7 +165,9 @@ export class Session {
   /** Returns the multiplier for the handshake timeout and the welcome timeout. */
   #timeoutFactor(): number {
     const linkFactor = Math.min(this.#linkMultiplier.factor, linkDialMultiplierMax);
-    return Math.max(this.#swarmSizeFactor, this.#timeouts.factor, linkFactor);
+    const distanceSteps =
+      (handshakeRoundTrips * replyTimeMs(this.#meter.current)) / welcomeTimeoutMs;
+    return Math.max(this.#swarmSizeFactor, this.#timeouts.factor, linkFactor) + distanceSteps;
   }
 
   #dial(): void {
@@ -237,6 +255,8 @@ export class Session {
       clock: this.#clock,
       timeouts: this.#timeouts,
       linkMultiplier: this.#linkMultiplier,
+      meter: this.#meter,
+      onRoundTripChange: () => this.#sendDescription(),
       send: (sequence) => {
         const load = this.#welcomed ? this.#options.load() : null;
         const timeoutMultiplier = this.#adaptiveTimeoutFactor();
@@ -257,9 +277,12 @@ export class Session {
   }
 
   #sendHello(channel: AgentChannel): void {
-    this.#unsentDescription = null;
+    const hello = this.#options.hello();
+    this.#description = hello.description;
+    this.#isDescriptionUnsent = false;
     channel.send({
-      ...this.#options.hello(),
+      ...hello,
+      description: this.#withRoundTrip(hello.description),
       relayable: true,
       attempt: ++this.#helloCount,
       patience: this.#adaptiveTimeoutFactor(),
@@ -282,7 +305,7 @@ export class Session {
         this.#swarmSizeFactor = 1;
         connection.cancelWelcomeTimeout();
         heartbeats.restart(this.#heartbeatMs, this.#swarmSizeFactor);
-        if (this.#unsentDescription !== null) channel.send(this.#unsentDescription);
+        if (this.#isDescriptionUnsent) this.#sendDescription();
         this.#options.onState(true);
         return;
       case "pace":
@@ -290,7 +313,7 @@ export class Session {
         heartbeats.restart(this.#heartbeatMs, this.#swarmSizeFactor);
         return;
       case "heartbeat-reply":
-        heartbeats.noteReply(message.sequence);
+        heartbeats.noteReply(message.sequence, message.relayMs ?? 0);
         return;
       case "reopen":
         this.#markSessionLost();

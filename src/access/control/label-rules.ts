@@ -31,6 +31,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   backupMode: "admin",
   backupSchedule: "admin",
   backupTimeZone: "admin",
+  balance: "free",
   build: "admin",
   canary: "free",
   canaryCheck: checkCanaryJob,
@@ -91,6 +92,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   volumeStacks: "free",
   volumeStandby: "free",
   volumeWriters: "free",
+  zone: "admin",
 };
 
 const rulesByKey: ReadonlyMap<string, Rule<string>> = new Map(

@@ -1,6 +1,8 @@
 /** Converts nodes to and from Docker's JSON. */
 
 import type { ManagerStatus } from "../../backend/nodes.ts";
+import { extraTimeoutMs } from "../../distance/model/round-trip.ts";
+import { nsPerMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import { toResource } from "../../model/device-reservations.ts";
@@ -82,6 +84,7 @@ export function writeNode(
           Cause: cause,
         })),
       }),
+      ...writeDistance(node),
     },
     ...(manager !== undefined && {
       ManagerStatus: {
@@ -90,6 +93,19 @@ export function writeNode(
         Addr: manager.address,
       },
     }),
+  };
+}
+
+/** Durations are in nanoseconds, as elsewhere in the Engine API. */
+function writeDistance(node: Node): object {
+  const roundTrip = node.description?.roundTrip;
+  if (roundTrip === undefined) return {};
+  return {
+    Distance: {
+      RoundTrip: roundTrip.medianMs * nsPerMs,
+      Variation: roundTrip.variationMs * nsPerMs,
+      ExtraTimeout: extraTimeoutMs(node) * nsPerMs,
+    },
   };
 }
 

@@ -24,6 +24,13 @@ export function nodePretty(rawNode: NodeJson): string {
     ` Address:\t\t${node.Status.Addr ?? ""}`,
   );
   if (node.Status.RebootRequired === true) lines.push(" Reboot:\t\tRequired");
+  if (node.Status.Distance !== undefined) {
+    const { RoundTrip, Variation, ExtraTimeout } = node.Status.Distance;
+    lines.push(
+      ` Round Trip:\t\t${RoundTrip / 1e6}ms (varies by ${Variation / 1e6}ms)`,
+      ` Extra Timeout:\t\t${ExtraTimeout / 1e9}s`,
+    );
+  }
   if (node.ManagerStatus) {
     lines.push(
       "Manager Status:",

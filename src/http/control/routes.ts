@@ -1,4 +1,5 @@
 /** Resolves the routes of a host name, and converts them to what the proxies receive. */
+import { prefersNearest } from "../../distance/model/zones.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { isPlainHttp, readRouting } from "../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -93,6 +94,7 @@ export function toProxyService(view: View, id: string): ProxyService | null {
     canaryShare: canaryShare(service),
     canaryHeader: readLabel(shoalLabels.canaryHeader, labels),
     ...(isPlainHttp(labels) && { isPlainHttp: true }),
+    ...(prefersNearest(labels) && { prefersNearest: true }),
     isSticky: readLabel(shoalLabels.httpSticky, labels),
     timeoutMs: Math.ceil(readLabel(shoalLabels.httpTimeout, labels)),
     allowedSubnets: readLabel(shoalLabels.httpAllow, labels),

@@ -6,6 +6,8 @@ export interface ProcessState {
   readonly maps: ProxyPlan["maps"];
   /** Maps `BACKEND/SERVER` to true if the server is enabled. */
   readonly servers: ReadonlyMap<string, boolean>;
+  /** The servers with the weight 0, which only sticky clients reach. */
+  readonly distantServers: ReadonlySet<string>;
   readonly backends: ReadonlySet<string>;
 }
 
@@ -15,11 +17,15 @@ export interface ProcessState {
  */
 export function diffProcess(
   state: ProcessState,
-  plan: Pick<ProxyPlan, "maps" | "servers">,
+  plan: Pick<ProxyPlan, "maps" | "servers" | "distantServers">,
 ): { readonly commands: readonly string[]; readonly state: ProcessState } {
   const commands: string[] = [];
   const servers = new Map(state.servers);
+  const distantServers = new Set(state.distantServers);
   for (const [key, address] of plan.servers) {
+    if (!plan.distantServers.has(key) && distantServers.delete(key)) {
+      commands.push(`set server ${key} weight 1`);
+    }
     const isEnabled = servers.get(key);
     if (isEnabled) continue;
     const backend = key.slice(0, key.indexOf("/"));
@@ -43,12 +49,17 @@ export function diffProcess(
       if (!plan.maps[name].has(key)) commands.push(`del map ${name} ${key}`);
     }
   }
+  for (const key of plan.distantServers) {
+    if (distantServers.has(key) || !servers.has(key)) continue;
+    commands.push(`set server ${key} weight 0`);
+    distantServers.add(key);
+  }
   for (const [key, isEnabled] of state.servers) {
     if (!isEnabled || plan.servers.has(key)) continue;
     commands.push(`set server ${key} state maint`);
     servers.set(key, false);
   }
-  return { commands, state: { ...state, maps: plan.maps, servers } };
+  return { commands, state: { ...state, maps: plan.maps, servers, distantServers } };
 }
 
 /** Returns the first line of the output that is not the confirmation of a command, or null. */
@@ -91,11 +102,15 @@ export function parseMap(output: string): ReadonlyMap<string, string> {
 }
 
 /** Parses the output of `show servers state`. */
-export function parseServers(output: string): ProcessState["servers"] {
-  const rows = [...output.matchAll(/^\d+ (b\d+g?) \d+ (\S+) \S+ \d+ (\d+) /gm)];
-  return new Map(
-    rows.map(([, backend, name, adminState]) => [`${backend}/${name}`, adminState === "0"]),
-  );
+export function parseServers(output: string): Pick<ProcessState, "servers" | "distantServers"> {
+  const servers = new Map<string, boolean>();
+  const distantServers = new Set<string>();
+  const rows = output.matchAll(/^\d+ (b\d+g?) \d+ (\S+) \S+ \d+ (\d+) (\d+) /gm);
+  for (const [, backend, name, adminState, weight] of rows) {
+    servers.set(`${backend}/${name}`, adminState === "0");
+    if (weight === "0") distantServers.add(`${backend}/${name}`);
+  }
+  return { servers, distantServers };
 }
 
 /** Parses the output of `show ssl crt-list`. */

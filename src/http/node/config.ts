@@ -1,8 +1,9 @@
 /** Writes HAProxy's configuration. It is valid for HAProxy 2.6 and later. */
+
 import { builtInTargets } from "../model/settings.ts";
 import { unreachedIndex } from "./counters.ts";
 import * as limits from "./limits.ts";
-import type { RouteTable } from "./plan.ts";
+import type { ProxyPlan, RouteTable } from "./plan.ts";
 import { buildRules } from "./rules.ts";
 import { backendName, grpcSuffix } from "./slots.ts";
 
@@ -132,10 +133,9 @@ export function renderFixedPart(
   ].join("");
 }
 
-/** `servers` maps `BACKEND/SERVER` to its address. */
-export function renderBackends(slotCount: number, servers: ReadonlyMap<string, string>): string {
+export function renderBackends({ slots, servers, distantServers }: ProxyPlan): string {
   const lines = new Map<string, string[]>();
-  for (let slot = 0; slot < slotCount; slot++) {
+  for (let slot = 0; slot < slots.count; slot++) {
     for (const isGrpc of [false, true]) {
       const sticky = "use-server %[var(txn.task)] if { var(txn.task) -m found }";
       lines.set(backendName(slot, isGrpc), [sticky]);
@@ -143,7 +143,8 @@ export function renderBackends(slotCount: number, servers: ReadonlyMap<string, s
   }
   for (const [key, address] of servers) {
     const [backend = "", name] = key.split("/");
-    lines.get(backend)?.push(`server ${name} ${address} ${serverOptions(backend)}`);
+    const weight = distantServers.has(key) ? " weight 0" : "";
+    lines.get(backend)?.push(`server ${name} ${address} ${serverOptions(backend)}${weight}`);
   }
   return [...lines].map(([name, body]) => section(`backend ${name} from tasks`, body)).join("");
 }

@@ -2,7 +2,12 @@
 import { createHash } from "node:crypto";
 import { parseCidr } from "../../lib/ipv4.ts";
 import { parseCidr6 } from "../../lib/ipv6.ts";
-import { backendsByService } from "../../overlay-net/plan/backends.ts";
+import {
+  backendsByService,
+  equalCanaryShare,
+  findOrigin,
+  selectNearest,
+} from "../../overlay-net/plan/backends.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../wire/http.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
 import { assignSlots, backendName, type Slots } from "./slots.ts";
@@ -40,6 +45,8 @@ export interface ProxyPlan {
   readonly maps: Readonly<Record<MapName, ReadonlyMap<string, string>>>;
   /** Maps `BACKEND/SERVER` to `ADDRESS:PORT`. */
   readonly servers: ReadonlyMap<string, string>;
+  /** The servers that get only the requests of sticky clients, because other tasks are nearer. */
+  readonly distantServers: ReadonlySet<string>;
   /** The hosts that have a certificate, by the name of its file. */
   readonly certificates: ReadonlyMap<string, ProxyHost>;
   readonly slots: Slots;
@@ -48,6 +55,8 @@ export interface ProxyPlan {
 }
 
 export interface PlanInput extends RouteTable {
+  /** This node. */
+  readonly nodeId: string;
   /** The endpoints on the proxies' network. */
   readonly peers: readonly NetworkPeer[];
   readonly slots: Slots;
@@ -58,7 +67,7 @@ export interface PlanInput extends RouteTable {
 /** The server of a backend without tasks. It refuses connections, so the proxy tries again each second. */
 const waitingServer = ["waiting", "127.0.0.1:1"] as const;
 
-type Server = readonly [name: string, address: string];
+type Server = readonly [name: string, address: string, isDistant?: boolean];
 interface Group {
   readonly service: ProxyService;
   readonly stable: readonly Server[];
@@ -76,9 +85,13 @@ export function planProxy(input: PlanInput): ProxyPlan {
     members.map(([key]) => key),
   );
   const servers = new Map<string, string>();
+  const distantServers = new Set<string>();
   for (const [key, list] of members) {
     for (const backend of [false, true].map((g) => backendName(slots.assigned[key] ?? 0, g))) {
-      for (const [name, address] of list) servers.set(`${backend}/${name}`, address);
+      for (const [name, address, isDistant] of list) {
+        servers.set(`${backend}/${name}`, address);
+        if (isDistant) distantServers.add(`${backend}/${name}`);
+      }
     }
   }
   const hosts = new Map<string, string>();
@@ -108,22 +121,34 @@ export function planProxy(input: PlanInput): ProxyPlan {
     "routes.map": routes,
     "hosts.map": hosts,
   };
-  return { maps, servers, certificates, slots, servedIds };
+  return { maps, servers, distantServers, certificates, slots, servedIds };
 }
 
 const groupKey = (serviceId: string, port: number) => `${serviceId}:${port}`;
 const canaryKey = (key: string) => `${key}:canary`;
 
-function planGroups({ services, peers, awaitsTask }: PlanInput) {
+function planGroups({ services, peers, nodeId, awaitsTask }: PlanInput) {
   const backends = backendsByService(peers);
+  const origin = findOrigin(peers, nodeId);
   const groups = new Map<string, Group>();
   const servedIds = new Set<string>();
   for (const service of services.values()) {
     for (const port of service.ports) {
+      const serving = (backends.get(service.id) ?? []).filter(
+        (peer) => findTaskPort(peer, port, service) !== null,
+      );
+      const preferred = new Set(service.prefersNearest ? selectNearest(serving, origin) : serving);
       const listServers = (isCanary: boolean) =>
-        (backends.get(service.id) ?? [])
+        serving
           .filter((peer) => (peer.isCanary === true) === isCanary)
-          .flatMap((peer) => planServer(peer, port, service));
+          .map((peer): Server => {
+            const taskPort = findTaskPort(peer, port, service);
+            return [
+              `${peer.taskId}.${taskPort}`,
+              `${peer.address}:${taskPort}`,
+              !preferred.has(peer),
+            ];
+          });
       const [stable, canaries] = [listServers(false), listServers(true)];
       // Canaries without a share get no requests even if they are the only tasks.
       const isServed = stable.length > 0 || (canaries.length > 0 && service.canaryShare !== 0);
@@ -140,11 +165,10 @@ function planGroups({ services, peers, awaitsTask }: PlanInput) {
 }
 
 /** While an update changes a service's only port, the old tasks serve on the old one. */
-function planServer(peer: NetworkPeer, port: number, { ports }: ProxyService): Server[] {
-  const { routedPorts = [], taskId, address } = peer;
+function findTaskPort(peer: NetworkPeer, port: number, { ports }: ProxyService): number | null {
+  const { routedPorts = [] } = peer;
   const [ownPort] = ports.length === 1 && routedPorts.length === 1 ? routedPorts : [port];
-  if (ownPort === undefined || !routedPorts.includes(ownPort)) return [];
-  return [[`${taskId}.${ownPort}`, `${address}:${ownPort}`]];
+  return ownPort !== undefined && routedPorts.includes(ownPort) ? ownPort : null;
 }
 
 function planRoute(
@@ -185,8 +209,7 @@ function planRoute(
 function chooseShare({ service: { canaryShare }, stable, canaries }: Group): number {
   if (canaries.length === 0 || canaryShare === 0) return 0;
   if (stable.length === 0) return 100;
-  const equalShare = Math.round((100 * canaries.length) / (canaries.length + stable.length));
-  return canaryShare ?? Math.min(99, Math.max(1, equalShare));
+  return canaryShare ?? equalCanaryShare(canaries.length, canaries.length + stable.length);
 }
 
 export function portSuffix(port: number, defaultPort: number): string {

@@ -313,9 +313,10 @@ export class HttpProxy {
     return new Set(this.#run?.hostPorts.map(({ target }) => target)).size > 1;
   }
 
-  #plan(table: RouteTable, { peers }: ProxyPlace): ProxyPlan {
+  #plan(table: RouteTable, { attachment, peers }: ProxyPlace): ProxyPlan {
+    const nodeId = peers.find(({ address }) => address === attachment.address)?.nodeId ?? "";
     const awaitsTask = (id: string) => this.#servedIds.has(id) || this.#lostTaskAt.has(id);
-    const plan = planProxy({ ...table, peers, slots: this.#slots, awaitsTask });
+    const plan = planProxy({ ...table, nodeId, peers, slots: this.#slots, awaitsTask });
     for (const id of this.#servedIds) {
       if (!plan.servedIds.has(id)) this.#lostTaskAt.set(id, this.#clock.now());
     }

@@ -3,13 +3,19 @@
 import { requestImageHolders } from "../../io/cluster/client.ts";
 import type { FindImage } from "../../io/cluster/image-names.ts";
 import { systemClock } from "../../io/host/system-clock.ts";
+import { abortable } from "../../lib/abortable.ts";
 import { ShoalError } from "../../lib/errors.ts";
 import { getPort } from "../../lib/host-port.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
 import type { PeerBlobs } from "../store/content/peer-blobs.ts";
-import { findImageByName, newestImage, type PeerOptions } from "../store/content/peer-images.ts";
+import {
+  findImageByName,
+  findPeers,
+  newestImage,
+  type PeerOptions,
+} from "../store/content/peer-images.ts";
 
 export function managersAsPeers(swarm: () => SwarmNode): PeerOptions {
   return {
@@ -38,6 +44,35 @@ export async function holdersAsPeers(
     });
   const others = (holders ?? []).filter((address) => address !== swarm().state()?.clusterAddress);
   return others.length === 0 ? null : { ...managersAsPeers(swarm), addresses: () => others };
+}
+
+/**
+ * Yields the managers that have the image, like `findPeers`, after the nodes in this node's zone that
+ * have it too. An image that no manager has is left to its registry, which checks the credentials.
+ */
+export async function* findNearPeers(
+  managers: PeerOptions,
+  image: string,
+  digest: string,
+  signal: AbortSignal,
+): ReturnType<typeof findPeers> {
+  const findOn = (addresses: readonly string[]) =>
+    findPeers({ ...managers, addresses: () => addresses }, digest, signal);
+  let near: readonly string[] | null = null;
+  for (const address of managers.addresses()) {
+    for await (const found of findOn([address])) {
+      if (near === null) {
+        // This manager has just responded, so the request does not wait for one that is down.
+        const request = requestImageHolders(address, managers.identity(), image, true);
+        near = await abortable(request, signal).catch((error: unknown) => {
+          if (!(error instanceof ShoalError)) throw error;
+          return [];
+        });
+        if (!near.includes(address)) yield* findOn(near);
+      }
+      yield found;
+    }
+  }
 }
 
 /**

@@ -52,6 +52,8 @@ export interface TaskImagesOptions {
     digest: string,
     signal: AbortSignal,
   ) => AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
+  /** Like `peers`, but begins with the nodes in this node's zone that have `image`. */
+  readonly nearPeers?: (image: string) => TaskImagesOptions["peers"];
   /** Returns the nodes that have run an image, in the form of `peers`, or null if there is none. */
   readonly holders?: (image: string) => Promise<TaskImagesOptions["peers"] | null>;
   /** Looks up an image by name on the managers, for this node's platform. */
@@ -85,9 +87,10 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     const name = familiarReference({ ...reference, digest: null, tag: reference.tag });
     const existedLocally = images.find(container.image) !== null;
     if (!existedLocally) report(`pulling ${name}`);
+    const peers = options.nearPeers?.(container.image) ?? options.peers;
     const peerError = existedLocally
       ? ""
-      : await fetchFromNodes(options, reference, null, report, signal);
+      : await fetchFromNodes({ ...options, peers }, reference, null, report, signal);
     const localImage = images.find(container.image);
     const isLocalOnly = localImage !== null && !isFromRegistry(localImage, reference);
     // A manager's copy of a registry tag may be outdated, so in that case the registry is queried

@@ -165,8 +165,10 @@ export async function requestImageHolders(
   address: string,
   identity: TlsIdentity,
   image: string,
+  isNear = false,
 ): Promise<readonly string[]> {
-  const path = `${clusterPaths.imageHolders}?${new URLSearchParams({ image })}`;
+  const query = new URLSearchParams({ image, ...(isNear && { near: "1" }) });
+  const path = `${clusterPaths.imageHolders}?${query}`;
   const options = { ...clientOptions(identity, "manager"), ...toEndpoint(address), path };
   return (await requestJson(options, null, `asking ${address}`)) as readonly string[];
 }

@@ -91,8 +91,8 @@ export interface ClusterHandlers {
    * Returns the current rights of the node `nodeId`. Workers request them to authorize their peers.
    */
   nodeRights(nodeId: string): Promise<unknown>;
-  /** Returns the addresses of nodes that have run `image`. */
-  imageHolders(image: string): readonly string[];
+  /** Returns the addresses of nodes that have run `image`, or of its sources near the node. */
+  imageHolders(image: string, nodeId: string, isNear: boolean): readonly string[];
   readonly access: PeerAccess;
   /** Returns true if this is the node's last known key. `key` is the SHA-256 of the public key. */
   isLastKnownKey(nodeId: string, key: string): boolean | Promise<boolean>;
@@ -346,8 +346,9 @@ class MutualTlsListener implements ClusterListener {
     if (path === clusterPaths.nodeRights) {
       return reply(response, 200, await handlers.nodeRights(query.get("node") ?? ""));
     }
-    if (path === clusterPaths.imageHolders) {
-      return reply(response, 200, handlers.imageHolders(query.get("image") ?? ""));
+    if (path === clusterPaths.imageHolders && peer !== null) {
+      const image = query.get("image") ?? "";
+      return reply(response, 200, handlers.imageHolders(image, peer.nodeId, query.has("near")));
     }
     if (path === clusterPaths.renew && peer !== null) {
       return reply(response, 200, await handlers.renew(await readBody(request), peer));

@@ -1,4 +1,5 @@
 /** Derives each node's log settings from the swarm's labels, and pairs it with a partner. */
+import { compareZones } from "../../distance/model/zones.ts";
 import { type Constraint, parseConstraints } from "../../model/constraint.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -7,6 +8,12 @@ import type { Labels } from "../../model/stored.ts";
 import { nodeMatches } from "../../scheduler/constraint.ts";
 import type { View } from "../../store/types.ts";
 import type { LogAssignment } from "../../wire/logs.ts";
+
+/**
+ * A partner in another zone is sought among this many candidates. A small zone then does not receive
+ * the logs of a whole large one.
+ */
+const zoneCandidatesMax = 8;
 
 /** Returns true if the assignments depend on the rows of the nodes. */
 export function hasLogCopies(view: View): boolean {
@@ -38,8 +45,8 @@ export function planLogAssignments(view: View): (nodeId: string) => LogAssignmen
 }
 
 /**
- * The partner is the next candidate in the order of IDs. A node that joins or fails therefore
- * changes the partner of its predecessors only.
+ * The partner is the next candidate in the order of IDs, in another zone if possible. A node that
+ * joins or fails therefore changes the partner of its predecessors only.
  */
 function choosePartners(view: View, constraints: readonly Constraint[]): Map<string, Node> {
   const nodes = [...view.table("nodes").all()].sort((a, b) => (a.id < b.id ? -1 : 1));
@@ -51,9 +58,15 @@ function choosePartners(view: View, constraints: readonly Constraint[]): Map<str
   );
   const partners = new Map<string, Node>();
   let next = 0;
-  for (const { id } of nodes) {
+  for (const node of nodes) {
+    const { id } = node;
     if (candidates[next]?.id === id) next++;
-    const partner = candidates[next] ?? candidates[0];
+    const following = Array.from(
+      { length: Math.min(candidates.length, zoneCandidatesMax) },
+      (_, offset) => candidates[(next + offset) % candidates.length],
+    );
+    const partner =
+      following.find((other) => compareZones(node, other) === "different") ?? following[0];
     if (partner !== undefined && partner.id !== id) partners.set(id, partner);
   }
   return partners;

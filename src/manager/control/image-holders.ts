@@ -1,13 +1,39 @@
-/** Finds the nodes that can serve an image when its registry cannot. */
+/** Finds the nodes that can serve an image when its registry cannot, or from nearby. */
+
+import { compareZones, getZone } from "../../distance/model/zones.ts";
 import { listImages } from "../../model/image-mounts.ts";
+import type { Node } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
 
 const holdersMax = 5;
 /** Every node asks when a large service starts, so the search must stay short. */
 const searchedTasksMax = 1_000;
 
-/** Returns the `host:port` of ready nodes that have run `image` for a service that still uses it. */
-export function findImageHolders(view: View, image: string): readonly string[] {
+/**
+ * Returns the `host:port` of ready nodes that have run `image` for a service that still uses it.
+ * Those in the zone of `nodeId` come first.
+ */
+export function findImageHolders(view: View, image: string, nodeId: string): readonly string[] {
+  const near = listHolders(view, image, createNeighborFilter(view, nodeId));
+  return [...new Set([...near, ...listHolders(view, image, () => true)])].slice(0, holdersMax);
+}
+
+/** Returns the `host:port` of the other managers and holders of `image` in the node's zone. */
+export function findNearImageSources(view: View, image: string, nodeId: string): readonly string[] {
+  if (getZone(view.table("nodes").get(nodeId)) === null) return [];
+  const isNeighbor = createNeighborFilter(view, nodeId);
+  const managers = [...view.table("nodes").by("manager", "yes")].flatMap((node) =>
+    node.state === "ready" && isNeighbor(node) ? (node.manager?.address ?? []) : [],
+  );
+  return [...new Set([...managers, ...listHolders(view, image, isNeighbor)])];
+}
+
+function createNeighborFilter(view: View, nodeId: string): (other: Node) => boolean {
+  const node = view.table("nodes").get(nodeId);
+  return (other) => other.id !== nodeId && compareZones(node, other) === "same";
+}
+
+function listHolders(view: View, image: string, isAllowed: (node: Node) => boolean): string[] {
   const addresses = new Set<string>();
   let searchedCount = 0;
   for (const service of view.table("services").all()) {
@@ -16,7 +42,7 @@ export function findImageHolders(view: View, image: string): readonly string[] {
       if (++searchedCount > searchedTasksMax || addresses.size >= holdersMax) return [...addresses];
       if (task.runningAt == null || !listImages(task.spec.container).includes(image)) continue;
       const node = view.table("nodes").get(task.nodeId ?? "");
-      if (node?.state === "ready") addresses.add(node.clusterAddress);
+      if (node?.state === "ready" && isAllowed(node)) addresses.add(node.clusterAddress);
     }
   }
   return [...addresses];

@@ -13,7 +13,7 @@ export interface AbsentNodesOptions {
   readonly store: Store;
   readonly clock: Clock;
   readonly timeouts: Timeouts;
-  readonly heartbeats: Pick<HeartbeatMonitor, "allowedMs">;
+  readonly heartbeats: Pick<HeartbeatMonitor, "allowedAbsenceMs">;
 }
 
 export class AbsentNodes {
@@ -119,7 +119,7 @@ export class AbsentNodes {
     const startedAt = this.#clock.now();
     const stalledMs = this.#timeouts.stalledMs;
     const check = (): void => {
-      const allowedMs = this.#heartbeats.allowedMs(nodeId, deadline - startedAt);
+      const allowedMs = this.#heartbeats.allowedAbsenceMs(nodeId, deadline - startedAt, startedAt);
       const extendedDeadline = after(startedAt, allowedMs + this.#timeouts.stalledMs - stalledMs);
       const now = this.#clock.now();
       if (this.#graceExtendedUntil > deadline) this.#wait(nodeId, this.#graceExtendedUntil);

@@ -1,6 +1,7 @@
 /** Builds the network peers and service endpoints that are sent to nodes. */
 
 import { getStack } from "../../access/model/user.ts";
+import { getZone, prefersNearest } from "../../distance/model/zones.ts";
 import { findHttpNetwork, isProxyTask } from "../../http/control/lookup.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { canaryShare } from "../../model/canary.ts";
@@ -74,6 +75,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     containerName,
     ...(isScoped ? scopeAliases(aliases, serviceName, stack) : { aliases: [...aliases, ...names] }),
     named: isServing(task),
+    ...zoneField(node),
     ...(stack !== undefined && { stack }),
     ...(allowFrom !== undefined && { hasPolicy: true as const }),
     ...(task.isCanary === true && { isCanary: true as const }),
@@ -134,8 +136,14 @@ export function nodePeers(node: Node, ingressId: string): readonly NetworkPeer[]
       containerName: "",
       aliases: [],
       named: false,
+      ...zoneField(node),
     },
   ];
+}
+
+function zoneField(node: Node): Pick<NetworkPeer, "zone"> {
+  const zone = getZone(node);
+  return zone === null ? {} : { zone };
 }
 
 export function peerKey(networkId: string, taskId: string): string {
@@ -170,6 +178,7 @@ export function serviceEndpoint(
     ...(scopedNetworks.length > 0 && stack !== undefined && { stack }),
     ingressPorts: getIngressPorts(service),
     ...(share !== null && { canaryShare: share }),
+    ...(prefersNearest(spec.labels) && { prefersNearest: true }),
   };
 }
 

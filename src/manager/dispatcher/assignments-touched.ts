@@ -1,6 +1,7 @@
 /**
  * Determines which nodes a row change affects, and which parts of their assignments become stale.
  */
+import { getZone, prefersNearest } from "../../distance/model/zones.ts";
 import { canaryShare } from "../../model/canary.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
@@ -72,14 +73,15 @@ function touchedByNode(before: Node | null, after: Node | null, view: View): Tou
   const endpoints: TouchedEndpoints[] = [];
   const addressChanged =
     before === null || after === null || dataPathAddress(before) !== dataPathAddress(after);
+  const hasMoved = addressChanged || getZone(before) !== getZone(after);
   const isRenamed = before?.description?.hostname !== after?.description?.hostname;
-  if (addressChanged || isRenamed || (before.state === "down") !== (after.state === "down")) {
+  if (hasMoved || isRenamed || (before.state === "down") !== (after.state === "down")) {
     for (const task of view.table("tasks").by("node", node.id)) {
       endpoints.push(...touchedEndpoints("tasks", task.id, task.attachments));
     }
   }
   const ingress = ingressNetwork(view);
-  if (ingress !== null && (addressChanged || before.ingressAddress !== after.ingressAddress)) {
+  if (ingress !== null && (hasMoved || before.ingressAddress !== after.ingressAddress)) {
     endpoints.push({ table: "nodes", id: node.id, networkIds: [ingress.id] });
   }
   return { ...untouched, endpoints };
@@ -121,6 +123,7 @@ function endpointFields(service: Service | null): readonly unknown[] {
         service.spec.task.networks,
         getIngressPorts(service),
         canaryShare(service),
+        prefersNearest(service.spec.labels),
       ];
 }
 

@@ -370,6 +370,7 @@ function isSamePeer(sent: NetworkPeer, current: NetworkPeer): boolean {
       sent.address === current.address &&
       sent.mac === current.mac &&
       sent.named === current.named &&
+      sent.zone === current.zone &&
       sent.stack === current.stack &&
       sent.hasPolicy === current.hasPolicy &&
       sent.isCanary === current.isCanary &&

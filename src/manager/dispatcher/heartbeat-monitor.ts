@@ -2,6 +2,7 @@
  * Decides when a node with a session has been silent for too long. Time during which the leader or
  * a relay was stalled does not count.
  */
+import { extraTimeoutMs } from "../../distance/model/round-trip.ts";
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { clampTimeoutMultiplier, TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
@@ -81,7 +82,7 @@ export class HeartbeatMonitor {
 
   unwatch(session: Session): void {
     session.cancelDeadline();
-    this.#suspects.removeSoon(session.nodeId);
+    this.#suspects.removeSoon(session.nodeId, this.#distanceMs(session.nodeId));
   }
 
   stop(): void {
@@ -102,8 +103,22 @@ export class HeartbeatMonitor {
     this.#suspects.remove(session.nodeId);
   }
 
-  /** Returns a node's current timeout, given the timeout `baseMs` for a healthy node and leader. */
-  allowedMs(nodeId: string, baseMs: number, minMultiplier = 1): number {
+  /**
+   * Returns how long a node may be without a session from `since` on, given the timeout `baseMs` for
+   * a healthy node and leader. A distant node gets the extra time that its silence has not used up.
+   */
+  allowedAbsenceMs(nodeId: string, baseMs: number, since: InstantMs): number {
+    const silentMs = since - (this.#histories.get(nodeId)?.heartbeatAt ?? since);
+    return this.#allowedMs(nodeId, baseMs + Math.max(0, this.#distanceMs(nodeId) - silentMs));
+  }
+
+  /** The node's row has its round trip, so a new leader knows it before the node connects. */
+  #distanceMs(nodeId: string): number {
+    return extraTimeoutMs(this.#options.store.view().table("nodes").get(nodeId));
+  }
+
+  /** Extends `baseMs` by the delays that were observed recently. */
+  #allowedMs(nodeId: string, baseMs: number, minMultiplier = 1): number {
     const { clock, timeouts } = this.#options;
     const history = this.#histories.get(nodeId);
     const linkMultiplier =
@@ -157,7 +172,8 @@ export class HeartbeatMonitor {
   ): number {
     // In a large swarm some heartbeat is always late, and each change would be sent to all nodes.
     if (scale > 1) return heartbeatMs * scale * 2;
-    const remainingMs = this.allowedMs(nodeId, heartbeatMs + suspectAfterMs) - silentMs;
+    // Distance delays all heartbeats alike, so clients avoid a distant node as soon as any other.
+    const remainingMs = this.#allowedMs(nodeId, heartbeatMs + suspectAfterMs) - silentMs;
     if (remainingMs > 0) return Math.min(remainingMs, heartbeatMs + suspectAfterMs);
     const isRelayed = relay !== undefined && relay.nodeId !== nodeId;
     if (!isRelayed || relay.connection.silentMs < suspectAfterMs) this.#suspects.add(nodeId);
@@ -172,7 +188,8 @@ export class HeartbeatMonitor {
     const relayMultiplier =
       peer.relay?.nodeId === nodeId ? peer.relay.connection.timeoutMultiplier : 1;
     const silentMs = now - session.lastMessageAt - (this.#stalledMs(session) - history.stalledMs);
-    const remainingMs = this.allowedMs(nodeId, baseMs, relayMultiplier) - silentMs;
+    const remainingMs =
+      this.#allowedMs(nodeId, baseMs + this.#distanceMs(nodeId), relayMultiplier) - silentMs;
     // If this timer fired late, the node's messages may still be waiting in the socket.
     const isLate = now - dueAt >= heartbeatMs;
     if (remainingMs <= 0 && !isLate) {

@@ -1,5 +1,6 @@
 /** Validates the agents' reports and converts them to row changes. */
 
+import { isRoundTrip } from "../../distance/model/round-trip.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
@@ -113,6 +114,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     isConditions(value["conditions"] ?? []) &&
     isNumber(value["reservedMemoryBytes"] ?? 0) &&
     (value["boot"] === undefined || isBootStatus(value["boot"])) &&
+    (value["roundTrip"] === undefined || isRoundTrip(value["roundTrip"])) &&
     JSON.stringify(value).length <= descriptionLengthMax
   );
 }

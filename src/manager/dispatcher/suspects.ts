@@ -33,10 +33,12 @@ export class Suspects {
     if (this.#nodes.delete(nodeId)) this.#broadcastSoon();
   }
 
-  removeSoon(nodeId: string): void {
+  removeSoon(nodeId: string, extraMs = 0): void {
     if (!this.#nodes.has(nodeId)) return;
     const { clock } = this.#options;
-    const cancel = clock.wakeAt(after(clock.now(), suspectLingerMs), () => this.remove(nodeId));
+    const cancel = clock.wakeAt(after(clock.now(), suspectLingerMs + extraMs), () =>
+      this.remove(nodeId),
+    );
     this.#nodes.set(nodeId, cancel);
   }
 

@@ -48,6 +48,9 @@ export class Multiplexer<Out, In> {
   #acknowledgedBytes = 0;
   #lastReceivedAt: InstantMs;
   #pastStallsMs = 0;
+  /** The `sentAtMs` of the last batch that arrived. */
+  #peerSentAtMs: number | undefined;
+  #roundTripMs = 0;
   /**
    * Silence is counted in keepalive periods, so that a stall of this process counts as only one
    * period.
@@ -88,6 +91,11 @@ export class Multiplexer<Out, In> {
   /** The timeout multiplier that results from recent delays on this connection. */
   get timeoutMultiplier(): number {
     return this.#multiplier.factor;
+  }
+
+  /** The last round trip to the other end, or 0 if it runs an earlier release. */
+  get roundTripMs(): number {
+    return this.#roundTripMs;
   }
 
   /** Opens a stream for a node's session. */
@@ -190,7 +198,12 @@ export class Multiplexer<Out, In> {
     do {
       const frames = this.#queue.take(Math.min(this.#freeWindowBytes(), chunkBytesMax));
       for (const frame of frames) this.#sentBytes += frameSize(frame);
-      this.#options.channel.send({ frames, acknowledgedBytes: this.#acknowledgedBytes });
+      this.#options.channel.send({
+        frames,
+        acknowledgedBytes: this.#acknowledgedBytes,
+        sentAtMs: this.#clock.now(),
+        ...(this.#peerSentAtMs !== undefined && { echoMs: this.#peerSentAtMs + this.silentMs }),
+      });
     } while (this.#queue.bytes > 0 && this.#freeWindowBytes() > 0 && !this.#isClosed);
   }
 
@@ -214,6 +227,8 @@ export class Multiplexer<Out, In> {
     this.#multiplier.noteInterval(this.silentMs, keepaliveMs);
     this.#pastStallsMs = this.stalledMs;
     this.#lastReceivedAt = this.#clock.now();
+    this.#peerSentAtMs = batch.sentAtMs;
+    this.#roundTripMs = Math.max(0, this.#lastReceivedAt - (batch.echoMs ?? this.#lastReceivedAt));
     this.#silentPeriods = 0;
     this.#confirmedBytes = batch.acknowledgedBytes;
     if (!this.#isReady) {
@@ -274,6 +289,7 @@ function concatChunks(chunks: readonly Uint8Array[], length: number): Uint8Array
  */
 function isBatch(batch: RelayBatch | null): boolean {
   if (!Array.isArray(batch?.frames) || !Number.isSafeInteger(batch.acknowledgedBytes)) return false;
+  if (!Number.isFinite(batch.sentAtMs ?? 0) || !Number.isFinite(batch.echoMs ?? 0)) return false;
   return batch.frames.every((frame: RelayFrame | null) => {
     if (!Number.isSafeInteger(frame?.stream)) return false;
     if (frame?.kind === "data") return frame.bytes instanceof Uint8Array;

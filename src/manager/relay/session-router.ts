@@ -15,6 +15,8 @@ import { openingSessionsMax, routeWaitMs, unresponsiveMs } from "./limits.ts";
 export interface Route {
   /** The time since the route was last known to work. */
   readonly silentMs: number;
+  /** The round trip to the leader. It is absent on the leader itself. */
+  readonly roundTripMs?: number;
   open(peer: RelayedPeer): Channel<ToManager, ToAgent>;
 }
 
@@ -117,7 +119,9 @@ export class SessionRouter {
       this.#close(connection, `the first message must be hello, not ${String(message.kind)}`);
     } else {
       if (message.kind === "heartbeat" && this.#isResponsive()) {
-        connection.channel.send({ kind: "heartbeat-reply", sequence: message.sequence });
+        const relayMs = this.#route?.roundTripMs ?? 0;
+        const reply = { kind: "heartbeat-reply", sequence: message.sequence } as const;
+        connection.channel.send(relayMs > 0 ? { ...reply, relayMs } : reply);
       }
       // Drop other messages before the welcome. They belong to the previous session, and the hello
       // repeats their content.

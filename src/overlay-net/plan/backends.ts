@@ -1,5 +1,5 @@
 /** Selects the tasks that receive the traffic for a service's virtual IP and published ports. */
-import type { NetworkPeer } from "../../wire/session.ts";
+import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { groupBy } from "./group-by.ts";
 
 /**
@@ -17,6 +17,54 @@ export function backendsByService(
     serving.filter((peer) => !peer.suspect || !servicesWithHealthyPeers.has(peer.serviceId)),
     (peer) => peer.serviceId,
   );
+}
+
+/** The node whose load balancer is planned. */
+export interface Origin {
+  readonly nodeId: string;
+  readonly zone: string | undefined;
+}
+
+/** A node has an endpoint on every network on which it balances, and that states its zone. */
+export function findOrigin(peers: readonly NetworkPeer[], nodeId: string): Origin {
+  return { nodeId, zone: peers.find((peer) => peer.nodeId === nodeId)?.zone };
+}
+
+/**
+ * Returns the backends on the origin's node, or else those in its zone, or else all. Canaries and
+ * other tasks are selected separately, so that both keep their share.
+ */
+export function selectNearest(
+  backends: readonly NetworkPeer[],
+  { nodeId, zone }: Origin,
+): readonly NetworkPeer[] {
+  const groups = groupBy(backends, (peer) => String(peer.isCanary === true));
+  return [...groups.values()].flatMap((group) => {
+    const healthy = group.filter((peer) => !peer.suspect);
+    const tiers = [
+      healthy.filter((peer) => peer.nodeId === nodeId),
+      healthy.filter((peer) => zone !== undefined && peer.zone === zone),
+    ];
+    return tiers.find((tier) => tier.length > 0) ?? group;
+  });
+}
+
+/** Returns the entries of the origin's load balancer for a service's virtual IP or published port. */
+export function planBackends(
+  backends: readonly NetworkPeer[],
+  { canaryShare, prefersNearest }: Pick<ServiceEndpoint, "canaryShare" | "prefersNearest">,
+  origin: Origin,
+): readonly NetworkPeer[] {
+  if (!prefersNearest) return orderBackends(backends, canaryShare);
+  // Without a share, a near canary would get all connections, and a distant one none.
+  const canaries = backends.filter((peer) => peer.isCanary).length;
+  const defaultShare = canaries === 0 ? undefined : equalCanaryShare(canaries, backends.length);
+  return orderBackends(selectNearest(backends, origin), canaryShare ?? defaultShare);
+}
+
+/** Returns the canaries' percentage if every task gets an equal share. */
+export function equalCanaryShare(canaryCount: number, taskCount: number): number {
+  return Math.min(99, Math.max(1, Math.round((100 * canaryCount) / taskCount)));
 }
 
 /** The number of entries per task in a weighted list, which keeps the tasks' shares close to equal. */

@@ -11,7 +11,7 @@ import type { PublishedPort } from "../../model/port.ts";
 import type { NativeHostBridge, NativeSandbox } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { isTunnelAddress } from "./addresses.ts";
-import { backendsByService, orderBackends } from "./backends.ts";
+import { backendsByService, findOrigin, planBackends } from "./backends.ts";
 import type { DesiredPort } from "./desired-port.ts";
 import { type DesiredEncryption, encryptedPort, planEncryption } from "./encryption.ts";
 import { getIngressAddress, isDisjoint } from "./gateway-network.ts";
@@ -241,7 +241,7 @@ export function planNetworks(input: PlanInput): NetworkState {
           dualStackAddresses(network, address).map((item) => [item, mac] as const),
         ),
       ),
-      services: planServices(network, peers, input.endpoints),
+      services: planServices(network, peers, input),
       ...(network.ipv6 !== undefined && {
         ipv6: `${network.ipv6.gateway}/${prefixLengthText(network.ipv6.subnet)}`,
       }),
@@ -467,15 +467,19 @@ function dualStackAddresses(network: Network, address: string): readonly string[
 function planServices(
   network: Network,
   peers: readonly NetworkPeer[],
-  endpoints: readonly ServiceEndpoint[],
+  {
+    endpoints,
+    nodeId,
+  }: { readonly endpoints: readonly ServiceEndpoint[]; readonly nodeId: string },
 ): DesiredSandbox["services"] {
   const services = new Map<string, readonly string[]>();
   const backendsById = backendsByService(peers);
-  for (const { key, virtualAddresses, canaryShare } of endpoints) {
-    for (const item of virtualAddresses) {
+  const origin = findOrigin(peers, nodeId);
+  for (const endpoint of endpoints) {
+    for (const item of endpoint.virtualAddresses) {
       if (item.networkId !== network.id) continue;
-      const backends = orderBackends(backendsById.get(key) ?? [], canaryShare).map((peer) =>
-        peer.ipv6Disabled ? [peer.address] : dualStackAddresses(network, peer.address),
+      const backends = planBackends(backendsById.get(endpoint.key) ?? [], endpoint, origin).map(
+        (peer) => (peer.ipv6Disabled ? [peer.address] : dualStackAddresses(network, peer.address)),
       );
       for (const [index, address] of dualStackAddresses(network, item.address).entries()) {
         services.set(

@@ -2,7 +2,7 @@
 import { isOnBothFamilies, type PublishedPort, portKey } from "../../model/port.ts";
 import type { NativePort, NativeTarget } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { backendsByService, orderBackends } from "./backends.ts";
+import { backendsByService, findOrigin, orderBackends, planBackends } from "./backends.ts";
 import type { Egress, NetworkUser } from "./network-user.ts";
 
 export interface DesiredPublication extends NativePort {
@@ -29,12 +29,16 @@ export function publishIngress(
   sandbox: string | undefined,
 ): void {
   const backends = backendsByService(peers);
-  for (const { key, ingressPorts, canaryShare } of endpoints) {
-    for (const port of ingressPorts) {
+  const origin = findOrigin(peers, nodeId);
+  for (const endpoint of endpoints) {
+    const serving = backends.get(endpoint.key) ?? [];
+    const isLocal = (peer: NetworkPeer): boolean => peer.nodeId === nodeId;
+    for (const port of endpoint.ingressPorts) {
       if (port.published === 0 || published.has(portKey(port))) continue;
-      const isTarget = (peer: NetworkPeer): boolean =>
-        port.clientAddress !== "local" || peer.nodeId === nodeId;
-      const ordered = orderBackends((backends.get(key) ?? []).filter(isTarget), canaryShare);
+      const ordered =
+        port.clientAddress === "local"
+          ? orderBackends(serving.filter(isLocal), endpoint.canaryShare)
+          : planBackends(serving, endpoint, origin);
       const targets = ordered.map(({ address }) => ({ address, port: port.target }));
       const keepsClient = port.clientAddress !== undefined;
       published.set(

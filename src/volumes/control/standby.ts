@@ -1,4 +1,5 @@
 /** Schedules the runs that update the standby copy of a volume. */
+import { compareZones } from "../../distance/model/zones.ts";
 import { after, type InstantMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import { isInFuture } from "../../manager/common/slots.ts";
@@ -89,7 +90,10 @@ function nextRunTime(
   return after(startedAt, isUrgent ? retryMs : intervalMs);
 }
 
-/** Prefers the existing spare copy, because only its differences are copied. */
+/**
+ * Prefers the existing spare copy, because only its differences are copied. A new copy goes to
+ * another zone if possible.
+ */
 function chooseSpare(
   volume: ManagedVolume,
   { spare, complete }: Standby,
@@ -103,9 +107,13 @@ function chooseSpare(
   const [anchor] = group.volumes
     .toSorted((a, b) => (a.id < b.id ? -1 : 1))
     .flatMap((other) => other.standby?.complete?.nodeId ?? other.standby?.spare?.nodeId ?? []);
+  const nodes = view.table("nodes");
+  const compareZone = (id: string) => compareZones(nodes.get(volume.nodeId ?? ""), nodes.get(id));
   const nodeId =
     choose((id) => id === anchor) ??
     choose((id) => id === (complete ?? spare)?.nodeId) ??
+    choose((id) => compareZone(id) === "different") ??
+    choose((id) => compareZone(id) === "unknown") ??
     choose(() => true);
   if (nodeId === null) return null;
   return spare?.nodeId === nodeId ? spare : { nodeId, copyId: random.id() };

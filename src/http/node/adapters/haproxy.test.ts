@@ -223,6 +223,24 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
     expect(next.headers["set-cookie"]?.[0]).toContain(`shoal_task=s${next.body}.`);
   });
 
+  test("the nearest tasks get the requests, and a sticky client keeps a distant one", async () => {
+    proxy.route("near", "near.test", { isSticky: true, prefersNearest: true });
+    for (const nodeId of ["n1", "n2"]) await proxy.addTask("near", `on${nodeId}`, { nodeId });
+    proxy.nodeId = "n1";
+    await apply();
+    expect(await tally(4, "near.test")).toEqual({ onn1: 4 });
+    const [cookie] = (await proxy.get("near.test")).headers["set-cookie"]?.[0]?.split("; ") ?? [];
+    // A new daemon reads the weights from the running process.
+    proxy.replaceDaemon();
+    proxy.nodeId = "n2";
+    await apply();
+    expect(await tally(4, "near.test")).toEqual({ onn2: 4 });
+    expect(await tally(4, "near.test", { headers: { cookie } })).toEqual({ onn1: 4 });
+    proxy.route("near", "near.test");
+    await apply();
+    expect(await tally(4, "near.test")).toEqual({ onn1: 2, onn2: 2 });
+  });
+
   test("the connection to a task is reused, and closed when the task leaves", async () => {
     proxy.route("pooled", "pooled.test");
     const sockets: Socket[] = [];

@@ -186,7 +186,7 @@ export class Haproxy {
     const servers = api.parseServers(await this.#send(pid, "show servers state"));
     const backends = new Set((await this.#send(pid, "show backend")).split("\n"));
     if (!backends.has(backendName(0))) throw noAnswer();
-    this.#state = { pid, maps: maps as api.Maps, servers, backends };
+    this.#state = { pid, maps: maps as api.Maps, ...servers, backends };
     return this.#state;
   }
 
@@ -255,7 +255,7 @@ export class Haproxy {
     }
     await this.#write(certificateList, list);
     for (const name of mapNames) await this.#write(name, api.renderMap(plan.maps[name]));
-    await this.#write(configFile, fixedPart + renderBackends(plan.slots.count, plan.servers));
+    await this.#write(configFile, fixedPart + renderBackends(plan));
   }
 
   async #setLoaded(fixedPart: string): Promise<void> {

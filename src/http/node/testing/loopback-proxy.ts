@@ -42,6 +42,8 @@ export class LoopbackProxy {
   readonly services: Map<string, ProxyService> = new Map();
   readonly peers: Map<string, NetworkPeer> = new Map();
   readonly awaited: Set<string> = new Set();
+  /** The node on which the proxy runs. */
+  nodeId = "";
   freeProcessIds = 1_000;
   haproxy!: Haproxy;
   directory = "";
@@ -136,7 +138,7 @@ export class LoopbackProxy {
   async addTask(
     serviceId: string,
     taskId: string,
-    options: { isCanary?: true; server?: Server } = {},
+    options: { isCanary?: true; server?: Server; nodeId?: string } = {},
   ): Promise<Server> {
     const server =
       options.server ??
@@ -145,8 +147,9 @@ export class LoopbackProxy {
       });
     const address = `127.0.1.${this.#servers.push(server)}`;
     await once(server.listen(this.#taskPort, address), "listening");
+    const { nodeId = "" } = options;
     const names = { serviceName: "", hostname: "", containerName: "", aliases: [] };
-    const place = { key: taskId, networkId: "n", nodeId: "", nodeAddress: "", mac: "", address };
+    const place = { key: taskId, networkId: "n", nodeId, nodeAddress: "", mac: "", address };
     const canary = options.isCanary && { isCanary: true as const };
     this.peers.set(taskId, {
       ...names,
@@ -180,7 +183,15 @@ export class LoopbackProxy {
     const { settings, hosts, services } = this;
     const awaitsTask = (id: string) => this.awaited.has(id);
     const peers = [...this.peers.values()];
-    const plan = planProxy({ settings, hosts, services, peers, slots: this.#slots, awaitsTask });
+    const plan = planProxy({
+      settings,
+      hosts,
+      services,
+      peers,
+      nodeId: this.nodeId,
+      slots: this.#slots,
+      awaitsTask,
+    });
     this.#slots = plan.slots;
     const fixedPart = renderFixedPart(this, {
       threads: 2,

@@ -19,6 +19,7 @@ import { systemClock } from "../../../io/host/system-clock.ts";
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { silentLog } from "../../../lib/log.ts";
+import { findNearPeers } from "../../distribution/peers.ts";
 import type { ImageStore } from "../../format/image-store.ts";
 import { openImageStore } from "../store.ts";
 import { computeDigest } from "./content-store.ts";
@@ -36,7 +37,10 @@ const listeners: ClusterListener[] = [];
 const senders: string[] = [];
 /** The nodes that are still verifying their blobs. */
 const verifying = new Set<string>();
+/** The nodes that a manager names as near. */
+let nearSources: readonly string[] = [];
 let identity: TlsIdentity;
+let managerIdentity: TlsIdentity;
 /** Completes the blob transfers that a test has paused. */
 let release: () => void;
 let held: Promise<void>;
@@ -48,6 +52,9 @@ beforeEach(async () => {
   const subject = { nodeId: "w1", clusterId: "c", role: "worker" } as const;
   const certificatePem = await certificateAuthority.sign(root, key.csrPem, subject, 60_000, now);
   identity = { caPem: root.certificatePem, certificatePem, keyPem: key.keyPem };
+  const manager = { ...subject, role: "manager" } as const;
+  const managerPem = await certificateAuthority.sign(root, key.csrPem, manager, 60_000, now);
+  managerIdentity = { ...identity, certificatePem: managerPem };
   held = Promise.resolve();
   release = () => {};
 });
@@ -113,7 +120,7 @@ async function listen(store: PeerStore): Promise<string> {
     engine: () => {},
     relay: () => {},
     nodeRights: async () => ({}),
-    imageHolders: () => [],
+    imageHolders: (_image: string, _nodeId: string, isNear: boolean) => (isNear ? nearSources : []),
     access: { check: async () => {}, onChange: () => () => {} },
   };
   listeners.push(await listenForCluster("127.0.0.1", port, identity, "c", handlers, silentLog));
@@ -298,4 +305,22 @@ test("an image imported on one node is identical on another", async () => {
   } finally {
     await rm(root, { recursive: true, force: true });
   }
+});
+
+test("a node in the same zone sends an image that a manager has, and the manager if none can", async () => {
+  const [holder, empty] = [await serve(config, layer), await serve()];
+  identity = managerIdentity;
+  const [manager, emptyManager] = [await serve(config, layer), await serve()];
+  const listSenders = async (managerAddress: string, near: readonly string[]) => {
+    nearSources = near;
+    senders.length = 0;
+    for await (const { source } of findNearPeers(asking([managerAddress]), "app", id, signal)) {
+      await textOf(await source.blob(descriptor, 0, signal));
+    }
+    return [...senders];
+  };
+  expect(await listSenders(manager, [empty, holder])).toEqual([holder, manager]);
+  expect(await listSenders(manager, [manager, holder])).toEqual([manager]);
+  expect(await listSenders(manager, [empty])).toEqual([manager]);
+  expect(await listSenders(emptyManager, [holder])).toEqual([]);
 });
