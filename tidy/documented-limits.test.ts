@@ -49,6 +49,11 @@ const constants: Readonly<Record<string, string>> = {
   "Template output": "lib/go-template-limits.ts#templateOutputMax",
   "Widths in one `printf`": "lib/go-template-limits.ts#printfWidthMax",
 
+  "Nodes of a swarm with the mesh": "mesh/model/addresses.ts#meshNodesMax",
+  "Managers that relay": "mesh/model/addresses.ts#relaysMax",
+  "Peers that a node pings every second": "mesh/node/limits.ts#peersAtFullRateMax",
+  "Paths in one list": "mesh/model/status.ts#listedPathsMax",
+
   "Stored size of one change": "manager/limits.ts#entryBytesMax",
   "Replicas or job completions": "model/validate.ts#replicasMax",
   "Published ports of a service": "model/spec-limits.ts#servicePortsMax",

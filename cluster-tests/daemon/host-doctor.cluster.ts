@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { isLong, programs } from "../lib/command.ts";
+import { isLong, must, programs } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 interface Check {
@@ -174,6 +174,11 @@ test.runIf(isLong)(
     await node.inside("sh", "-ec", rule);
     expect((await exposure())?.Status).toBe("ok");
     expect((await doctor())("WireGuard")?.Status).toBe("ok");
+    await node.inside("iptables", "-F", "INPUT");
+    expect(JSON.stringify(await exposure())).toContain("shoal swarm update --mesh on");
+    const env = { DOCKER_HOST: `unix://${node.socket}` };
+    await must(join(programs, "shoal"), ["swarm", "update", "--mesh", "on"], { env });
+    expect((await exposure())?.Status).toBe("ok");
   },
   60_000,
 );

@@ -18,6 +18,7 @@ import type { Log } from "../lib/log.ts";
 import { shoalVersion } from "../lib/version.ts";
 import { logRoutes } from "../logs/api/logs.ts";
 import { rebootRoutes } from "../maintenance/api/reboots.ts";
+import { meshRoutes } from "../mesh/api/mesh.ts";
 import { serviceRevisionRoutes, stackRoutes } from "../stacks/api/stacks.ts";
 import { managedVolumeRoutes } from "../volumes/api/managed-volumes.ts";
 import { volumeBackupRoutes } from "../volumes/api/volume-backups.ts";
@@ -84,6 +85,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   rolloutRoutes,
   managedVolumeRoutes,
   volumeBackupRoutes,
+  meshRoutes,
   rebootRoutes,
   httpRoutes,
   logRoutes,

@@ -17,6 +17,7 @@ import type { HttpBackend } from "./http.ts";
 import type { ImageBackend } from "./images.ts";
 import type { LogBackend } from "./logs.ts";
 import type { ManagedVolumeBackend } from "./managed-volumes.ts";
+import type { MeshBackend } from "./mesh.ts";
 import type { NetworkBackend } from "./networks.ts";
 import type { NodeBackend, NodeDiskBackend } from "./nodes.ts";
 import type { PluginBackend } from "./plugins.ts";
@@ -44,6 +45,7 @@ export interface Backend {
   readonly swarm: SwarmBackend;
   readonly nodes: NodeBackend;
   readonly nodeDisks: NodeDiskBackend;
+  readonly mesh: MeshBackend;
   readonly reboots: RebootBackend;
   readonly services: ServiceBackend;
   readonly placement: PlacementBackend;

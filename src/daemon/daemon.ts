@@ -230,6 +230,7 @@ async function openNode(
   );
   const worker: WorkerOpener = createWorkerOpener({
     rebooter,
+    native,
     logs,
     conditions,
     sockets: taskSockets,

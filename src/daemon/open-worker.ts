@@ -27,6 +27,7 @@ import type { BackupSnapshot } from "../volumes/model/backup-snapshot.ts";
 import { DiskVolumeHost } from "../volumes/node/adapters/volume-host.ts";
 import { handleVolumeRequest } from "../volumes/node/adapters/volume-requests.ts";
 import type { SnapshotsRequest } from "../wire/backups.ts";
+import type { NativeCore } from "../wire/native-core.ts";
 import { type AssignedTask, clusterPaths } from "../wire/session.ts";
 import type { VolumeProbe, VolumeRequest } from "../wire/volumes.ts";
 import { readListeners, waitForNoClients } from "../worker/adapters/clients.ts";
@@ -35,6 +36,7 @@ import { openWorkerDb } from "../worker/adapters/worker-db.ts";
 import { type Agent, createAgent } from "../worker/agent.ts";
 import { createEngineExecutor, type TaskSocketProvider } from "../worker/engine-executor.ts";
 import type { ConditionMonitor } from "./conditions/monitor.ts";
+import { afterFirstPaths, openMesh } from "./open-mesh.ts";
 
 export interface WorkerOpener {
   /**
@@ -63,6 +65,7 @@ export function createWorkerOpener(dependencies: {
   readonly httpProxy: HttpProxy;
   readonly rebooter: Rebooter;
   readonly engine: Engine;
+  readonly native: NativeCore;
   readonly images: TaskImages;
   readonly sockets: TaskSocketProvider;
   readonly logs: NodeLogs;
@@ -113,6 +116,9 @@ export function createWorkerOpener(dependencies: {
       const connected = new Promise<void>((resolve) => {
         resolveConnected = resolve;
       });
+      const mesh = await openMesh(options, { ...dependencies, onStatus: () => agent?.describe() });
+      dependencies.conditions.include(() => [mesh.finding ?? []].flat());
+      const networks = withProxy(dependencies.networks.createTaskNetworks(), httpProxy, clock);
       const newAgent = createAgent({
         nodeId: options.nodeId,
         clusterAddress: options.clusterAddress,
@@ -131,7 +137,8 @@ export function createWorkerOpener(dependencies: {
           readListeners,
           waitForDrain: (...args) => waitForNoClients(clock, ...args),
         }),
-        networks: withProxy(dependencies.networks.createTaskNetworks(), httpProxy, clock),
+        networks: afterFirstPaths(networks, mesh, clock),
+        mesh,
         httpProxy,
         onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
         onReboot: (order) => void dependencies.rebooter.obey(order),
@@ -140,7 +147,7 @@ export function createWorkerOpener(dependencies: {
         clock,
         random,
         log: log.child({ part: "agent" }),
-        describe: options.describe,
+        describe: async (peers) => await mesh.describe(await options.describe(peers)),
         load: createLoadMeter(clock),
         conditions: dependencies.conditions,
         onMembership: (membership) => options.onMembership({ kind: "membership", ...membership }),
@@ -158,6 +165,7 @@ export function createWorkerOpener(dependencies: {
       });
       const cleanUp = async (): Promise<void> => {
         if (agent === newAgent) agent = null;
+        dependencies.conditions.include(() => []);
         await db.close();
       };
       return {
@@ -171,11 +179,13 @@ export function createWorkerOpener(dependencies: {
           await newAgent.start();
         },
         async stop() {
+          await mesh.stop();
           await newAgent.stop();
           await cleanUp();
         },
         async leave() {
           await newAgent.leave();
+          await mesh.leave();
           await httpProxy.leave();
           await newAgent.stop();
           dependencies.logs.leave();

@@ -2,12 +2,12 @@
  * Stores the dashboard's sign-ins in the cluster row, through the manager that currently runs on
  * this node.
  */
+
 import type { SignInStore } from "../dashboard/sign-in.ts";
 import { failure } from "../lib/errors.ts";
-import { requireCluster } from "../manager/common/lookup.ts";
+import { findCluster, requireCluster } from "../manager/common/lookup.ts";
 import { commit } from "../manager/control/commit.ts";
 import { retryOnConflict } from "../manager/control/retry-on-conflict.ts";
-import { findCluster } from "../manager/dispatcher/node-rows.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { SwarmNode } from "../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../model/feature-level.ts";

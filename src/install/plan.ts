@@ -240,7 +240,7 @@ function findExposure({ address, facts, step }: PlannedServer): string | false {
     address !== "" &&
     !isPrivateAddress(address) &&
     !facts.isFirewallActive &&
-    `${address} is a public address, and neither ufw nor firewalld is active. VXLAN has no authentication, so allow UDP 4789 only from the other nodes, in the server's or your provider's firewall.`
+    `${address} is a public address, and neither ufw nor firewalld is active. VXLAN has no authentication, so allow UDP 4789 only from the other nodes, in the server's or your provider's firewall, or run "shoal swarm update --mesh on" afterwards.`
   );
 }
 

@@ -83,7 +83,7 @@ export interface SwarmPorts {
   readonly dataPath: number;
 }
 
-/** Allows the swarm's traffic from each peer. ESP carries encrypted networks. No firewall is enabled or reloaded. */
+/** Allows the swarm's traffic from each peer. UDP on the cluster port carries the mesh, and ESP encrypted networks. No firewall is enabled or reloaded. */
 export function firewallScript(
   firewall: NonNullable<ServerFacts["firewall"]>,
   peers: readonly string[],
@@ -91,6 +91,7 @@ export function firewallScript(
 ): string {
   const traffic = [
     { protocol: "tcp", port: ports.cluster },
+    { protocol: "udp", port: ports.cluster },
     { protocol: "udp", port: ports.dataPath },
     { protocol: "esp", port: null },
   ];

@@ -2,12 +2,14 @@
 
 import { failure } from "../lib/errors.ts";
 import { type AddressFamily, getFamily } from "../lib/host-port.ts";
+import { isMeshRequested } from "../mesh/model/settings.ts";
 import type { ClusterSpec } from "../model/cluster.ts";
 import { featureLevels } from "../model/feature-level.ts";
 import type { Node } from "../model/node.ts";
 import type { View } from "../store/types.ts";
 import { requireLevel } from "./common/feature-levels.ts";
-import { findCluster, listAlternatives } from "./dispatcher/node-rows.ts";
+import { findCluster } from "./common/lookup.ts";
+import { listAlternatives } from "./dispatcher/node-rows.ts";
 
 const vxlanText = "overlay networks need IPv4 between the nodes unless the swarm uses the mesh";
 
@@ -80,7 +82,7 @@ export function dataPathWarnings(view: View): readonly string[] {
 }
 
 function supportsDataPath(spec: ClusterSpec | undefined, address: string): boolean {
-  return getFamily(address) === "IPv4" || spec?.labels["shoal.mesh"] === "on";
+  return getFamily(address) === "IPv4" || isMeshRequested(spec?.labels ?? {});
 }
 
 function nameOf({ description, id }: Node): string {

@@ -12,6 +12,7 @@ import {
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
+import { checkMeshJoin } from "../mesh/control/checks.ts";
 import type { Cluster } from "../model/cluster.ts";
 import { featureLevels } from "../model/feature-level.ts";
 import type { Node, NodeRole } from "../model/node.ts";
@@ -76,6 +77,7 @@ export async function admitNode(
     const level = request.featureLevel ?? featureLevels.secrets;
     requireManagerCandidate(store.view(), level, "this node");
   }
+  checkMeshJoin(store.view(), request.featureLevel);
   const id = random.id();
   const raftId = role === "manager" ? random.id() : null;
   const certificatePem = await issueNodeCertificate(

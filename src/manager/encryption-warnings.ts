@@ -14,7 +14,8 @@ const warningsMax = 10;
  */
 export function encryptionWarnings(view: View): readonly string[] {
   const warnings: string[] = [];
-  for (const { id, description } of view.table("nodes").all()) {
+  for (const { id, description, mesh } of view.table("nodes").all()) {
+    if (mesh?.phase === "on") continue;
     if (!description?.externalDataPath || !description.encryptionProblem) continue;
     for (const { attachments, status } of view.table("tasks").by("node", id)) {
       if (isTerminal(status.state)) continue;

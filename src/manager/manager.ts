@@ -8,6 +8,7 @@ import { after } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { abandonedUpgradeController } from "../maintenance/control/abandoned-upgrade.ts";
 import { createRebootController } from "../maintenance/control/controller.ts";
+import { meshController } from "../mesh/control/controller.ts";
 import type { Proposer, Store } from "../store/types.ts";
 import type { CertificateAuthority, Identity } from "../wire/authority.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -93,6 +94,7 @@ class ClusterManager implements Manager {
       // No rehearsal runs these. One of them starts rehearsals itself.
       createRebootController(createSwarmProbes(this.raft, options.clock, options.random)),
       abandonedUpgradeController,
+      meshController,
     ];
   }
 

@@ -2,6 +2,7 @@
  * Manages the secrets for encrypted networks. They are created with the first such network, rotated
  * periodically, and deleted with the last one.
  */
+
 import { after, type InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import type { Cluster } from "../model/cluster.ts";
@@ -9,8 +10,8 @@ import { isEncrypted, type NetworkSecret, type StoredNetworkSecrets } from "../m
 import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
 import { type Controller, type Decision, noChange } from "./common/controller.ts";
+import { findCluster } from "./common/lookup.ts";
 import { isInFuture } from "./common/slots.ts";
-import { findCluster } from "./dispatcher/node-rows.ts";
 
 /** How long one secret is used for sending, as in Docker. */
 const rotationIntervalMs: number = 12 * 60 * 60 * 1000;

@@ -1,7 +1,8 @@
 /** The rights of nodes, derived from the node rows and the cluster row. */
+
 import type { View } from "../store/types.ts";
 import { lastRemovedMax, type NodeRights, type RightsSummary } from "../wire/node-rights.ts";
-import { findCluster } from "./dispatcher/node-rows.ts";
+import { findCluster } from "./common/lookup.ts";
 
 /**
  * Returns a node's rights. It has a manager's rights from when it gets a Raft ID until Raft has

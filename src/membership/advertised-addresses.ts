@@ -14,7 +14,8 @@ import {
   isUnspecifiedHost,
   joinAddress,
 } from "../lib/host-port.ts";
-import type { NodeDescription } from "../model/node.ts";
+import { reachableAt } from "../mesh/model/addresses.ts";
+import type { Node, NodeDescription } from "../model/node.ts";
 import { listOtherAddresses, onlyAddress, toStableAddress } from "./addresses.ts";
 import type { RequestedAddresses, SwarmState } from "./swarm-state.ts";
 
@@ -94,6 +95,14 @@ export async function describeOtherAddresses(
     otherAddresses,
     ...(isUnspecifiedHost(listenHost) && { otherAddressesPort: listenPort }),
   };
+}
+
+/**
+ * Returns the `host:port` at which a manager connects to a node. Managers reach each other outside the
+ * mesh, so that a broken mesh can be repaired.
+ */
+export function dialNode(state: SwarmState | null, node: Node): string {
+  return dialAddress(state, node.manager === null ? reachableAt(node) : node.clusterAddress);
 }
 
 /**

@@ -1,4 +1,5 @@
 /** The interface between a node's swarm membership and its agent. */
+import type { Socket } from "node:net";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { Channel } from "../wire/channel.ts";
@@ -34,6 +35,13 @@ export interface AgentOptions {
    */
   readonly describe: (peers: readonly string[]) => Promise<NodeDescription>;
   readonly databaseDirectory: string;
+  readonly meshFile: string;
+  /** The node's cluster listener, which also takes connections that arrive at another address. */
+  readonly listener: {
+    readonly host: string;
+    readonly port: number;
+    accept(connection: Socket): void;
+  };
   /** The known manager addresses, in order of preference. */
   readonly managers: readonly string[];
   readonly connect: (

@@ -3,10 +3,11 @@
  * worker uses the summary that the leader sends over its session, and queries a manager if the
  * summary is not conclusive.
  */
+
 import type { Peer, PeerAccess, RequiredRight } from "../io/cluster/open-grants.ts";
 import { after, type Clock } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
-import { findCluster } from "../manager/dispatcher/node-rows.ts";
+import { findCluster } from "../manager/common/lookup.ts";
 import { getNodeRights, summarizeRights } from "../manager/node-rights.ts";
 import type { RaftNode } from "../manager/raft-node.ts";
 import type { Change, Store, View } from "../store/types.ts";

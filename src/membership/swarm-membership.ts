@@ -462,6 +462,12 @@ export class SwarmMembership {
           : { ...description, certificate: this.#certificate.digests };
       },
       databaseDirectory: files.workerDirectory,
+      meshFile: files.meshFile,
+      listener: {
+        host: this.#state.listenHost,
+        port: this.#state.listenPort,
+        accept: (socket) => (this.#listener ? this.#listener.accept(socket) : socket.destroy()),
+      },
       managers: this.#state.managers,
       timeouts: this.#options.timeouts,
       connect: (address, timeoutFactor) => this.#connect(address, timeoutFactor),

@@ -30,6 +30,7 @@ import { mtuWarnings } from "../manager/network-mtu.ts";
 import { raftDiskWarnings } from "../manager/raft-disk/messages.ts";
 import { raftTickWarnings } from "../manager/raft-tick-warnings.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
+import { meshWarnings } from "../mesh/control/progress.ts";
 import { thisHost } from "./advertised-addresses.ts";
 import { createClusterHandlers } from "./cluster-handlers.ts";
 import {
@@ -385,6 +386,7 @@ class DefaultSwarmNode implements SwarmNode {
           ...encryptionWarnings(view),
           ...mtuWarnings(view),
           ...dataPathWarnings(view),
+          ...meshWarnings(view),
           ...listDeliveryFailures(view).map((text) => `WARNING: ${text}`),
           ...listHttpWarnings(view, clock.now()),
           ...(cluster ? raftTickWarnings(cluster.spec) : []),

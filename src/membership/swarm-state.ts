@@ -86,6 +86,8 @@ export interface SwarmFiles {
   /** Removes the logs of all Raft IDs except `raftId`. Null removes all logs. */
   removeOtherLogs(raftId: string | null): Promise<void>;
   readonly workerDirectory: string;
+  /** The file with this node's WireGuard keys and its peers. */
+  readonly meshFile: string;
   /** The file with this node's key and certificate, and the data keys of its Raft log. */
   readonly keyFile: LockableKeyFile;
 }
@@ -125,6 +127,7 @@ export function swarmFiles(dataRoot: string): SwarmFiles {
       }
     },
     workerDirectory: join(root, "worker"),
+    meshFile: join(root, "mesh.json"),
     async load() {
       const state = await readChecked(statePath);
       if (state === null) return null;

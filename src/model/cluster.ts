@@ -2,8 +2,10 @@
  * The cluster's settings and certificate authority. The store has a single cluster row, named
  * "default".
  */
+
 import type { StoredNetworkSecrets } from "./encryption.ts";
 import type { JoinToken } from "./join-token.ts";
+import type { MeshPhase } from "./mesh.ts";
 import type { SignInRecord } from "./sign-ins.ts";
 import type { Labels, Stored } from "./stored.ts";
 
@@ -87,6 +89,8 @@ export interface Cluster extends Stored {
   readonly dataPathPort: number;
   /** The secrets for encrypted networks. Null or absent if there is no encrypted network. */
   readonly networkSecrets?: StoredNetworkSecrets | null;
+  /** Null or absent while the mesh is off. The label `shoal.mesh` says where it is heading. */
+  readonly meshPhase?: MeshPhase | null;
   /** Absent until the first sign-in to a dashboard. */
   readonly signIns?: SignInRecord;
   /** Absent until the first user is created. */

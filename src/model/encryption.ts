@@ -17,9 +17,9 @@ export function isEncrypted({
   return spec.driverOptions[encryptedOption] !== undefined;
 }
 
-/** Returns whether the node's kernel supports overlay encryption. */
-export function canEncrypt({ description }: Pick<Node, "description">): boolean {
-  return description?.encryptionProblem === null;
+/** Returns whether the mesh or the node's kernel encrypts its overlay networks. */
+export function canEncrypt({ description, mesh }: Pick<Node, "description" | "mesh">): boolean {
+  return mesh?.phase === "on" || description?.encryptionProblem === null;
 }
 
 /**

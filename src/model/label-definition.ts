@@ -66,18 +66,6 @@ export function routeOption<T>(
   return label<T>({ key, targets: ["service"], parser, fallback, change: "live", ...support });
 }
 
-/** Defines a label for alerts or reboots, which only the managers apply. */
-export function operationsOption<T>(
-  key: string,
-  target: LabelTarget,
-  parser: LabelParser<NonNullable<NoInfer<T>>>,
-  fallback: NoInfer<T>,
-): LabelDefinition<T> {
-  const level = featureLevels.operations;
-  const support = { level, withOlderManager: "warning", nodeLevel: null } as const;
-  return label<T>({ key, targets: [target], parser, fallback, change: "live", ...support });
-}
-
 export function label<T>(row: LabelRow<NoInfer<T>>): LabelDefinition<T> {
   const [first = "", ...rest] = row.key.split(/[-_]/);
   const variants = rest.reduce(

@@ -11,16 +11,12 @@ import { type DeviceReservation, deviceReservations } from "./device-reservation
 import { type DistanceLabelValues, distanceLabels } from "./distance-labels.ts";
 import { featureLevels } from "./feature-level.ts";
 import * as http from "./http-labels.ts";
-import {
-  type LabelDefinition,
-  type LabelTarget,
-  label,
-  operationsOption,
-  routeOption,
-} from "./label-definition.ts";
+import { type LabelDefinition, type LabelTarget, label, routeOption } from "./label-definition.ts";
 import * as parse from "./label-parsers.ts";
 import { backupSecretName } from "./label-parsers.ts";
 import { type LogLabelValues, logLabels } from "./log-labels.ts";
+import { meshLabel } from "./mesh-label.ts";
+import { type OperationsLabelValues, operationsLabels } from "./operations-labels.ts";
 import { type ProbeAddress, probeAddress } from "./probe-address.ts";
 import type { Labels } from "./stored.ts";
 
@@ -29,11 +25,9 @@ export type { LabelChange, LabelDefinition, LabelTarget } from "./label-definiti
 const { secrets, stagedFailover } = featureLevels;
 
 /** The value of each label. The compiler checks the table against this type. */
-interface LabelValues extends DistanceLabelValues, LogLabelValues {
+interface LabelValues extends DistanceLabelValues, LogLabelValues, OperationsLabelValues {
+  mesh: boolean;
   affinity: readonly string[] | null;
-  alert: boolean;
-  alertCalm: number | null;
-  alertDelay: number | null;
   allowFrom: readonly AllowRule[] | null;
   antiAffinity: readonly string[] | null;
   api: string | null;
@@ -71,7 +65,6 @@ interface LabelValues extends DistanceLabelValues, LogLabelValues {
   ready: ProbeAddress | null;
   readyInterval: number;
   rebalance: "auto" | "off" | null;
-  reboot: "allow" | "wait";
   renew: "auto" | "off";
   reserveDevices: readonly DeviceReservation[] | null;
   restartDelayMax: number | null;
@@ -101,9 +94,6 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "warning",
     nodeLevel: null,
   }),
-  alert: operationsOption("shoal.alert", "service", parse.boolean, true),
-  alertCalm: operationsOption("shoal.alert.calm", "swarm", parse.durationMs, null),
-  alertDelay: operationsOption("shoal.alert.delay", "swarm", parse.durationMs, null),
   allowFrom: label({
     key: "shoal.allow-from",
     targets: ["service"],
@@ -330,6 +320,8 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
   httpTimeout: routeOption("shoal.http.timeout", parse.responseTimeoutMs, 300_000),
   httpTls: routeOption("shoal.http.tls", http.tlsChoice, null),
   ...logLabels,
+  mesh: meshLabel,
+  ...operationsLabels,
   nodeGrace: label({
     key: "shoal.node-grace",
     targets: ["service", "swarm"],
@@ -413,7 +405,6 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "warning",
     nodeLevel: null,
   }),
-  reboot: operationsOption("shoal.reboot", "service", parse.oneOf("allow", "wait"), "wait"),
   renew: label({
     key: "shoal.renew",
     targets: ["secret", "config"],

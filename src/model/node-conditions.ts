@@ -19,6 +19,7 @@ export const conditionKinds = [
   "process-ids",
   "clock-offset",
   "dead-mount",
+  "mesh",
 ] as const;
 export type ConditionKind = (typeof conditionKinds)[number];
 
@@ -32,6 +33,7 @@ const remedies: Readonly<Record<ConditionKind, string>> = {
   "process-ids": "Stop what creates the processes, and limit services with --limit-pids.",
   "clock-offset": "Synchronize the node's clock with NTP.",
   "dead-mount": "The tasks that use it wait. Restore its server or device, or unmount it.",
+  mesh: 'Run "shoal network doctor" on a manager.',
 };
 const effectTexts: Readonly<Record<ConditionEffect, string>> = {
   warn: "",

@@ -2,6 +2,7 @@
  * A node of the swarm: the description that it reports, and the state that the managers keep for
  * it.
  */
+import type { MeshMember, MeshStatus } from "./mesh.ts";
 import type { NodeDevice } from "./resources.ts";
 import { type GenericResource, noResources, type Resources } from "./resources.ts";
 import type { Labels, Stored } from "./stored.ts";
@@ -63,7 +64,7 @@ export interface NodeDescription {
    * 1:1 NAT.
    */
   readonly externalDataPath?: true;
-  /** The MTU of the network path to other nodes, in bytes. */
+  /** The MTU of the network path to other nodes, or of the mesh, in bytes. */
   readonly underlayMtu: number;
   /** The destinations of the node's routes, in CIDR notation. New subnets must not overlap them. */
   readonly routes: readonly string[];
@@ -96,6 +97,8 @@ export interface NodeDescription {
   readonly boot?: BootStatus;
   /** Absent unless the node is distant from the leader. See distance/model/round-trip.ts. */
   readonly roundTrip?: RoundTrip;
+  /** Absent unless the swarm has the mesh. */
+  readonly mesh?: MeshStatus;
 }
 /** The round trip of a node's session to the leader, including a follower that relays it. */
 export interface RoundTrip {
@@ -192,6 +195,8 @@ export interface Node extends Stored {
    * Null until it is allocated.
    */
   readonly ingressAddress: string | null;
+  /** Set while the swarm has the mesh, once the node has reported its key. */
+  readonly mesh?: MeshMember | null;
 }
 
 /** Returns true if the node's host is shutting down. Its tasks are then stopped and replaced. */

@@ -8,6 +8,7 @@
 import type { LogForward } from "../model/log-forwarding.ts";
 import type { OciRuntime } from "../model/runtimes.ts";
 import type { NativeFirewallCall, NativeFirewallResults } from "./native-firewall.ts";
+import type { NativeMeshCall, NativeMeshResults } from "./native-mesh.ts";
 import type {
   NativeEncryption,
   NativeHostBridge,
@@ -360,6 +361,7 @@ export type NativeRequest = {
   /** Probes the kernel's features again on every call. */
   | { readonly call: "network-features" }
   | NativeFirewallCall
+  | NativeMeshCall
   /** Sends pings from a sandbox, or from the host if `sandbox` is null. */
   | {
       readonly call: "network-probe";
@@ -447,7 +449,7 @@ export type NativeCall = NativeRequest["call"];
  * The result of each call. Calls that stream an archive reply with `{}` before the archive and with
  * this result after it.
  */
-export interface NativeResults extends NativeFirewallResults {
+export interface NativeResults extends NativeFirewallResults, NativeMeshResults {
   readonly hello: {
     readonly version: number;
     readonly pid: number;

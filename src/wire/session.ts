@@ -11,12 +11,14 @@ import type { AttachedContainer, Attachment, Task, TaskStatus } from "../model/t
 import type { PolicyLabels } from "../policy/model/network-policy.ts";
 import type { HttpAssignment, TrafficSample } from "./http.ts";
 import type { LogAssignment } from "./logs.ts";
+import type { MeshAssignment, MeshToAgent, MeshToManager } from "./mesh.ts";
 import type { RightsSummary } from "./node-rights.ts";
 import type { VolumeAssignment, VolumeReport } from "./volumes.ts";
 
 export const sessionVersion = 1;
 
 export type ToManager =
+  | MeshToManager
   | {
       readonly kind: "hello";
       readonly version: number;
@@ -98,6 +100,7 @@ export interface StatusReport {
   readonly status: TaskStatus;
 }
 export type ToAgent =
+  | MeshToAgent
   /**
    * The manager will keep this connection open and answer heartbeats until the leader has answered
    * the hello.
@@ -147,12 +150,13 @@ export type ToAgent =
        */
       readonly networkSecrets?: NetworkSecrets;
     }
-  /** `logs` is absent if it is the default. */
+  /** `logs` is absent if it is the default, and `mesh` if the mesh is off. */
   | {
       readonly kind: "assign-all";
       readonly revision: number;
       readonly set: AssignmentSet;
       readonly logs?: LogAssignment;
+      readonly mesh?: MeshAssignment;
     }
   | {
       readonly kind: "assign-diff";

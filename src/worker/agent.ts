@@ -9,13 +9,13 @@ import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import { Semaphore } from "../lib/semaphore.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
+import type { AgentMesh } from "../mesh/node/node-mesh.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
-import { proxyContainerId } from "../model/http-routes.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
-import type { HeldAttachment, NetworkAssignment, Networks } from "../overlay-net/node/networks.ts";
+import type { Networks } from "../overlay-net/node/networks.ts";
 import { markSuspects } from "../overlay-net/plan/backends.ts";
 import { VolumeReconciler } from "../volumes/node/reconciler.ts";
 import type { VolumeHost } from "../volumes/node/volume-host.ts";
@@ -36,6 +36,7 @@ import {
   noAssignments,
   restoredState,
 } from "./assignments.ts";
+import { findProxyAttachment, heldAttachments } from "./attachments.ts";
 import { blockedReason, type ConditionSource, findNodeFault } from "./condition-source.ts";
 import type { Executor } from "./executor.ts";
 import { HostShutdown } from "./host-shutdown.ts";
@@ -90,6 +91,8 @@ export interface AgentOptions {
   readonly volumeHost: VolumeHost;
   /** If absent, the node runs no HTTP proxy. */
   readonly httpProxy?: AgentProxy;
+  /** If absent, the node cannot join a mesh. */
+  readonly mesh?: AgentMesh;
   readonly onLogAssignment?: (assignment: LogAssignment) => void;
   readonly onReboot?: (order: RebootOrder) => void;
   readonly db: WorkerDb;
@@ -346,6 +349,7 @@ class WorkerAgent implements Agent {
     this.#options.httpProxy?.onTraffic((samples) =>
       this.#session.send({ kind: "http-traffic", samples }),
     );
+    await this.#options.mesh?.start(this.#dataPathPort, () => this.#assignNetworks());
     this.#assignNetworks(this.#assignments);
     networks.start();
     for (const task of this.#assignments.tasks.values()) this.#runTask(task);
@@ -409,6 +413,7 @@ class WorkerAgent implements Agent {
         const portChanged = membership.dataPathPort !== this.#dataPathPort;
         if (portChanged) {
           this.#dataPathPort = membership.dataPathPort;
+          this.#options.mesh?.setDataPathPort(this.#dataPathPort);
           this.#trackWrite(
             "the data path port",
             this.#options.db.saveDataPathPort(this.#dataPathPort),
@@ -443,6 +448,10 @@ class WorkerAgent implements Agent {
       case "logs":
         this.#options.onLogAssignment?.(message.assignment);
         return;
+      case "mesh-change":
+      case "mesh-query":
+        this.#options.mesh?.receive(message);
+        return;
       case "reboot":
         this.#options.onReboot?.(message);
         return;
@@ -451,6 +460,7 @@ class WorkerAgent implements Agent {
         return;
       case "assign-all":
         this.#options.onLogAssignment?.(message.logs ?? defaultLogAssignment);
+        this.#options.mesh?.assign(message.mesh, (report) => this.#session.send(report));
         this.#revisionBase += this.#assignments.revision;
         this.#isAssigned = true;
         this.#apply(applyComplete(this.#assignments, message), true);
@@ -610,6 +620,8 @@ class WorkerAgent implements Agent {
 
   #assignNetworks(state: AssignmentState = this.#networkAssignments): void {
     this.#networkAssignments = state;
+    const mesh = this.#options.mesh?.tunnels ?? null;
+    const suspects = new Set([...this.#suspects, ...(mesh?.unreachable ?? [])]);
     this.#options.networks.assign({
       revision: state.revision,
       nodeId: this.#options.nodeId,
@@ -617,7 +629,8 @@ class WorkerAgent implements Agent {
       ...(this.#requireDescription().externalDataPath && { isExternal: true }),
       dataPathPort: this.#dataPathPort,
       networks: [...state.networks.values()],
-      peers: markSuspects([...state.peers.values()], this.#suspects),
+      peers: markSuspects([...state.peers.values()], suspects),
+      ...(mesh !== null && { mesh }),
       endpoints: [...state.endpoints.values()],
       tasks: [...state.tasks.values()],
       ...(this.#networkSecrets !== undefined && { secrets: this.#networkSecrets }),
@@ -712,23 +725,6 @@ class WorkerAgent implements Agent {
     });
     this.#writes = this.#writes.then(() => done);
   }
-}
-
-function heldAttachments(tasks: Iterable<AssignedTask>): readonly HeldAttachment[] {
-  return [...tasks].flatMap(({ id: taskId, attached, attachments }) =>
-    attached === undefined || attached.id === proxyContainerId
-      ? []
-      : attachments.map(({ networkId }) => ({ taskId, containerId: attached.id, networkId })),
-  );
-}
-
-/** An orphaned reservation can remain next to its successor for a moment. */
-function findProxyAttachment(
-  tasks: Iterable<AssignedTask>,
-): Pick<NetworkAssignment, "proxyAttachment"> {
-  const task = [...tasks].findLast(({ attached }) => attached?.id === proxyContainerId);
-  const [proxyAttachment] = task?.attachments ?? [];
-  return proxyAttachment === undefined ? {} : { proxyAttachment };
 }
 
 function isSameSecrets(a: NetworkSecrets | undefined, b: NetworkSecrets | undefined): boolean {

@@ -24,14 +24,20 @@ test("a user's backend does not contain the parts from which another backend cou
   ).toEqual(["access", "taskContainers"]);
 });
 
-test.each(["swarm", "nodeDisks", "reboots", "builds", "plugins", "users", "audit"] as const)(
-  "a user's backend refuses every method of %s, whichever route calls it",
-  (part) => {
-    const methods: (() => unknown)[] = Object.values(backend[part]);
-    expect(methods.length).toBeGreaterThan(0);
-    for (const method of methods) expect(method).toThrow("this requires the role admin");
-  },
-);
+test.each([
+  "swarm",
+  "nodeDisks",
+  "mesh",
+  "reboots",
+  "builds",
+  "plugins",
+  "users",
+  "audit",
+] as const)("a user's backend refuses every method of %s, whichever route calls it", (part) => {
+  const methods: (() => unknown)[] = Object.values(backend[part]);
+  expect(methods.length).toBeGreaterThan(0);
+  for (const method of methods) expect(method).toThrow("this requires the role admin");
+});
 
 test("a user's backend refuses to rebalance tasks", () => {
   const { tryService: _allowed, ...others } = backend.placement;

@@ -66,6 +66,7 @@ export function restrictBackend(backend: Backend, user: UserSpec, view: () => Vi
   return {
     swarm: reserveForAdmins(user, "the swarm", backend.swarm),
     nodeDisks: reserveForAdmins(user, "the disks of nodes", backend.nodeDisks),
+    mesh: reserveForAdmins(user, "the mesh", backend.mesh),
     reboots: reserveForAdmins(user, "reboots", backend.reboots),
     placement: reserveForAdmins(
       user,

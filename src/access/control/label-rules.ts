@@ -57,6 +57,7 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   logCopies: "admin",
   logPartners: "admin",
   logRetention: "admin",
+  mesh: "admin",
   logSpace: "admin",
   nodeGrace: "free",
   placement: "free",

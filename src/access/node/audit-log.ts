@@ -1,4 +1,5 @@
 /** This node's audit log, and the query that merges it with the logs of the other managers. */
+
 import { request } from "node:http";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
@@ -6,6 +7,7 @@ import { type AuditBackend, auditPath } from "../../backend/access.ts";
 import { openEngineConnection } from "../../io/cluster/client.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
@@ -103,7 +105,11 @@ export class AuditLog implements AuditBackend {
       throw new Error("it runs an earlier release that has no audit log");
     }
     const identity = this.#options.swarm.identity();
-    const connection = await openEngineConnection(node.clusterAddress, identity, node.id);
+    const connection = await openEngineConnection(
+      dialNode(this.#options.swarm.state(), node),
+      identity,
+      node.id,
+    );
     try {
       return await new Promise((resolve, reject) => {
         request({

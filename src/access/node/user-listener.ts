@@ -2,6 +2,7 @@
  * The TLS listener on which users reach a manager's API. It is open while the node is a manager of
  * a swarm that has a certificate authority for users, and it needs no certificates from the operator.
  */
+
 import { createPublicKey, type KeyObject } from "node:crypto";
 import type { Server as TlsServer } from "node:https";
 import type { TLSSocket } from "node:tls";
@@ -11,7 +12,7 @@ import type { ConnectionLimit } from "../../io/connections/connection-limit.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
-import { findCluster } from "../../manager/dispatcher/node-rows.ts";
+import { findCluster } from "../../manager/common/lookup.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { defaultUserPort, listTrustedAuthorities } from "../model/user.ts";
 import { issueServerCertificate, readClientCredential } from "./adapters/user-certificates.ts";

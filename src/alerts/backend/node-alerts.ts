@@ -21,7 +21,7 @@ const answerMsMax = 4_000;
 const writeMsMax = 2_000;
 
 export interface NodeAlertOptions {
-  readonly swarm: Pick<SwarmNode, "onManager" | "identity">;
+  readonly swarm: Pick<SwarmNode, "onManager" | "identity" | "state">;
   readonly config: { readonly dataRoot: string; readonly proxies: Proxies };
   readonly clock: Clock;
   readonly random: Random;

@@ -53,6 +53,10 @@ export function fakeBackend(state: FakeState): ServerBackend {
       remove: async () => ({ Files: 0, Bytes: 0, Containers: 0, Unknown: "", Errors: [] }),
       findRemovedTask: () => undefined,
     },
+    mesh: {
+      status: async () => ({ Requested: false, Phase: "off", Waiting: [] }),
+      paths: async () => [],
+    },
     reboots: fakeReboots,
     nodeDisks: { measure: async () => [], prune: async () => [] },
     listRetainedImages: async () => new Set(),

@@ -2,6 +2,7 @@
 
 import { failure } from "../../lib/errors.ts";
 import { createRebootCommand } from "../../maintenance/cli/commands.ts";
+import { nodePaths } from "../../mesh/cli/paths.ts";
 import type { InfoJson, NodeJson, TaskJson } from "../../specs/engine-types.ts";
 import { parseFilterFlags, parseKeyValuePairs } from "../../specs/values.ts";
 import { type Cli, printLine } from "../cli.ts";
@@ -245,6 +246,7 @@ export const nodeGroup: GroupSpec = {
   commands: [
     demote,
     nodeDf,
+    nodePaths,
     drain,
     fence,
     inspect,

@@ -1,4 +1,5 @@
 /** The `shoal swarm` commands: init, join, join-token, leave, update, upgrade, ca, unlock-key and unlock. */
+
 import {
   checkHttpSettings,
   httpSettingFlags,
@@ -14,6 +15,13 @@ import {
   updateRebootWindow,
   upgradeCommand,
 } from "../../maintenance/cli/commands.ts";
+import {
+  meshInitFlag,
+  meshUpdateFlag,
+  readMeshFlag,
+  waitForMesh,
+  withMeshLabel,
+} from "../../mesh/cli/switch.ts";
 import type { ClusterSpecJson, InfoJson, NodeJson, SwarmJson } from "../../specs/engine-types.ts";
 import { type Cli, printLine } from "../cli.ts";
 import type { CommandSpec, GroupSpec } from "../command.ts";
@@ -116,12 +124,20 @@ const init: CommandSpec = {
       help: "Force create a new cluster from current state",
     },
     listenFlag,
+    meshInitFlag,
     ...specFlags,
   ],
   run: async ({ cli, flags }) => {
     const engine = cli.engine();
+    const hasMesh = flags.isEnabled("mesh");
+    if (hasMesh && flags.isEnabled("force-new-cluster")) {
+      throw failure(
+        "invalid",
+        '--force-new-cluster keeps the swarm\'s settings; omit --mesh, and run "shoal swarm update --mesh on" afterwards',
+      );
+    }
     const spec: ClusterSpecJson = {
-      Labels: null,
+      Labels: hasMesh ? withMeshLabel({}, true) : null,
       Orchestration: {},
       Raft: { ElectionTick: 0, HeartbeatTick: 0 },
       Dispatcher: {},
@@ -154,6 +170,7 @@ const init: CommandSpec = {
       "To add a manager to this swarm, run 'docker swarm join-token manager' and follow the instructions.",
     );
     if (flags.isEnabled("autolock")) await printUnlockKey(cli);
+    if (hasMesh) await waitForMesh(cli, true);
     return 0;
   },
 };
@@ -282,6 +299,7 @@ const updateFlags: readonly FlagSpec[] = [
     default: "1m0s",
   },
   ...logSettingFlags,
+  meshUpdateFlag,
 ];
 
 const update: CommandSpec = {
@@ -292,6 +310,7 @@ const update: CommandSpec = {
   flags: [...updateFlags, ...httpSettingFlags, rebootWindowFlag],
   run: async ({ cli, flags }) => {
     const http = readHttpSettingFlags(flags);
+    const mesh = readMeshFlag(flags);
     const window = await readRebootWindow(flags);
     const hasSpecChange =
       (http ?? window) === null || updateFlags.some(({ name }) => flags.has(name));
@@ -301,6 +320,7 @@ const update: CommandSpec = {
     const isNewlyLocked = hasSpecChange && (await updateSpec(cli, flags));
     try {
       if (http !== null) await updateHttpSettings(cli, http);
+      if (mesh !== null) await waitForMesh(cli, mesh);
       printLine(cli, "Swarm updated.");
     } finally {
       if (isNewlyLocked) await printUnlockKey(cli);
@@ -320,6 +340,8 @@ async function updateSpec(cli: Cli, flags: Flags): Promise<boolean> {
     if (ns !== null) spec.Labels = { ...spec.Labels, [label]: formatGoDuration(ns) };
   }
   spec.Labels = withLogSettings(spec.Labels ?? {}, flags);
+  const mesh = readMeshFlag(flags);
+  if (mesh !== null) spec.Labels = withMeshLabel(spec.Labels, mesh);
   if (flags.has("autolock"))
     spec.EncryptionConfig = { AutoLockManagers: flags.isEnabled("autolock") };
   await postSpec(cli, swarm, spec, { worker: false, manager: false });

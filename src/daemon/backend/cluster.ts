@@ -25,6 +25,8 @@ import { updateCluster } from "../../manager/control/swarm.ts";
 import type { Manager } from "../../manager/manager.ts";
 import { dialAddress } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
+import { createMeshBackend } from "../../mesh/backend/mesh.ts";
+import { checkMeshEnd, checkPromotion } from "../../mesh/backend/reachability.ts";
 import { taskName } from "../../model/task.ts";
 import { createStackBackend } from "../../stacks/backend/stacks.ts";
 import type { View } from "../../store/types.ts";
@@ -81,6 +83,7 @@ export function createClusterBackend(
   | "swarm"
   | "nodes"
   | "reboots"
+  | "mesh"
   | "services"
   | "placement"
   | "stacks"
@@ -108,6 +111,7 @@ export function createClusterBackend(
     leave: (force) => swarm.leave(force),
     inspect: async () => requireCluster((await linearizedState()).view),
     async update(version, spec, rotate, root) {
+      await checkMeshEnd(swarm, (await linearizedState()).view, spec);
       const { manager, view } = await linearizedState();
       const next = await planRootChange(
         requireCluster(view),
@@ -157,7 +161,9 @@ export function createClusterBackend(
       if (spec.role === "manager") {
         // Otherwise the promotion would cancel the demotion, and the node would keep its Raft log.
         const { manager, view } = await linearizedState();
-        await waitForDemotion(manager, lookUp(view, "nodes", reference).id, clock);
+        const node = lookUp(view, "nodes", reference);
+        await checkPromotion(swarm, node, spec);
+        await waitForDemotion(manager, node.id, clock);
       }
       await change(reference, (view, manager) =>
         updateNode(view, reference, version, spec, manager.raft.status()),
@@ -212,6 +218,7 @@ export function createClusterBackend(
   return {
     swarm: swarmBackend,
     nodes,
+    mesh: createMeshBackend(swarm, view),
     reboots: createRebootBackend(store, clock, random),
     services,
     placement,

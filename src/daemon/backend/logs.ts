@@ -17,7 +17,7 @@ import {
   usesArchives,
 } from "../../logs/backend/service-logs.ts";
 import type { Manager } from "../../manager/manager.ts";
-import { dialAddress } from "../../membership/advertised-addresses.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore } from "../../model/task-state.ts";
@@ -220,7 +220,7 @@ class MergedLogs {
     // received.
     let linesToSkip = position.lines;
     const { signal } = this.#abortController;
-    const address = dialAddress(swarm.state(), node.clusterAddress);
+    const address = dialNode(swarm.state(), node);
     for await (const text of read(address, swarm.identity(), search, signal)) {
       const record = JSON.parse(text) as LogRecord;
       if (record.error !== undefined) throw failure("unavailable", record.error);

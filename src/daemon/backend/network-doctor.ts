@@ -1,12 +1,18 @@
 /** Asks every node to test its connectivity to the other nodes, and diagnoses the results. */
+
 import type { NetworkFinding } from "../../backend/networks.ts";
 import { requestNetworkCheck } from "../../io/cluster/client.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import { ingressNetwork } from "../../manager/common/ingress.ts";
 import { dataPathAddress } from "../../manager/dispatcher/assignments-peers.ts";
-import { dialAddress } from "../../membership/advertised-addresses.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
+import { withMeshFindings } from "../../mesh/backend/doctor.ts";
+import { queryPaths } from "../../mesh/backend/mesh.ts";
+import { reachableAt } from "../../mesh/model/addresses.ts";
+import { listedPathsMax, type NodePathsJson } from "../../mesh/model/status.ts";
+import { sendsInMesh } from "../../model/mesh.ts";
 import type { Node } from "../../model/node.ts";
 import { type CheckedNode, diagnose } from "../../overlay-net/plan/doctor.ts";
 import type { View } from "../../store/types.ts";
@@ -23,7 +29,7 @@ const peersMax = 200;
  * networks.
  */
 export async function diagnoseNetworks(
-  swarm: Pick<SwarmNode, "identity" | "state">,
+  swarm: Pick<SwarmNode, "identity" | "state" | "manager">,
   view: View,
   networkId: string | null,
 ): Promise<readonly NetworkFinding[]> {
@@ -39,13 +45,14 @@ export async function diagnoseNetworks(
   const semaphore = new Semaphore(concurrentRequestsMax);
   const checked = await Promise.all(
     nodes.map(async (node): Promise<CheckedNode> => {
-      const { clusterAddress, description, id } = node;
+      const { description, id } = node;
+      const clusterAddress = reachableAt(node);
       const name = description?.hostname || id;
       const routes = description?.routes ?? [];
       const nodeInfo = { id, name, clusterAddress, dataPathAddress: dataPathAddress(node), routes };
       if (!readyNodes.includes(node)) return { ...nodeInfo, reply: `it is ${node.state}` };
       const peers = readyNodes.filter((other) => other !== node).map(toPeer);
-      const address = dialAddress(swarm.state(), clusterAddress);
+      const address = dialNode(swarm.state(), node);
       const checkPeersFrom = async (from: number): Promise<NetworkCheckReply> => {
         const batch = { peers: peers.slice(from, from + peersMax), networkId };
         const reply = await requestNetworkCheck(address, swarm.identity(), batch);
@@ -62,13 +69,20 @@ export async function diagnoseNetworks(
       }
     }),
   );
-  return diagnose(checked, networks, {
+  const findings = diagnose(checked, networks, {
     dataPathPort: cluster?.dataPathPort ?? 0,
     ingressMtu,
   });
+  if (cluster?.meshPhase == null) return findings;
+  const reports: NodePathsJson[] = [];
+  const batchSize = Math.floor(listedPathsMax / nodes.length);
+  for (let start = 0; start < nodes.length; start += batchSize)
+    reports.push(...(await queryPaths(swarm, nodes.slice(start, start + batchSize), nodes)));
+  return withMeshFindings(findings, reports, nodes, sendsInMesh(cluster.meshPhase));
 }
 
 function toPeer(node: Node) {
-  const { clusterAddress, id: nodeId, ingressAddress } = node;
+  const { id: nodeId, ingressAddress } = node;
+  const clusterAddress = reachableAt(node);
   return { nodeId, clusterAddress, dataPathAddress: dataPathAddress(node), ingressAddress };
 }

@@ -8,7 +8,7 @@ import type { NodeLoad } from "../../model/node.ts";
 import { getFromLeader } from "../common/leader-request.ts";
 
 export async function nodeLoads(
-  swarm: Pick<SwarmNode, "manager" | "identity">,
+  swarm: Pick<SwarmNode, "manager" | "identity" | "state">,
 ): Promise<ReadonlyMap<string, NodeLoad>> {
   const manager = swarm.manager();
   const dispatcher = manager.dispatcher();

@@ -7,9 +7,9 @@ import type { Duplex } from "node:stream";
 import type { TaskContainerLocator } from "../../backend/services.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { openEngineConnection } from "../../io/cluster/client.ts";
-import type { TlsIdentity } from "../../io/cluster/listener.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { findTaskByContainer } from "../../manager/control/task-containers.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
@@ -36,7 +36,7 @@ export function createTaskContainerLocator(
         );
       }
       if (node.id === swarm.state()?.nodeId) return { containerId, node: null };
-      const connect = () => connectTo(node, swarm.identity());
+      const connect = () => connectTo(node, swarm);
       return { containerId, node: { name: getNodeName(node), connect } };
     },
   };
@@ -52,7 +52,10 @@ async function existsLocally(engine: Pick<Engine, "get">, reference: string): Pr
   }
 }
 
-async function connectTo(node: Node, identity: TlsIdentity): Promise<Duplex> {
+async function connectTo(
+  node: Node,
+  swarm: Pick<SwarmNode, "identity" | "state">,
+): Promise<Duplex> {
   const name = getNodeName(node);
   if (node.state === "down") {
     throw failure("unavailable", `node ${name}, which has this container, is down`);
@@ -64,7 +67,7 @@ async function connectTo(node: Node, identity: TlsIdentity): Promise<Duplex> {
     );
   }
   try {
-    return await openEngineConnection(node.clusterAddress, identity, node.id);
+    return await openEngineConnection(dialNode(swarm.state(), node), swarm.identity(), node.id);
   } catch (error) {
     const reason = `node ${name}, which has this container, is unreachable: ${errorMessage(error)}`;
     throw failure("unavailable", reason, error);

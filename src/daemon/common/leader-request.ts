@@ -1,9 +1,11 @@
 /** Requests data that another manager has in memory, such as what the nodes report to the leader. */
+
 import { request } from "node:http";
 import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
 import { openEngineConnection } from "../../io/cluster/client.ts";
 import { failure } from "../../lib/errors.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
 
@@ -11,7 +13,7 @@ const requestTimeoutMs = 5_000;
 
 /** Returns null if the leader rejects the request, as one that runs an earlier release does. */
 export async function getFromLeader<T>(
-  swarm: Pick<SwarmNode, "manager" | "identity">,
+  swarm: Pick<SwarmNode, "manager" | "identity" | "state">,
   path: string,
 ): Promise<T | null> {
   const manager = swarm.manager();
@@ -24,11 +26,15 @@ export async function getFromLeader<T>(
 
 /** Returns null if the node rejects the request. */
 export async function getFromNode<T>(
-  swarm: Pick<SwarmNode, "identity">,
+  swarm: Pick<SwarmNode, "identity" | "state">,
   node: Node,
   path: string,
 ): Promise<T | null> {
-  const connection = await openEngineConnection(node.clusterAddress, swarm.identity(), node.id);
+  const connection = await openEngineConnection(
+    dialNode(swarm.state(), node),
+    swarm.identity(),
+    node.id,
+  );
   try {
     const body = await getText(connection, path);
     return body === null ? null : (JSON.parse(body) as T);

@@ -42,6 +42,7 @@ export class ConditionMonitor implements ConditionSource {
   #diskReading: Promise<void> | null = null;
   #hasRefusedForSpace = false;
   #clockOffsetMs = 0;
+  #findOthers: () => readonly Finding[] = () => [];
   #cancelTick: () => void = () => {};
 
   constructor(options: MonitorOptions) {
@@ -87,6 +88,11 @@ export class ConditionMonitor implements ConditionSource {
 
   setClockOffset(offsetMs: number): void {
     if (Number.isFinite(offsetMs)) this.#clockOffsetMs = offsetMs;
+  }
+
+  /** Adds the findings that another component makes, such as the mesh. */
+  include(find: () => readonly Finding[]): void {
+    this.#findOthers = find;
   }
 
   onChange(listener: () => void): () => void {
@@ -142,7 +148,7 @@ export class ConditionMonitor implements ConditionSource {
     }
     const before = this.current();
     this.#tracker.update(
-      findings.map((finding) => this.#withCause(finding)),
+      [...findings.map((finding) => this.#withCause(finding)), ...this.#findOthers()],
       this.#clock.now(),
     );
     const conditions = this.current();

@@ -1,4 +1,5 @@
 /** Reads task usage and events from the nodes, and keeps their samplers running. */
+
 import { once } from "node:events";
 import { type IncomingMessage, request } from "node:http";
 import { json } from "node:stream/consumers";
@@ -8,6 +9,7 @@ import { openEngineConnection } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
@@ -19,7 +21,7 @@ const concurrentRequestsMax = 16;
 const renewalCheckIntervalMs = 10_000;
 const renewalIntervalMs = samplingLeaseMs / 3;
 
-type Swarm = Pick<SwarmNode, "managerOrNull" | "state" | "identity">;
+type Swarm = Pick<SwarmNode, "managerOrNull" | "state" | "identity" | "state">;
 
 export function createNodeQueries(swarm: Swarm, local: DashboardBackend): NodeQueries {
   const semaphore = new Semaphore(concurrentRequestsMax);
@@ -68,7 +70,11 @@ async function getJson<T>(swarm: Swarm, node: Node, path: string): Promise<T> {
   const outdated = () => failure("unavailable", "it runs an earlier release");
   if (node.state === "down") throw failure("unavailable", "it is down");
   if (isBelowLevel(node, featureLevels.delivery)) throw outdated();
-  const connection = await openEngineConnection(node.clusterAddress, swarm.identity(), node.id);
+  const connection = await openEngineConnection(
+    dialNode(swarm.state(), node),
+    swarm.identity(),
+    node.id,
+  );
   try {
     const outgoing = request({
       path,

@@ -4,7 +4,7 @@ import { requestDisk } from "../../io/cluster/client.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
-import { dialAddress } from "../../membership/advertised-addresses.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
 import type { DiskRequest } from "../../wire/disk.ts";
@@ -19,7 +19,7 @@ export function createNodeDiskBackend(
     const names = { nodeId: node.id, hostname: node.description?.hostname || node.id };
     if (node.state === "down") return { ...names, error: "the node is down" };
     try {
-      const address = dialAddress(swarm.state(), node.clusterAddress);
+      const address = dialNode(swarm.state(), node);
       const value = (await requestDisk(address, swarm.identity(), node.id, request)) as T;
       return { ...names, value };
     } catch (error) {

@@ -7,7 +7,7 @@ import { readLogs } from "../../io/cluster/client.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import { runInSlices } from "../../lib/time-slices.ts";
-import { dialAddress } from "../../membership/advertised-addresses.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { View } from "../../store/types.ts";
 import { getHttpSettings, getHttpState } from "../control/lookup.ts";
@@ -38,8 +38,8 @@ export function createHttpBackend(options: HttpBackendOptions): HttpBackend {
     await waitBriefly(clock, store.linearizedState());
     return swarm.manager().store.view();
   };
-  const readNodeLog: NodeLogReader = ({ clusterAddress }, query, signal) =>
-    readLogs(dialAddress(swarm.state(), clusterAddress), swarm.identity(), query, signal);
+  const readNodeLog: NodeLogReader = (node, query, signal) =>
+    readLogs(dialNode(swarm.state(), node), swarm.identity(), query, signal);
   return {
     settings: async () => describeSettings(getHttpSettings(await readLatest())),
     async updateSettings(change, isDryRun) {

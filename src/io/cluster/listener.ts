@@ -102,6 +102,8 @@ export interface ClusterListener {
   readonly address: string;
   /** Sets the certificate for new handshakes. */
   setIdentity(identity: TlsIdentity): void;
+  /** Serves a connection that another socket has accepted. */
+  accept(connection: Duplex): void;
   close(): Promise<void>;
 }
 
@@ -227,6 +229,10 @@ class MutualTlsListener implements ClusterListener {
     this.#server.on("error", (error) =>
       log.error({ error: error.message }, "the cluster listener failed"),
     );
+  }
+
+  accept(connection: Duplex): void {
+    this.#server.emit("connection", connection);
   }
 
   setIdentity(identity: TlsIdentity): void {

@@ -32,7 +32,9 @@ const managedNamePatterns: Readonly<Record<CleanedDirectory, RegExp>> = {
   "images/tmp": fullMatchPattern("[0-9a-f]{16}"),
   "images/uploads": fullMatchPattern("[0-9a-f]{32}"),
   "layers/sha256": fullMatchPattern(`${digest}(?:\\.check)?(?:\\.unpacking-\\d+-\\d+)?`),
-  swarm: fullMatchPattern(`state\\.json${temporarySuffix}|certificates|worker|raft-[0-9a-z]{25}`),
+  swarm: fullMatchPattern(
+    `(?:state|mesh)\\.json${temporarySuffix}|certificates|worker|raft-[0-9a-z]{25}`,
+  ),
   "swarm/certificates": fullMatchPattern(
     `(?:swarm-root-ca\\.crt|swarm-node\\.pem)${temporarySuffix}`,
   ),

@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { readFile, statfs } from "node:fs/promises";
 import { availableParallelism, machine, networkInterfaces, release, totalmem } from "node:os";
 import { formatIpv6 } from "../../lib/ipv6.ts";
+import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
 import type { CgroupSupport } from "../../model/cgroup-support.ts";
 import { cgroupSupport } from "../native/cgroup-support.ts";
 import { checkStorage, type StorageCheck } from "../native/storage-check.ts";
@@ -20,7 +21,6 @@ const anyPort = 9;
 
 /** The device group of the interfaces that the core creates, as `ip` prints it. */
 const deviceGroup = String(0x73686f61);
-const meshInterfacePrefix = "wg-shoal-";
 /** The IFA_F flags of an IPv6 address (rtnetlink(7)). */
 const ipv6Flags = { temporary: 0x01, duplicate: 0x08, deprecated: 0x20 } as const;
 
@@ -226,9 +226,7 @@ export async function listInterfaces(): Promise<readonly HostInterface[]> {
       .filter((address) => !sharedAddresses.includes(address));
     const addresses = all.filter((address) => ipv6.get(address) !== "expiring");
     const expiringAddresses = all.filter((address) => ipv6.get(address) === "expiring");
-    const kind = name.startsWith(meshInterfacePrefix)
-      ? "shoal"
-      : (links.get(name)?.kind ?? "device");
+    const kind = name.startsWith(meshDevicePrefix) ? "shoal" : (links.get(name)?.kind ?? "device");
     return all.length === 0 ? [] : [{ name, kind, addresses, expiringAddresses }];
   });
 }

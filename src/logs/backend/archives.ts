@@ -3,7 +3,7 @@ import type { Duplex } from "node:stream";
 import { openEngineConnection } from "../../io/cluster/client.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import { Semaphore } from "../../lib/semaphore.ts";
-import { dialAddress } from "../../membership/advertised-addresses.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
@@ -26,8 +26,9 @@ export interface NodeFailure {
 export type Connection = { readonly node: Node; readonly channel: FrameChannel } | NodeFailure;
 
 export function createConnector(swarm: Pick<SwarmNode, "identity" | "state">): ArchiveConnector {
-  return async ({ id, clusterAddress }) => {
-    const address = dialAddress(swarm.state(), clusterAddress);
+  return async (node) => {
+    const { id } = node;
+    const address = dialNode(swarm.state(), node);
     return await openEngineConnection(address, swarm.identity(), id, clusterPaths.logArchive);
   };
 }

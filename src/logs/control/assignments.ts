@@ -1,5 +1,6 @@
 /** Derives each node's log settings from the swarm's labels, and pairs it with a partner. */
 import { compareZones } from "../../distance/model/zones.ts";
+import { reachableAt } from "../../mesh/model/addresses.ts";
 import { type Constraint, parseConstraints } from "../../model/constraint.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
@@ -72,8 +73,9 @@ function choosePartners(view: View, constraints: readonly Constraint[]): Map<str
   return partners;
 }
 
-function describePartner({ id, description, clusterAddress }: Node): LogAssignment["partner"] {
-  return { nodeId: id, name: description?.hostname ?? id, address: clusterAddress };
+function describePartner(node: Node): LogAssignment["partner"] {
+  const { id, description } = node;
+  return { nodeId: id, name: description?.hostname ?? id, address: reachableAt(node) };
 }
 
 function getSwarmLabels(view: View): Labels {

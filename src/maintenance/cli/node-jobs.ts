@@ -2,11 +2,11 @@
 import type { Cli } from "../../cli/cli.ts";
 import { filterQuery } from "../../cli/client.ts";
 import { readFrames } from "../../cli/output/stdcopy.ts";
+import { ignoreStatus, limitRequest } from "../../cli/polling.ts";
 import { abbreviate } from "../../lib/abbreviate.ts";
 import type { NodeJson, ServiceJson, TaskJson } from "../../specs/engine-types.ts";
 import { upgradeJobLabel } from "../model/upgrade.ts";
 import { upgradeCommandLabel } from "./job-scripts.ts";
-import { ignoreStatus, limitRequest } from "./polling.ts";
 
 const namePrefix = "shoal-upgrade-";
 const causeLengthMax = 600;

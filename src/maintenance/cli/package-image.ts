@@ -5,10 +5,10 @@ import { text } from "node:stream/consumers";
 import { packTar } from "modern-tar";
 import type { Cli } from "../../cli/cli.ts";
 import { filterQuery } from "../../cli/client.ts";
+import { ignoreStatus, limitRequest, pause } from "../../cli/polling.ts";
 import { failure } from "../../lib/errors.ts";
 import { containerScript, hostScript } from "./job-scripts.ts";
 import type { PackageFile } from "./package-file.ts";
-import { ignoreStatus, limitRequest, pause } from "./polling.ts";
 
 const repository = "shoal-upgrade";
 const imageLabel = "com.shoal.upgrade";

@@ -1,11 +1,11 @@
 /** Runs `shoal node reboot`. The leader performs the reboot, so it continues if the command ends. */
 import { type Cli, printLine, terminalWidth, warn } from "../../cli/cli.ts";
 import { renderWrappedTable } from "../../cli/output/table.ts";
+import { limitRequest, pollUntil } from "../../cli/polling.ts";
 import { failure } from "../../lib/errors.ts";
 import { adviseOnReboot } from "../model/advice.ts";
 import { rebootMsMax, recoveryMsMax } from "../model/limits.ts";
 import { type RebootJson, type RebootStatusJson, rebootsApiPath } from "../model/status.ts";
-import { limitRequest, pollUntil } from "./polling.ts";
 
 /** The leader's own deadlines end the wait earlier, unless the swarm cannot be reached. */
 const waitMsMax = rebootMsMax + recoveryMsMax + 60_000;

@@ -1,10 +1,10 @@
 /** Reads what an upgrade decides on, through routes that every supported release has or may lack. */
 import type { Cli } from "../../cli/cli.ts";
 import { filterQuery } from "../../cli/client.ts";
+import { ignoreStatus, limitRequest } from "../../cli/polling.ts";
 import type { NodeJson, ServiceJson, SwarmJson, TaskJson } from "../../specs/engine-types.ts";
 import type { ManagedVolumeJson } from "../../volumes/model/volume-types.ts";
 import { type RebootStatusJson, rebootsApiPath } from "../model/status.ts";
-import { ignoreStatus, limitRequest } from "./polling.ts";
 import { hasShortLease, type SwarmSurvey } from "./upgrade-plan.ts";
 
 export function listNodes(cli: Cli): Promise<readonly NodeJson[]> {

@@ -1,6 +1,7 @@
 /** Keeps the record of an upgrade in the swarm. Only the command that owns it takes the next node. */
 import { randomUUID } from "node:crypto";
 import { type Cli, printLine } from "../../cli/cli.ts";
+import { ignoreStatus, isTransient, limitRequest, pause } from "../../cli/polling.ts";
 import { failure } from "../../lib/errors.ts";
 import {
   readUpgradeRecord,
@@ -8,7 +9,6 @@ import {
   type UpgradeRecord,
   upgradeConfigName,
 } from "../model/upgrade.ts";
-import { ignoreStatus, isTransient, limitRequest, pause } from "./polling.ts";
 
 const heartbeatMs = 10_000;
 /** A command whose record has not changed for this long has ended. */

@@ -1,5 +1,6 @@
 /** Takes the nodes of a swarm through an upgrade, one at a time. */
 import { type Cli, printLine } from "../../cli/cli.ts";
+import { isTransient, pollUntil, retry } from "../../cli/polling.ts";
 import { failure } from "../../lib/errors.ts";
 import type { NodeJson } from "../../specs/engine-types.ts";
 import { adviseOnUpgrade } from "../model/advice.ts";
@@ -7,7 +8,6 @@ import { settleMs } from "../model/limits.ts";
 import { findRegression, measureShortfalls } from "../model/shortfalls.ts";
 import type { UpgradedNode, UpgradeRecord } from "../model/upgrade.ts";
 import { getJobName, inspectJob, removeJobs, startJob } from "./node-jobs.ts";
-import { isTransient, pollUntil, retry } from "./polling.ts";
 import { listNodes, listServices, surveySwarm } from "./swarm-survey.ts";
 import type { UpgradeLock } from "./upgrade-lock.ts";
 import {

@@ -3,12 +3,12 @@
  * daemons that it upgrades may know nothing of upgrades. See docs/decisions/0028-the-client-drives-upgrades.md.
  */
 import { type Cli, printLine, warn } from "../../cli/cli.ts";
+import { ignoreStatus, isTransient, pollUntil, retry } from "../../cli/polling.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { InfoJson, NodeJson } from "../../specs/engine-types.ts";
 import { getJobName, inspectJob, type NodeJob, removeJobs, startJob } from "./node-jobs.ts";
 import { type PackageFile, readPackages } from "./package-file.ts";
 import { loadPackageImage, removePackageImages } from "./package-image.ts";
-import { ignoreStatus, isTransient, pollUntil, retry } from "./polling.ts";
 import { surveySwarm } from "./swarm-survey.ts";
 import { LockLost, UpgradeLock } from "./upgrade-lock.ts";
 import {

@@ -15,7 +15,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
 import type { CertificateAuthority, Signer } from "../../wire/authority.ts";
 import { type Controller, noChange } from "../common/controller.ts";
-import { findCluster } from "../dispatcher/node-rows.ts";
+import { findCluster } from "../common/lookup.ts";
 import { createToken } from "./join-token.ts";
 
 /**

@@ -59,3 +59,9 @@ export function requireCluster(view: View): Cluster {
     "this manager has not received the cluster's state yet; try again in a moment",
   );
 }
+
+/** Returns the cluster row, or null if it does not exist yet. */
+export function findCluster(view: View): Cluster | null {
+  const [cluster] = view.table("clusters").by("name", "default");
+  return cluster ?? null;
+}

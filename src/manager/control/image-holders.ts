@@ -1,6 +1,7 @@
 /** Finds the nodes that can serve an image when its registry cannot, or from nearby. */
 
 import { compareZones, getZone } from "../../distance/model/zones.ts";
+import { reachableAt } from "../../mesh/model/addresses.ts";
 import { listImages } from "../../model/image-mounts.ts";
 import type { Node } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
@@ -42,7 +43,7 @@ function listHolders(view: View, image: string, isAllowed: (node: Node) => boole
       if (++searchedCount > searchedTasksMax || addresses.size >= holdersMax) return [...addresses];
       if (task.runningAt == null || !listImages(task.spec.container).includes(image)) continue;
       const node = view.table("nodes").get(task.nodeId ?? "");
-      if (node?.state === "ready" && isAllowed(node)) addresses.add(node.clusterAddress);
+      if (node?.state === "ready" && isAllowed(node)) addresses.add(reachableAt(node));
     }
   }
   return [...addresses];

@@ -111,7 +111,7 @@ function requireEncryptionSupport(view: View, spec: NetworkSpec): void {
   const [first] = nodes.flatMap(({ description }) => description ?? []);
   throw failure(
     "not-implemented",
-    `${errorPrefix} is not supported by any node of this swarm: ${first?.hostname} reports that ${first?.encryptionProblem}. Add a node that supports it, or leave the option out and join the nodes over an encrypted network, such as WireGuard, with \`--data-path-addr\``,
+    `${errorPrefix} is not supported by any node of this swarm: ${first?.hostname} reports that ${first?.encryptionProblem}. Add a node that supports it, or encrypt all networks with \`shoal swarm update --mesh on\``,
   );
 }
 

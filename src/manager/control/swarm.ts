@@ -4,6 +4,8 @@
 
 import { present } from "../../lib/assert.ts";
 import type { Random } from "../../lib/random.ts";
+import { checkMeshSwitch } from "../../mesh/control/checks.ts";
+import { isMeshRequested } from "../../mesh/model/settings.ts";
 import type { Cluster, ClusterSpec } from "../../model/cluster.ts";
 import type { Network } from "../../model/network.ts";
 import type { Availability, Node, NodeRole } from "../../model/node.ts";
@@ -51,6 +53,8 @@ export function createCluster(
     addressPools: cluster.addressPools,
     subnetSize: cluster.subnetSize,
     dataPathPort: cluster.dataPathPort,
+    // A new swarm has no connections that the earlier phases would have to keep.
+    ...(isMeshRequested(cluster.spec.labels) && { meshPhase: "on" }),
     removedNodes: [],
   };
   const ingress: Omit<Network, "meta"> = {
@@ -146,6 +150,7 @@ export function updateCluster(
   validateClusterSpec(spec);
   if (spec.name !== cluster.spec.name)
     throw rpcError("invalid", "renaming clusters is not supported");
+  checkMeshSwitch(view, spec);
   const { worker, manager } = cluster.joinTokens;
   const { digest } = cluster.rootCa;
   const joinTokens = {

@@ -16,7 +16,9 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { createEnforcingNodeFinder } from "../../policy/control/tasks.ts";
 import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
+import type { MeshReport } from "../../wire/mesh.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
+import { findCluster } from "../common/lookup.ts";
 import { AbsentNodes } from "./absent-nodes.ts";
 import { Arrivals, type Hello } from "./arrivals.ts";
 import {
@@ -42,7 +44,8 @@ import {
 } from "./leaving-tasks.ts";
 import { arrivingMsMax, assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
 import { LogSessions } from "./log-sessions.ts";
-import { describeManager, findCluster, managerAddresses } from "./node-rows.ts";
+import { MeshSessions } from "./mesh-sessions.ts";
+import { describeManager, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
 import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
@@ -87,6 +90,8 @@ export interface Dispatcher {
   sessions(): readonly SessionInfo[];
   /** Returns the responses that the HTTP proxies have reported in about the last minute. */
   httpTraffic(): RecentTraffic;
+  /** Asks a node for its paths. Resolves with null if it does not answer. */
+  queryMesh(nodeId: string): Promise<MeshReport | null>;
 }
 
 type GoodbyeReason = Extract<ToAgent, { readonly kind: "goodbye" }>["reason"];
@@ -120,6 +125,8 @@ class LeaderDispatcher implements Dispatcher {
   readonly #http = new HttpSessions(this.#sessions);
   readonly #httpTraffic: HttpTraffic;
   readonly #logs = new LogSessions(this.#sessions);
+  readonly #mesh: MeshSessions;
+  readonly queryMesh = (nodeId: string): Promise<MeshReport | null> => this.#mesh.query(nodeId);
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
   readonly #leavingTasks = new LeavingTasks();
@@ -138,6 +145,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#wallClock = input.clock;
     this.#writer = createRowWriter(options);
     this.#clockOffsets = new ClockOffsets(options.clock, () => this.#sessions.values());
+    this.#mesh = new MeshSessions(this.#sessions, options.clock);
     this.#leases = new Leases({ ...input, writer: this.#writer });
     this.#httpTraffic = new HttpTraffic({ ...options, writer: this.#writer });
     this.#volumes = new VolumeSessions({
@@ -176,6 +184,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#absentNodes.expectAll();
     this.#states.start();
     this.#http.start(view);
+    this.#mesh.start(view);
     this.#leases.observe();
     // Hold the pending stop requests again. The previous leader may have been delaying them, or may
     // not have told the other nodes to stop routing to these tasks.
@@ -305,6 +314,7 @@ class LeaderDispatcher implements Dispatcher {
       revision: session.revision,
       set: toAssignmentSet(session.sent),
       ...this.#logs.sessionOpened(session, view),
+      ...this.#mesh.firstAssignment(),
     });
     this.#heartbeats.sendSuspects(session);
     this.#storeStatuses(session, hello.statuses);
@@ -340,6 +350,10 @@ class LeaderDispatcher implements Dispatcher {
         return;
       case "http-traffic":
         this.#httpTraffic.receive(session.nodeId, message.samples);
+        return;
+      case "mesh-seen":
+      case "mesh-report":
+        if (this.#mesh.receive(session, message)) this.#scheduleFlush();
         return;
       case "applied":
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
@@ -431,6 +445,7 @@ class LeaderDispatcher implements Dispatcher {
       this.#volumes.observe(change);
       if (this.#http.observe(change, view)) this.#scheduleFlush();
       if (this.#logs.observe(change, view)) this.#scheduleFlush();
+      if (this.#mesh.observe(change)) this.#scheduleFlush();
       const reboot = findRebootOrder(change);
       if (reboot !== null) this.#sessions.get(reboot.nodeId)?.channel.send(reboot.message);
       if (change.table === "nodes") this.#observeNode(change);
@@ -546,6 +561,7 @@ class LeaderDispatcher implements Dispatcher {
     // A node that confirms a revision has then also applied the routes of the same change.
     this.#http.flush(view);
     this.#logs.flush(view);
+    this.#mesh.flush(view);
     for (const session of stale) this.#sendDiff(session, view);
     this.#releaseTasks(this.#leavingTasks.markSent((nodeId) => this.#sessions.get(nodeId) ?? null));
     if (!this.#membershipStale) return;

@@ -3,11 +3,13 @@
  * a relay was stalled does not count.
  */
 import { extraTimeoutMs } from "../../distance/model/round-trip.ts";
+
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
 import { clampTimeoutMultiplier, TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
 import type { Timeouts } from "../../lib/timeouts.ts";
 import type { Store } from "../../store/types.ts";
 import type { ToManager } from "../../wire/session.ts";
+import { findCluster } from "../common/lookup.ts";
 import {
   flappingDampingMs,
   flappingSilenceMs,
@@ -15,7 +17,6 @@ import {
   multiplierStepMs,
   suspectAfterMs,
 } from "./limits.ts";
-import { findCluster } from "./node-rows.ts";
 import { type Session, silenceTimeoutMs } from "./session.ts";
 import { Suspects } from "./suspects.ts";
 

@@ -12,12 +12,6 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
 import type { ManagerAlternatives, TrustedRoot } from "../../wire/session.ts";
 
-/** Returns the cluster row, or null if it does not exist yet. */
-export function findCluster(view: View): Cluster | null {
-  const [cluster] = view.table("clusters").by("name", "default");
-  return cluster ?? null;
-}
-
 /**
  * Returns the trusted root and current issuer for a membership message. It is empty if the root has
  * no key digest.

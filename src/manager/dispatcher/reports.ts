@@ -4,6 +4,7 @@ import { isRoundTrip } from "../../distance/model/round-trip.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { parseIpv4 } from "../../lib/ipv4.ts";
 import { parseIpv6 } from "../../lib/ipv6.ts";
+import { isMeshStatus } from "../../mesh/control/validate.ts";
 import { nodeDevicesMax } from "../../model/device-reservations.ts";
 import type { ConditionEffect, NodeDescription } from "../../model/node.ts";
 import { otherAddressesMax } from "../../model/node.ts";
@@ -115,6 +116,7 @@ export function isDescription(value: unknown): value is NodeDescription {
     isNumber(value["reservedMemoryBytes"] ?? 0) &&
     (value["boot"] === undefined || isBootStatus(value["boot"])) &&
     (value["roundTrip"] === undefined || isRoundTrip(value["roundTrip"])) &&
+    (value["mesh"] === undefined || isMeshStatus(value["mesh"])) &&
     JSON.stringify(value).length <= descriptionLengthMax
   );
 }

@@ -1,4 +1,5 @@
 /** One node's connection to the leader. */
+
 import { type InstantMs, nsPerMs } from "../../lib/clock.ts";
 import type { Random } from "../../lib/random.ts";
 import type { Cluster } from "../../model/cluster.ts";
@@ -8,6 +9,7 @@ import type { Node, NodeLoad, NodeRole } from "../../model/node.ts";
 import type { View } from "../../store/types.ts";
 import type { Channel } from "../../wire/channel.ts";
 import type { ToAgent, ToManager } from "../../wire/session.ts";
+import { findCluster } from "../common/lookup.ts";
 import { summarizeRights } from "../node-rights.ts";
 import type { MutableAssignments, StaleParts } from "./assignments.ts";
 import {
@@ -18,12 +20,7 @@ import {
   missedHeartbeatsMax,
   nodesPerScaleStep,
 } from "./limits.ts";
-import {
-  findCluster,
-  managerAlternatives,
-  resolveNodeAddress,
-  trustedRootField,
-} from "./node-rows.ts";
+import { managerAlternatives, resolveNodeAddress, trustedRootField } from "./node-rows.ts";
 
 export type AgentChannel = Channel<ToAgent, ToManager>;
 

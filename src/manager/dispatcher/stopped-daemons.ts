@@ -2,7 +2,9 @@
  * Watches nodes whose daemon announced that it is stopping. Their containers keep running, so a
  * node is not marked down until the grace period ends or its host stops responding.
  */
+
 import { after, type Clock, type InstantMs } from "../../lib/clock.ts";
+import { reachableAt } from "../../mesh/model/addresses.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 
 /** How long the tasks of a stopped daemon stay in service. */
@@ -63,7 +65,7 @@ export class StoppedDaemons {
 
   #check(watch: Watch): void {
     const { clock, probeHost } = this.#options;
-    const { id, clusterAddress } = watch.node;
+    const { id } = watch.node;
     if (clock.now() >= watch.until) {
       this.#onLost(id, "the daemon was stopped and has not started again");
       return;
@@ -81,7 +83,7 @@ export class StoppedDaemons {
       checkAgain();
       return;
     }
-    void probeHost(clusterAddress, hostProbeIntervalMs).then((responds) => {
+    void probeHost(reachableAt(watch.node), hostProbeIntervalMs).then((responds) => {
       if (responds) watch.missedProbes = 0;
       else if (watch.missedProbes !== null) watch.missedProbes += 1;
       checkAgain();

@@ -3,9 +3,13 @@
  * iptables-nft stores those as native expressions, so they survive `nft list ruleset` and `nft -f`.
  */
 
+import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
+
 export const userChain = "DOCKER-USER";
 export const forwardChain = "SHOAL-FORWARD";
 export const bridgedChain = "SHOAL-BRIDGED";
+/** Accepts the packets from the mesh, which Shoal's own table filters. It exists only with the mesh. */
+export const inputChain = "SHOAL-INPUT";
 
 /** The names that dockerd gives its bridges. */
 const dockerdBridgePattern = /^(docker0|docker_gwbridge|br-[0-9a-f]{12})$/;
@@ -35,11 +39,15 @@ export interface DesiredRules {
 
 /** Parses the output of `iptables -S`. */
 export function parseFilterTable(listing: string): FilterTable {
-  const chains = new Map<string, string[]>([["FORWARD", []]]);
+  const chains = new Map<string, string[]>([
+    ["FORWARD", []],
+    ["INPUT", []],
+  ]);
   for (const line of listing.split("\n")) {
     const [, verb, chain = "", rule = ""] = /^-([NA]) (\S+) ?(.*)$/.exec(line) ?? [];
     if (verb === "A") chains.get(chain)?.push(rule.trim());
-    else if ([userChain, forwardChain, bridgedChain].includes(chain)) chains.set(chain, []);
+    else if ([userChain, forwardChain, bridgedChain, inputChain].includes(chain))
+      chains.set(chain, []);
   }
   return { dropsByDefault: /^-P FORWARD DROP/m.test(listing), chains };
 }
@@ -74,12 +82,28 @@ export function planRules(table: FilterTable, desired: DesiredRules): readonly s
     ...(bridgedChainRules.length === 0
       ? removeChain(table, bridgedChain)
       : [...setChainRules(table, bridgedChain, bridgedChainRules), ...trailingJump(table)]),
+    ...planInput(table, desired.interfaces),
   ];
 }
 
 /** Returns the commands that remove Shoal's chains. DOCKER-USER belongs to the operator and stays. */
 export function planRemoval(table: FilterTable): readonly string[] {
-  return [...removeChain(table, forwardChain), ...removeChain(table, bridgedChain)];
+  return [
+    ...removeChain(table, forwardChain),
+    ...removeChain(table, bridgedChain),
+    ...planInput(table, []),
+  ];
+}
+
+function planInput(table: FilterTable, interfaces: readonly string[]): readonly string[] {
+  const rules = interfaces
+    .filter((name) => name.startsWith(meshDevicePrefix) && safeNamePattern.test(name))
+    .map((name) => `-i ${name} -j ACCEPT`);
+  const jumps = (table.chains.get("INPUT") ?? []).filter((rule) => rule === `-j ${inputChain}`);
+  if (rules.length === 0)
+    return [...jumps.map((rule) => `-D INPUT ${rule}`), ...removeChain(table, inputChain)];
+  const jump = jumps.length === 0 ? [`-I INPUT 1 -j ${inputChain}`] : [];
+  return [...setChainRules(table, inputChain, rules), ...jump];
 }
 
 const forwardRules = (table: FilterTable) => table.chains.get("FORWARD") ?? [];

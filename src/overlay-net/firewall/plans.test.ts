@@ -88,3 +88,21 @@ test.each([
   const { calls } = planZones(listing, ["a", "b"], added);
   expect(calls.map((args) => args.join(" "))).toEqual(expected);
 });
+
+test("the input of the mesh is accepted first, and only while its interface exists", () => {
+  const inputRules = (rules: string, interfaces: readonly string[]) =>
+    plan(rules, { interfaces }).filter((command) => command.includes("INPUT"));
+  const accept = "-A SHOAL-INPUT -i wg-shoal-abc123 -j ACCEPT";
+  const complete = `-N SHOAL-INPUT; -A INPUT -j SHOAL-INPUT; -A INPUT -j ufw-before-input; ${accept}`;
+  expect(inputRules("-A INPUT -j ufw-before-input", ["shoal0", "wg-shoal-abc123"])).toEqual([
+    "-N SHOAL-INPUT",
+    accept,
+    "-I INPUT 1 -j SHOAL-INPUT",
+  ]);
+  expect(inputRules(complete, ["wg-shoal-abc123"])).toEqual([]);
+  const removal = ["-D INPUT -j SHOAL-INPUT", "-F SHOAL-INPUT", "-X SHOAL-INPUT"];
+  expect([inputRules(complete, ["shoal0"]), planRemoval(table(complete))]).toEqual([
+    removal,
+    removal,
+  ]);
+});

@@ -215,7 +215,7 @@ export class NetworkReconciler {
     return outcome.passError === null ? outcome.failures : noFailures;
   }
 
-  /** Runs a pass that frees what is no longer used, and waits for it for a limited time. */
+  /** Runs a pass, which frees what is unused, and waits for it for a limited time. */
   async applyRelease(): Promise<void> {
     if (this.#started) await waitAtMost(this.#options.clock, releaseTimeoutMs, this.#nextPass());
   }
@@ -340,7 +340,7 @@ export class NetworkReconciler {
       if (forwardsIpv6(desired)) await firewall?.requireIpv6();
       const kernelFailures = await this.#applyNetworks(actual, desired);
       const policies = await this.#policy.apply({ ...assignment, users }, desired);
-      await firewall?.allow(listHostInterfaces(desired));
+      await firewall?.allow(listHostInterfaces(desired, assignment.mesh));
       const bridgesInUse = [...desired.bridges.values()].filter(({ ports }) => ports.length > 0);
       const nameFailures = await this.#resolver.apply({
         assignment,

@@ -10,6 +10,7 @@ import type { PublishedPort } from "../../model/port.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { PolicyTask } from "../../policy/node/policy.ts";
 import type { AssignedTask, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
+import type { MeshTunnels } from "../plan/tunnels.ts";
 
 export interface NetworkAssignment {
   readonly revision: number;
@@ -18,6 +19,8 @@ export interface NetworkAssignment {
   readonly localAddress: string;
   /** True if no local interface has `localAddress`, for example behind 1:1 NAT. */
   readonly isExternal?: boolean;
+  /** Absent while the mesh is off. */
+  readonly mesh?: MeshTunnels;
   readonly dataPathPort: number;
   readonly networks: readonly Network[];
   readonly peers: readonly NetworkPeer[];

@@ -30,6 +30,8 @@ export interface NodeNetworks {
    * be created, or null.
    */
   applyLocal(networkId: string): Promise<string | null>;
+  /** Resolves when the latest assignment has been applied, or after a timeout. */
+  applyPending(): Promise<void>;
   /** Returns the address at which containers reach the host. */
   hostGateway(): string;
   /** Returns warnings for `docker info`. */
@@ -98,6 +100,7 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
       ];
     },
     applyLocal: (networkId) => reconciler.applyLocal(networkId),
+    applyPending: () => reconciler.applyRelease(),
     hostGateway: () => hostGatewayAddress(options.locals(), reconciler.current),
     warnings: () => [...layoutWarnings(options.locals(), reconciler), ...reconciler.policyWarnings],
     createTaskNetworks() {

@@ -1,12 +1,17 @@
 /** Identifies Shoal's interfaces in the host's network namespace. */
+
 import type { NetworkState } from "./plan.ts";
+import type { MeshTunnels } from "./tunnels.ts";
 
 /** Returns the sorted names of the host interfaces through which the packets of containers are forwarded. */
-export function listHostInterfaces({ bridges, sandboxes }: NetworkState): readonly string[] {
+export function listHostInterfaces(
+  { bridges, sandboxes }: NetworkState,
+  mesh?: MeshTunnels,
+): readonly string[] {
   const uplinks = [...sandboxes.values()].flatMap(({ uplink }) =>
     uplink === null || uplink.bridge !== undefined ? [] : [uplink.device],
   );
-  return [...bridges.keys(), ...uplinks].sort();
+  return [...bridges.keys(), ...uplinks, ...(mesh?.localAddress ? [mesh.device] : [])].sort();
 }
 
 /** Returns true if the host must forward IPv6 packets. */

@@ -10,7 +10,6 @@ import type { Network } from "../../model/network.ts";
 import type { PublishedPort } from "../../model/port.ts";
 import type { NativeHostBridge, NativeSandbox } from "../../wire/native.ts";
 import type { NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
-import { isTunnelAddress } from "./addresses.ts";
 import { backendsByService, findOrigin, planBackends } from "./backends.ts";
 import type { DesiredPort } from "./desired-port.ts";
 import { type DesiredEncryption, encryptedPort, planEncryption } from "./encryption.ts";
@@ -35,6 +34,7 @@ import {
   publishIngress,
   publishThroughProxy,
 } from "./published-ports.ts";
+import { type MeshTunnels, planTunnels } from "./tunnels.ts";
 
 export interface PlanInput {
   readonly nodeId: string;
@@ -45,6 +45,8 @@ export interface PlanInput {
    * chooses the source address of VXLAN packets.
    */
   readonly isExternal?: boolean;
+  /** Absent while the mesh is off. */
+  readonly mesh?: MeshTunnels;
   readonly dataPathPort: number;
   readonly networks: readonly Network[];
   readonly peers: readonly NetworkPeer[];
@@ -173,6 +175,7 @@ export function planNetworks(input: PlanInput): NetworkState {
   const sandboxes = new Map<string, DesiredSandbox>();
   const peersByNetwork = groupBy(input.peers, (peer) => peer.networkId);
   const links = new LinkAddresses();
+  const tunnels = planTunnels(input);
   const gateways = egressGateways(input.networks, input.locals);
   const users = withIpv6(input.users, input.networks);
   const ingressEgress = planIngressEgress({ ...input, users }, peersByNetwork);
@@ -214,28 +217,29 @@ export function planNetworks(input: PlanInput): NetworkState {
     if (bridge === null) continue;
     if (!spec.ingress && !isUsed(id)) continue;
     const linkAddress = spec.internal ? null : links.allocate(vni);
-    const remotePeers = peers.filter(
-      (peer) => peer.nodeId !== input.nodeId && isTunnelAddress(peer.nodeAddress),
-    );
+    const remotePeers = peers.filter((peer) => peer.nodeId !== input.nodeId);
     sandboxes.set(sandboxName(vni), {
       sandbox: sandboxName(vni),
       networkId: id,
       bridge,
       vxlan: {
         vni,
-        local:
-          input.isExternal || !isTunnelAddress(input.localAddress) ? "0.0.0.0" : input.localAddress,
+        local: tunnels.local,
         mtu,
-        ...(isEncrypted(network)
-          ? { port: encryptedPort(input.dataPathPort), encrypted: true }
-          : { port: input.dataPathPort }),
+        port: isEncrypted(network) ? encryptedPort(input.dataPathPort) : input.dataPathPort,
+        ...(isEncrypted(network) && tunnels.needsIpsec && { encrypted: true }),
       },
       uplink:
         linkAddress !== null && (spec.ingress || networksNeedingUplinks.has(id))
           ? overlayUplink(network, linkAddress, gateway, input.existing)
           : null,
       ports: portsOn(id, mtu),
-      fdb: new Map(remotePeers.map((peer) => [peer.mac, peer.nodeAddress])),
+      fdb: new Map(
+        remotePeers.flatMap((peer) => {
+          const remote = tunnels.remoteOf(peer);
+          return remote === undefined ? [] : [[peer.mac, remote] as const];
+        }),
+      ),
       neighbours: new Map(
         remotePeers.flatMap(({ address, mac }) =>
           dualStackAddresses(network, address).map((item) => [item, mac] as const),
@@ -270,7 +274,7 @@ export function planNetworks(input: PlanInput): NetworkState {
   return {
     sandboxes,
     bridges,
-    encryption: planEncryption(input, activeNetworks),
+    encryption: tunnels.needsIpsec ? planEncryption(input, activeNetworks) : null,
     published,
     refused,
   };

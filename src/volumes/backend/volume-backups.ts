@@ -9,7 +9,7 @@ import { requestSnapshots } from "../../io/cluster/client.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { dialAddress } from "../../membership/advertised-addresses.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Node } from "../../model/node.ts";
 import type { Secret } from "../../model/secret.ts";
@@ -59,7 +59,7 @@ export function createVolumeBackupBackend(
   const { swarm, clock, random, change } = options;
   const getView = async () => (await options.linearizedState()).view;
   const listOnNode: SnapshotLister = (node, request, operation) => {
-    const address = dialAddress(swarm.state(), node.clusterAddress);
+    const address = dialNode(swarm.state(), node);
     return requestSnapshots(address, swarm.identity(), node.id, request, operation);
   };
 

@@ -9,7 +9,7 @@ import { ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import { lookUp } from "../../manager/common/lookup.ts";
 import { findVolume } from "../../manager/common/task-volumes.ts";
-import { dialAddress } from "../../membership/advertised-addresses.ts";
+import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
@@ -51,7 +51,7 @@ export function createVolumeDataBackend({
     const verb = request.operation === "remove" ? "removing" : "looking for";
     const operation = `${verb} volume ${request.name} on ${hostnameOf(node)}`;
     if (askNode !== undefined) return askNode(node, request, operation);
-    const address = dialAddress(swarm.state(), node.clusterAddress);
+    const address = dialNode(swarm.state(), node);
     return requestVolume(address, swarm.identity(), node.id, request, operation);
   }
 

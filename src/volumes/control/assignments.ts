@@ -1,5 +1,6 @@
 /** Computes the volume assignments of a node from the rows. */
 
+import { reachableAt } from "../../mesh/model/addresses.ts";
 import { listImagePulls } from "../../model/image-mounts.ts";
 import type { Service } from "../../model/service.ts";
 import { isPerSlot } from "../../model/task-volumes.ts";
@@ -143,7 +144,7 @@ function fallbackAssignments(volume: ManagedVolume, nodeId: string): readonly Vo
 
 function findSource({ nodeId }: ManagedVolume, view: View): CopySource | null {
   const node = view.table("nodes").get(nodeId ?? "");
-  return node === undefined ? null : { nodeId: node.id, address: node.clusterAddress };
+  return node === undefined ? null : { nodeId: node.id, address: reachableAt(node) };
 }
 
 function listImages({ serviceIds }: Transfer, view: View) {

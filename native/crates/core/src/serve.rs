@@ -8,6 +8,7 @@ use crate::streaming;
 use crate::thread_pool::ThreadPool;
 use crate::zygote::Zygote;
 use serde_json::{Value, json};
+use shoal_net::mesh::Mesh;
 use shoal_net::{NetConfig, NetHandler};
 use shoal_protocol::calls::{
     self, CallName, ContainerRef, Delete, Exec, Hello, Kill, RequestHeader, parse,
@@ -389,6 +390,25 @@ impl Server {
             CallName::NetworkProbe => containers
                 .net()
                 .network_probe(&parse("network-probe", body)?),
+            CallName::MeshPut => {
+                let settings = parse("mesh-put", body)?;
+                containers
+                    .net()
+                    .mesh("setting up the mesh", |mesh| mesh.put(&settings))
+            }
+            CallName::MeshRead => {
+                let read = parse("mesh-read", body)?;
+                containers
+                    .net()
+                    .mesh("reading the mesh", |mesh| mesh.read(&read))
+            }
+            CallName::MeshUpdate => {
+                let update = parse("mesh-update", body)?;
+                containers
+                    .net()
+                    .mesh("updating the mesh", |mesh| mesh.update(&update))
+            }
+            CallName::MeshRemove => containers.net().mesh("removing the mesh", Mesh::remove),
             CallName::Resolver => containers.net().resolver(&parse("resolver", body)?),
             CallName::Unpack => shoal_layers::unpack(&parse("unpack", body)?),
             CallName::Diff => Err(streaming::needs_own_connection("diff")),

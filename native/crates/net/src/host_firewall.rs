@@ -2,6 +2,7 @@
 
 use crate::host_filter::{DEVICE_PREFIX, GROUP};
 use crate::link::{self, Link};
+use crate::mesh;
 use crate::netfilter::constants as nf;
 use crate::netfilter::transaction::TABLE;
 use crate::netlink::attributes::Attributes;
@@ -140,6 +141,7 @@ impl HostFirewall {
 
 fn is_shoal_link(link: &Link) -> bool {
     link.group == GROUP
+        || mesh::is_mesh_link(link)
         || (link.kind == "veth" && link.name.starts_with(DEVICE_PREFIX) && link.alias.is_some())
 }
 
@@ -155,7 +157,7 @@ fn filtering_table(chain: &[u8]) -> Option<String> {
     let hook = attributes.nest(nf::NFTA_CHAIN_HOOK)?;
     let hook = u32::from_be(hook.u32(nf::NFTA_HOOK_HOOKNUM)?);
     let table = attributes.string(NFTA_TABLE)?;
-    (table != TABLE && matches!(hook, NF_INET_LOCAL_IN | NF_INET_FORWARD))
+    (![TABLE, mesh::TABLE].contains(&table) && matches!(hook, NF_INET_LOCAL_IN | NF_INET_FORWARD))
         .then(|| format!("{family} {table}"))
 }
 

@@ -10,6 +10,7 @@ pub mod interface;
 pub mod ipv6;
 pub mod link;
 pub mod macvlan;
+pub mod mesh;
 mod mtu;
 pub mod named_netns;
 pub mod namespace;
@@ -45,10 +46,11 @@ pub mod vni;
 
 use error::SandboxError;
 use host_firewall::HostFirewall;
+use mesh::Mesh;
 use networks::{Networks, OPERATIONS_MAX};
 use probe::Probe;
 use resolver::Resolver;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shoal_protocol::{Failure, FailureCode};
 use std::path::PathBuf;
@@ -72,6 +74,8 @@ pub struct NetConfig {
 pub struct NetHandler {
     networks: Mutex<Networks>,
     firewall: Mutex<HostFirewall>,
+    /// Opened on first use.
+    mesh: Mutex<Option<Mesh>>,
     resolver: Resolver,
     container_netns: Arc<ContainerNetns>,
 }
@@ -89,6 +93,7 @@ impl NetHandler {
         Ok(Self {
             networks: Mutex::new(networks),
             firewall: Mutex::new(firewall),
+            mesh: Mutex::new(None),
             resolver,
             container_netns,
         })
@@ -173,6 +178,21 @@ impl NetHandler {
         let answered = probe::ping(namespace.as_ref(), &probe.targets, timeout)
             .map_err(|error| Failure::io(operation, &error))?;
         Ok(json!({ "answered": answered }))
+    }
+
+    /// Runs `work` on the mesh. It does not wait for changes to networks, which can take long.
+    pub fn mesh<T: Serialize>(
+        &self,
+        operation: &str,
+        work: impl FnOnce(&mut Mesh) -> Result<T, SandboxError>,
+    ) -> Result<Value, Failure> {
+        let mut slot = self.mesh.lock().unwrap_or_else(PoisonError::into_inner);
+        let mesh = match &mut *slot {
+            Some(mesh) => mesh,
+            None => slot.insert(Mesh::open().map_err(|error| Failure::io(operation, &error))?),
+        };
+        let state = work(mesh).map_err(|error| error.failure(operation))?;
+        Ok(json!({ "state": state }))
     }
 
     /// Applies `{zones, clients, removeZones, removeClients}`: upserts, then removals.

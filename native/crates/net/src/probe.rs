@@ -159,7 +159,7 @@ fn parse_reply(packet: &[u8], identifier: u16) -> Option<u16> {
 }
 
 /// Computes the Internet checksum (RFC 1071).
-fn checksum(message: &[u8]) -> u16 {
+pub(crate) fn checksum(message: &[u8]) -> u16 {
     let mut sum: u32 = message
         .chunks(2)
         .map(|pair| u32::from(u16::from_be_bytes([pair[0], *pair.get(1).unwrap_or(&0)])))

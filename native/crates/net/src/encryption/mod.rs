@@ -11,6 +11,7 @@ mod xfrm;
 
 use crate::error::SandboxError;
 use crate::host_filter;
+use crate::mesh;
 use crate::namespace;
 use crate::netfilter::constants::NF_DROP;
 use crate::netfilter::expressions::{DESTINATION_PORT, Expressions, Meta};
@@ -344,23 +345,26 @@ fn policies(socket: &mut NetlinkSocket) -> Result<Vec<(Direction, u16)>, Netlink
     socket.dump(&xfrm::all_policies(), xfrm::read_policy)
 }
 
-/// Adds chains that drop unencrypted inbound and outbound packets to the port.
+/// Adds chains that drop unencrypted inbound and outbound packets to the port. The mesh encrypts its
+/// packets itself.
 fn drop_unencrypted(change: &mut Transaction, port: u16) {
-    let to_port = |rule: Expressions| {
+    let to_port = |rule: Expressions, interface| {
         rule.protocol(Protocol::Udp)
             .load(0, DESTINATION_PORT)
             .equals(0, &port.to_be_bytes())
+            .meta(0, interface)
+            .not_equals(0, mesh::DEVICE_PREFIX.as_bytes())
     };
     change.base_chain(INBOUND_CHAIN, INBOUND_BEFORE_CONNTRACK);
     change.rule(INBOUND_CHAIN, |rule| {
-        to_port(rule)
+        to_port(rule, Meta::InputName)
             .meta(0, Meta::Decrypted)
             .equals(0, &[0])
             .verdict(NF_DROP)
     });
     change.base_chain(OUTBOUND_CHAIN, OUTBOUND_BEFORE_CONNTRACK);
     change.rule(OUTBOUND_CHAIN, |rule| {
-        to_port(rule)
+        to_port(rule, Meta::OutputName)
             .load_ipsec_flag(0)
             .equals(0, &[0])
             .verdict(NF_DROP)

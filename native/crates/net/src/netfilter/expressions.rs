@@ -332,6 +332,27 @@ impl Expressions {
         })
     }
 
+    /// Exempts the packet from connection tracking.
+    pub fn untracked(self) -> Self {
+        self.add("notrack", |data| data)
+    }
+
+    /// Rewrites an IPv4 address statelessly, and corrects the checksum of the IP header. With
+    /// `with_transport`, it also corrects that of TCP or UDP.
+    pub fn set_address(self, field: Field, register: u32, with_transport: bool) -> Self {
+        const INTERNET_CHECKSUM: u32 = 1;
+        const CHECKSUM_OFFSET: u32 = 10;
+        self.add("payload", |data| {
+            data.be32(2, field.0)
+                .be32(3, field.1)
+                .be32(4, field.2)
+                .be32(5, REGISTER_BASE + register)
+                .be32(6, INTERNET_CHECKSUM)
+                .be32(7, CHECKSUM_OFFSET)
+                .be32(8, with_transport.into())
+        })
+    }
+
     /// Sets the connection's source address to that of the outgoing interface.
     pub fn masquerade(self) -> Self {
         self.add("masq", |data| data)

@@ -14,6 +14,7 @@ use transaction::Transaction;
 
 /// The packet filter of one namespace.
 pub struct Filter {
+    table: &'static str,
     socket: io::Result<NetlinkSocket>,
     /// Whether this process has already set up the table and its fixed rules.
     prepared: bool,
@@ -23,7 +24,13 @@ impl Filter {
     /// Opens the packet filter of the calling thread's namespace. If the kernel lacks nf_tables,
     /// the error is reported on first use.
     pub fn open() -> Self {
+        Self::open_table(transaction::TABLE)
+    }
+
+    /// Like `open`, but for another table than Shoal's main one.
+    pub fn open_table(table: &'static str) -> Self {
         Self {
+            table,
             socket: NetlinkSocket::open_netfilter(),
             prepared: false,
         }
@@ -46,7 +53,7 @@ impl Filter {
         family: u8,
         changes: impl FnOnce(&mut Transaction),
     ) -> Result<(), NetlinkError> {
-        let mut transaction = Transaction::begin(family);
+        let mut transaction = Transaction::begin(family, self.table);
         changes(&mut transaction);
         transaction.commit(self.socket()?)
     }

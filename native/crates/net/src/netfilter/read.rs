@@ -2,7 +2,7 @@
 
 use super::Filter;
 use super::constants as nf;
-use super::transaction::{Data, Element, TABLE};
+use super::transaction::{Data, Element};
 use crate::netlink::attributes::Attributes;
 use crate::netlink::constants::AF_INET;
 use crate::netlink::message::Message;
@@ -15,7 +15,7 @@ const FIXED_BYTES: usize = 4;
 impl Filter {
     /// Returns whether the IPv4 table exists.
     pub fn has_table(&mut self) -> Result<bool, NetlinkError> {
-        let request = get(AF_INET, nf::NFT_MSG_GETTABLE).string(nf::NFTA_TABLE_NAME, TABLE);
+        let request = get(AF_INET, nf::NFT_MSG_GETTABLE).string(nf::NFTA_TABLE_NAME, self.table);
         ignore(libc::ENOENT, self.socket()?.get(&request).map(|_| true))
     }
 
@@ -27,7 +27,7 @@ impl Filter {
     /// Returns whether a chain in the table for this address family has rules.
     pub fn has_rules_in(&mut self, family: u8, chain: &str) -> Result<bool, NetlinkError> {
         let request = get(family, nf::NFT_MSG_GETRULE)
-            .string(nf::NFTA_RULE_TABLE, TABLE)
+            .string(nf::NFTA_RULE_TABLE, self.table)
             .string(nf::NFTA_RULE_CHAIN, chain);
         let rules = self.socket()?.dump(&request, |_| Some(()));
         Ok(!ignore(libc::ENOENT, rules)?.is_empty())
@@ -36,7 +36,7 @@ impl Filter {
     /// Returns the elements of a set, or an empty list if the set does not exist.
     pub fn elements(&mut self, family: u8, set: &str) -> Result<Vec<Element>, NetlinkError> {
         let request = get(family, nf::NFT_MSG_GETSETELEM)
-            .string(nf::NFTA_SET_ELEM_LIST_TABLE, TABLE)
+            .string(nf::NFTA_SET_ELEM_LIST_TABLE, self.table)
             .string(nf::NFTA_SET_ELEM_LIST_SET, set);
         let lists = self.socket()?.dump(&request, |body| {
             let list = attributes(body)?.nest(nf::NFTA_SET_ELEM_LIST_ELEMENTS)?;
@@ -82,7 +82,7 @@ impl Filter {
         kind: &str,
         read: impl Fn(Vec<Attributes<'_>>) -> Option<T>,
     ) -> Result<HashMap<String, T>, NetlinkError> {
-        let request = get(family, nf::NFT_MSG_GETRULE).string(nf::NFTA_RULE_TABLE, TABLE);
+        let request = get(family, nf::NFT_MSG_GETRULE).string(nf::NFTA_RULE_TABLE, self.table);
         let found = self.socket()?.dump(&request, |body| {
             let rule = attributes(body)?;
             let expressions = rule

@@ -117,19 +117,23 @@ pub const INBOUND_AFTER_CONNTRACK: Hook = hook("filter", nf::NF_INET_PRE_ROUTING
 pub const OUTBOUND_AFTER_CONNTRACK: Hook = hook("filter", nf::NF_INET_LOCAL_OUT, -150);
 /// Locally generated packets before connection tracking.
 pub const OUTBOUND_BEFORE_CONNTRACK: Hook = hook("filter", nf::NF_INET_LOCAL_OUT, -300);
+/// Outbound packets after source NAT.
+pub const OUTBOUND_AFTER_NAT: Hook = hook("filter", nf::NF_INET_POST_ROUTING, 200);
 
 /// The messages of one transaction.
 pub struct Transaction {
     /// The family of the table, such as AF_INET.
     family: u8,
+    table: &'static str,
     messages: Vec<Message>,
     set_count: u32,
 }
 
 impl Transaction {
-    pub(super) fn begin(family: u8) -> Self {
+    pub(super) fn begin(family: u8, table: &'static str) -> Self {
         Self {
             family,
+            table,
             messages: vec![batch_marker(nf::NFNL_MSG_BATCH_BEGIN)],
             set_count: 0,
         }
@@ -157,23 +161,26 @@ impl Transaction {
     }
 
     pub fn table(&mut self) {
+        let table = self.table;
         self.push(nf::NFT_MSG_NEWTABLE, |message| {
-            message.string(nf::NFTA_TABLE_NAME, TABLE)
+            message.string(nf::NFTA_TABLE_NAME, table)
         });
     }
 
     /// Removes the table with all of its contents.
     pub fn remove_table(&mut self) {
+        let table = self.table;
         self.push(nf::NFT_MSG_DELTABLE, |message| {
-            message.string(nf::NFTA_TABLE_NAME, TABLE)
+            message.string(nf::NFTA_TABLE_NAME, table)
         });
     }
 
     /// Creates a regular chain, or flushes it if it exists.
     pub fn chain(&mut self, name: &str) {
+        let table = self.table;
         self.push(nf::NFT_MSG_NEWCHAIN, |message| {
             message
-                .string(nf::NFTA_CHAIN_TABLE, TABLE)
+                .string(nf::NFTA_CHAIN_TABLE, table)
                 .string(nf::NFTA_CHAIN_NAME, name)
         });
         self.clear_chain(name);
@@ -181,9 +188,10 @@ impl Transaction {
 
     /// Creates a base chain at a hook, or flushes it if it exists.
     pub fn base_chain(&mut self, name: &str, hook: Hook) {
+        let table = self.table;
         self.push(nf::NFT_MSG_NEWCHAIN, |message| {
             message
-                .string(nf::NFTA_CHAIN_TABLE, TABLE)
+                .string(nf::NFTA_CHAIN_TABLE, table)
                 .string(nf::NFTA_CHAIN_NAME, name)
                 .string(nf::NFTA_CHAIN_TYPE, hook.kind)
                 .nest(nf::NFTA_CHAIN_HOOK, |data| {
@@ -196,29 +204,32 @@ impl Transaction {
 
     /// Removes all rules from a chain.
     fn clear_chain(&mut self, name: &str) {
+        let table = self.table;
         self.push(nf::NFT_MSG_DELRULE, |message| {
             message
-                .string(nf::NFTA_RULE_TABLE, TABLE)
+                .string(nf::NFTA_RULE_TABLE, table)
                 .string(nf::NFTA_RULE_CHAIN, name)
         });
     }
 
     /// Removes a chain, which must no longer be referenced.
     pub fn remove_chain(&mut self, name: &str) {
+        let table = self.table;
         self.clear_chain(name);
         self.push(nf::NFT_MSG_DELCHAIN, |message| {
             message
-                .string(nf::NFTA_CHAIN_TABLE, TABLE)
+                .string(nf::NFTA_CHAIN_TABLE, table)
                 .string(nf::NFTA_CHAIN_NAME, name)
         });
     }
 
     /// Appends a rule to a chain.
     pub fn rule(&mut self, chain: &str, build: impl FnOnce(Expressions) -> Expressions) {
+        let table = self.table;
         const APPEND: u16 = 0x800;
         let message = self
             .message(nf::NFT_MSG_NEWRULE, NLM_F_CREATE | APPEND)
-            .string(nf::NFTA_RULE_TABLE, TABLE)
+            .string(nf::NFTA_RULE_TABLE, table)
             .string(nf::NFTA_RULE_CHAIN, chain)
             .nest(nf::NFTA_RULE_EXPRESSIONS, |list| {
                 Expressions::fill(list, build)
@@ -301,12 +312,13 @@ impl Transaction {
     }
 
     fn add_set(&mut self, name: &str, flags: u32, key: DataType, data: Option<DataType>) -> u32 {
+        let table = self.table;
         self.set_count += 1;
         let set_id = self.set_count;
         self.push(nf::NFT_MSG_NEWSET, |message| {
             let map = if data.is_some() { nf::NFT_SET_MAP } else { 0 };
             let message = message
-                .string(nf::NFTA_SET_TABLE, TABLE)
+                .string(nf::NFTA_SET_TABLE, table)
                 .string(nf::NFTA_SET_NAME, name)
                 .be32(nf::NFTA_SET_FLAGS, flags | map)
                 .be32(nf::NFTA_SET_KEY_TYPE, key.number)
@@ -330,10 +342,11 @@ impl Transaction {
     }
 
     fn elements(&mut self, kind: u16, set: &str, set_id: Option<u32>, elements: &[Element]) {
+        let table = self.table;
         for chunk in elements.chunks(ELEMENTS_PER_MESSAGE) {
             self.push(kind, |message| {
                 let message = message
-                    .string(nf::NFTA_SET_ELEM_LIST_TABLE, TABLE)
+                    .string(nf::NFTA_SET_ELEM_LIST_TABLE, table)
                     .string(nf::NFTA_SET_ELEM_LIST_SET, set);
                 let message = match set_id {
                     Some(set_id) => message.be32(nf::NFTA_SET_ELEM_LIST_SET_ID, set_id),

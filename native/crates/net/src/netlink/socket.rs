@@ -104,6 +104,11 @@ impl NetlinkSocket {
         Self::open_protocol(Some(netlink::XFRM))
     }
 
+    /// Opens a generic netlink socket in the calling thread's network namespace.
+    pub fn open_generic() -> io::Result<Self> {
+        Self::open_protocol(Some(netlink::GENERIC))
+    }
+
     /// Opens a socket that lists and closes the sockets of the calling thread's network namespace.
     pub fn open_sock_diag() -> io::Result<Self> {
         Self::open_protocol(Some(netlink::SOCK_DIAG))

@@ -1,8 +1,9 @@
 /** Polls a swarm whose managers restart meanwhile, and prints what it waits for. */
-import { type Cli, printLine } from "../../cli/cli.ts";
-import { DaemonError } from "../../cli/client.ts";
-import { pauseOrAbort } from "../../cli/output/progress.ts";
-import { ShoalError } from "../../lib/errors.ts";
+
+import { ShoalError } from "../lib/errors.ts";
+import { type Cli, printLine } from "./cli.ts";
+import { DaemonError } from "./client.ts";
+import { pauseOrAbort } from "./output/progress.ts";
 
 const pollIntervalMs = 1_000;
 const requestMsMax = 30_000;

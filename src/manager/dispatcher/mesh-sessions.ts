@@ -1,0 +1,132 @@
+/** Sends each node the peers of the mesh, and asks nodes for their paths. Paths are never stored. */
+
+import { after, type Clock } from "../../lib/clock.ts";
+import { nameOf } from "../../mesh/control/progress.ts";
+import { isMeshReport, isSeenList } from "../../mesh/control/validate.ts";
+import type { MeshPhase } from "../../model/mesh.ts";
+import type { Change, View } from "../../store/types.ts";
+import type { MeshAssignment, MeshPeer, MeshReport, MeshToManager } from "../../wire/mesh.ts";
+import { isDeepEqual } from "../common/dirty.ts";
+import { findCluster } from "../common/lookup.ts";
+import type { Session } from "./session.ts";
+
+const reportTimeoutMs = 3_000;
+/** Some routers show each relay another port. No peer can use any of them. */
+const seenEndpointsMax = 2;
+
+export class MeshSessions {
+  readonly #sessions: ReadonlyMap<string, Session>;
+  readonly #clock: Clock;
+  /** What all sessions have been sent. */
+  #phase: MeshPhase | null = null;
+  readonly #peers = new Map<string, MeshPeer>();
+  readonly #staleNodes = new Set<string>();
+  /** The endpoints that each relay sees, by the IDs of the relay and of the other node. */
+  readonly #seen = new Map<string, ReadonlyMap<string, string>>();
+  readonly #queries = new Map<string, (report: MeshReport | null) => void>();
+  #sequence = 0;
+
+  constructor(sessions: ReadonlyMap<string, Session>, clock: Clock) {
+    this.#sessions = sessions;
+    this.#clock = clock;
+  }
+
+  start(view: View): void {
+    for (const { id, mesh } of view.table("nodes").all()) if (mesh) this.#staleNodes.add(id);
+    this.flush(view);
+  }
+
+  /** Returns true if `flush` must be called. */
+  observe(change: Change): boolean {
+    if (change.table === "clusters") return change.before?.meshPhase !== change.after?.meshPhase;
+    if (change.table !== "nodes") return false;
+    const node = change.before?.mesh ? change.before : change.after;
+    if (node?.mesh == null) return false;
+    this.#staleNodes.add(node.id);
+    if (change.after?.state !== "ready") this.#setSeen(node.id, new Map());
+    return true;
+  }
+
+  /** Returns the field for a session's first assignments. Changes that are pending follow it. */
+  firstAssignment(): { readonly mesh?: MeshAssignment } {
+    const phase = this.#phase;
+    return phase === null ? {} : { mesh: { phase, peers: [...this.#peers.values()] } };
+  }
+
+  /** Returns true if `flush` must be called. */
+  receive({ nodeId }: Session, message: MeshToManager): boolean {
+    if (message.kind === "mesh-report") {
+      const report = isMeshReport(message.report) ? message.report : null;
+      this.#queries.get(`${nodeId}/${message.sequence}`)?.(report);
+    } else if (this.#peers.get(nodeId)?.relay && isSeenList(message.endpoints)) {
+      this.#setSeen(nodeId, new Map(message.endpoints));
+    }
+    return this.#staleNodes.size > 0;
+  }
+
+  /** Resolves with null if the node has no session or does not answer. */
+  query(nodeId: string): Promise<MeshReport | null> {
+    const session = this.#sessions.get(nodeId);
+    if (session === undefined) return Promise.resolve(null);
+    const sequence = ++this.#sequence;
+    const key = `${nodeId}/${sequence}`;
+    return new Promise((resolve) => {
+      const finish = (report: MeshReport | null): void => {
+        cancel();
+        this.#queries.delete(key);
+        resolve(report);
+      };
+      const deadline = after(this.#clock.now(), reportTimeoutMs);
+      const cancel = this.#clock.wakeAt(deadline, () => finish(null));
+      this.#queries.set(key, finish);
+      session.channel.send({ kind: "mesh-query", sequence });
+    });
+  }
+
+  flush(view: View): void {
+    const phase = findCluster(view)?.meshPhase ?? null;
+    const put: MeshPeer[] = [];
+    const remove: string[] = [];
+    for (const id of this.#staleNodes) {
+      const peer = this.#describe(id, view);
+      if (peer === null) {
+        if (this.#peers.delete(id)) remove.push(id);
+      } else if (!isDeepEqual(peer, this.#peers.get(id))) {
+        this.#peers.set(id, peer);
+        put.push(peer);
+      }
+    }
+    this.#staleNodes.clear();
+    if (phase === this.#phase && (phase === null || put.length + remove.length === 0)) return;
+    // Nodes forget all peers when the mesh ends.
+    const peers = this.#phase === null ? [...this.#peers.values()] : put;
+    this.#phase = phase;
+    for (const { channel } of this.#sessions.values())
+      channel.send({ kind: "mesh-change", phase, put: peers, remove });
+  }
+
+  #setSeen(relayId: string, endpoints: ReadonlyMap<string, string>): void {
+    const before = this.#seen.get(relayId);
+    for (const id of [...(before?.keys() ?? []), ...endpoints.keys()])
+      if (before?.get(id) !== endpoints.get(id)) this.#staleNodes.add(id);
+    if (endpoints.size === 0) this.#seen.delete(relayId);
+    else this.#seen.set(relayId, endpoints);
+  }
+
+  #describe(nodeId: string, view: View): MeshPeer | null {
+    const node = view.table("nodes").get(nodeId);
+    if (node?.mesh == null) return null;
+    const { address, key, relay } = node.mesh;
+    const seen = new Set([...this.#seen.values()].flatMap((byNode) => byNode.get(nodeId) ?? []));
+    return {
+      nodeId,
+      name: nameOf(node),
+      address,
+      key,
+      relay,
+      endpoints: node.description?.mesh?.endpoints ?? [],
+      seenAt: [...seen].sort().slice(0, seenEndpointsMax),
+      isReady: node.state === "ready",
+    };
+  }
+}
