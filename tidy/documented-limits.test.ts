@@ -97,6 +97,8 @@ const constants: Readonly<Record<string, string>> = {
     "image/store/content/archive-spool.ts#archiveBytesMax",
   "Entries in an archive for `docker load`": "image/store/content/archive-spool.ts#entriesMax",
   "Images in an archive or index": "image/format/manifest.ts#imagesMax",
+  "Layers that a manager pulls for other nodes at a time":
+    "image/distribution/pull-relay.ts#relayedBlobsMax",
   "Tags for `docker pull --all-tags`": "image/registry-client/limits.ts#tagsMax",
 
   "Dockerfile or `.dockerignore`": "image/builder/context.ts#textBytesMax",

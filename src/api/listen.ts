@@ -4,6 +4,7 @@ import { chmod, lstat, unlink } from "node:fs/promises";
 import { createServer, type Server } from "node:http";
 import { createServer as createTlsServer, type Server as TlsServer } from "node:https";
 import { connect, type Socket } from "node:net";
+import { listenDualStack } from "../lib/dual-stack.ts";
 import { errorMessage, failure } from "../lib/errors.ts";
 import { joinAddress } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
@@ -94,9 +95,7 @@ export async function openListener(
       ? createServer(options)
       : withPlainHttpError(createTlsServer({ ...options, ...endpoint.tls, ...mutualTls }));
   prepare(server);
-  await startListening(server, joinAddress(endpoint.host, endpoint.port), log, () =>
-    server.listen({ host: endpoint.host, port: endpoint.port }),
-  );
+  await listenOnTcp(server, endpoint.host, endpoint.port, log);
   return server;
 }
 
@@ -111,8 +110,16 @@ export async function openUserListener(
   // A renegotiation could replace the certificate of a connection that is already identified.
   server.on("secureConnection", (socket) => socket.disableRenegotiation());
   prepare(server);
-  await startListening(server, joinAddress(host, port), log, () => server.listen({ host, port }));
+  await listenOnTcp(server, host, port, log);
   return server;
+}
+
+function listenOnTcp(server: Server, host: string, port: number, log: Log): Promise<void> {
+  return listenDualStack(host, (chosen) =>
+    startListening(server, joinAddress(host, port), log, () =>
+      server.listen({ host: chosen, port }),
+    ),
+  );
 }
 
 /**

@@ -14,6 +14,7 @@ import type { Caller } from "../backend/requests.ts";
 import { httpRoutes } from "../http/api/http.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import { unmapIpv4Address } from "../lib/host-port.ts";
 import type { Log } from "../lib/log.ts";
 import { shoalVersion } from "../lib/version.ts";
 import { logRoutes } from "../logs/api/logs.ts";
@@ -217,12 +218,12 @@ export function createApiServer(options: {
 }
 
 function identifyClient(socket: Socket): Caller {
-  const { localPort, remoteAddress = "" } = socket;
+  const { localPort, remoteAddress } = socket;
   if (localPort === undefined) return { kind: "unix-socket" };
   const name = socket instanceof TLSSocket ? socket.getPeerCertificate()?.subject?.CN : undefined;
   return {
     kind: "tcp",
-    address: remoteAddress,
+    address: unmapIpv4Address(remoteAddress),
     commonName: name === undefined ? null : String(name),
   };
 }

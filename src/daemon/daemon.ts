@@ -265,7 +265,7 @@ async function openNode(
         ? serveAccessLog(join(dataRoot, accessLogPath), query, signal)
         : taskLogLines(engine, query, signal),
     logArchive: logs,
-    blobs: (...request) => sources.blobs.handleRequest(...request),
+    blobs: sources.serveBlob,
     findImage: sources.findImage,
     engine: (connection, { nodeId }) => serveApi(connection, { kind: "manager", nodeId }),
     taskApi: (connection, { nodeId }, taskId) =>

@@ -7,6 +7,8 @@ import {
   holdersAsPeers,
   managersAsPeers,
 } from "../image/distribution/peers.ts";
+import { PullRelay } from "../image/distribution/pull-relay.ts";
+import { findRelay } from "../image/distribution/relay-source.ts";
 import { createTaskImages } from "../image/distribution/task-images.ts";
 import type { ImageStore } from "../image/format/image-store.ts";
 import type { TaskImages } from "../image/format/task-images.ts";
@@ -14,6 +16,7 @@ import type { RegistryClient } from "../image/registry-client/client.ts";
 import { PeerBlobs } from "../image/store/content/peer-blobs.ts";
 import { findImageByName, findPeers } from "../image/store/content/peer-images.ts";
 import { type FindImage, ImageNameClient } from "../io/cluster/image-names.ts";
+import type { ClusterHandlers } from "../io/cluster/listener.ts";
 import { systemClock as clock } from "../io/host/system-clock.ts";
 import type { Log } from "../lib/log.ts";
 import { pinnedImage } from "../manager/control/pinned-images.ts";
@@ -28,6 +31,8 @@ export interface ImageSources {
   readonly forTasks: TaskImages;
   /** Serves this node's images to other nodes. */
   readonly blobs: PeerBlobs;
+  /** Handles the blob requests of other nodes. */
+  readonly serveBlob: ClusterHandlers["blobs"];
   /** Searches all managers for an image name. Can be called only on a manager. */
   readonly findImage: FindImage;
   /** Returns the IDs of the images that a prune must keep. */
@@ -49,8 +54,13 @@ export function imageSources(
   const findImage = findOnManagers(swarm, blobs);
   const names = new ImageNameClient((...request) => findImageByName(peers, ...request));
   const common = { images, client, clock, log };
+  const relay = new PullRelay({ client, clock, manager: () => swarm().manager() });
   return {
     blobs,
+    serveBlob: (digest, query, address, response, { nodeId }) =>
+      query.has("relay")
+        ? relay.handleRequest(nodeId, digest, query, response)
+        : blobs.handleRequest(digest, query, address, response),
     findImage,
     registry: createRegistryBackend({
       ...common,
@@ -63,6 +73,7 @@ export function imageSources(
     forTasks: createTaskImages({
       ...common,
       logins: (request) => fetchRegistryLogins(swarm(), request),
+      relay: (request, error) => findRelay(swarm(), { ...request, platform }, error),
       peers: (digest, signal) => findPeers(peers, digest, signal),
       nearPeers: (image) => (digest, signal) => findNearPeers(peers, image, digest, signal),
       async holders(image) {

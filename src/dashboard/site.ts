@@ -2,7 +2,7 @@
 
 import type { IncomingMessage } from "node:http";
 import { hostname } from "node:os";
-import { isUnspecifiedHost, joinAddress, unmapIpv4Address } from "../lib/host-port.ts";
+import { getFamily, isUnspecifiedHost, joinAddress, unmapIpv4Address } from "../lib/host-port.ts";
 import { requireAllowedHost } from "./request-origin.ts";
 
 export interface Site {
@@ -22,6 +22,11 @@ export interface Site {
 /** All managers are assumed to use the same port. */
 export function createListenerSite(host: string, port: number, isSecure: boolean): Site {
   const toOrigin = (name: string) => `${isSecure ? "https" : "http"}://${joinAddress(name, port)}`;
+  const chooseHost = (nodeAddress: string) => {
+    if (!isUnspecifiedHost(host)) return host;
+    const isServed = nodeAddress !== "" && (host === "::" || getFamily(nodeAddress) === "IPv4");
+    return isServed ? nodeAddress : "127.0.0.1";
+  };
   return {
     isSecure,
     // Browsers share cookies across all ports of a host.
@@ -31,8 +36,7 @@ export function createListenerSite(host: string, port: number, isSecure: boolean
       if (!isSecure) requireAllowedHost(request, [host, hostname()]);
     },
     getClientAddress: ({ socket }) => unmapIpv4Address(socket.remoteAddress),
-    getOrigin: (nodeAddress) =>
-      toOrigin(isUnspecifiedHost(host) ? nodeAddress || "127.0.0.1" : host),
+    getOrigin: (nodeAddress) => toOrigin(chooseHost(nodeAddress)),
     getManagerOrigin: toOrigin,
     getAudience: (nodeId) => nodeId,
   };

@@ -1,4 +1,5 @@
 /** The shell scripts that `shoal swarm create` runs on a server as root. Each can run again. */
+import { getFamily } from "../lib/host-port.ts";
 import { shellQuote } from "../machine/shell-quote.ts";
 import { defaultSocketPath } from "../machine/ssh-destination.ts";
 import type { PackageFormat, ServerFacts } from "./facts.ts";
@@ -106,7 +107,10 @@ export function firewallScript(
   const flags = rules.map(({ peer, protocol, port }) => {
     const match =
       port === null ? `protocol value=${protocol}` : `port port=${port} protocol=${protocol}`;
-    return shellQuote(`--add-rich-rule=rule family=ipv4 source address=${peer} ${match} accept`);
+    const family = getFamily(peer).toLowerCase();
+    return shellQuote(
+      `--add-rich-rule=rule family=${family} source address=${peer} ${match} accept`,
+    );
   });
   // The rules belong in the zone of the interface through which the peers are reached.
   return `set -e

@@ -11,14 +11,9 @@ import { failure } from "../lib/errors.ts";
 import { getHost, joinAddress } from "../lib/host-port.ts";
 import type { Random } from "../lib/random.ts";
 import { requireFirstDataPath } from "../manager/address-families.ts";
-import { firstSubnet, validatePools } from "../manager/control/pools.ts";
+import { firstSubnet, validatePools, withIpv4Pool } from "../manager/control/pools.ts";
 import { createCluster } from "../manager/control/swarm.ts";
-import {
-  defaultAddressPool,
-  defaultClusterSpec,
-  defaultDataPathPort,
-  defaultSubnetSize,
-} from "../model/defaults.ts";
+import { defaultClusterSpec, defaultDataPathPort, defaultSubnetSize } from "../model/defaults.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
 import type { RootCa } from "../wire/authority.ts";
@@ -57,7 +52,7 @@ export async function prepareNewCluster(
   const state = await firstManagerState(request, random);
   const { dataPathAddress } = state;
   const { routes } = await options.describe({ dataPathAddress, peers: [], isAlone: true });
-  const pools = request.addressPools.length > 0 ? request.addressPools : [defaultAddressPool];
+  const pools = withIpv4Pool(request.addressPools);
   const subnetSize = request.subnetSize || defaultSubnetSize;
   validatePools(request.addressPools, subnetSize, routes);
   const spec = { ...defaultClusterSpec, ...request.spec };

@@ -47,3 +47,6 @@ export const cdiSpecDirectories: readonly string[] = ["/etc/cdi", "/var/run/cdi"
 
 /** The TCP port on which nodes reach each other. */
 export const defaultClusterPort = 2377;
+
+/** The prefix length of the subnets that come from an IPv6 address pool of the swarm. */
+export const ipv6SubnetSize = 64;

@@ -413,6 +413,8 @@ export const clusterPaths = {
    * Served by any node, for any node's certificate.
    * - GET …/sha256:HEX?offset=N returns the blob, or 429 with {holders} if the node is busy.
    * - GET …/?name=NAME&platform=P returns a NamedImage.
+   * - GET …/REFERENCE?relay=manifest|blob&platform=P&offset=N, with the fields of a LoginsRequest,
+   *   makes a manager fetch a part of that image from its registry.
    */
   blobs: "/shoal/v1/blobs",
   /**

@@ -10,6 +10,7 @@ import type { ApiServer } from "../../api/server.ts";
 import type { Caller } from "../../backend/requests.ts";
 import type { ConnectionLimit } from "../../io/connections/connection-limit.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { isUnspecifiedHost, unmapIpv4Address } from "../../lib/host-port.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import { findCluster } from "../../manager/common/lookup.ts";
@@ -72,7 +73,7 @@ export class UserListener {
       throw failure("unavailable", this.#problem ?? "this manager does not accept users yet");
     }
     const { host, port } = this.#listenAddress();
-    return { host: isWildcard(host) ? this.#swarm.local().nodeAddress : host, port };
+    return { host: isUnspecifiedHost(host) ? this.#swarm.local().nodeAddress : host, port };
   }
 
   /** Returns the warnings for `docker info`. */
@@ -109,7 +110,7 @@ export class UserListener {
     const address = this.#listenAddress();
     const names = [
       this.#swarm.local().nodeAddress,
-      ...(isWildcard(address.host) ? ["localhost", "127.0.0.1"] : [address.host]),
+      ...(isUnspecifiedHost(address.host) ? ["localhost", "127.0.0.1", "::1"] : [address.host]),
       ...authority.hosts,
     ];
     this.#trustedKeys = listTrustedAuthorities(authority).map(({ certificatePem }) =>
@@ -137,9 +138,5 @@ export class UserListener {
 
 function identifyUser(socket: TLSSocket, trustedKeys: readonly KeyObject[]): Caller {
   const credential = readClientCredential(socket, trustedKeys);
-  return { kind: "user", address: socket.remoteAddress ?? "", credential };
-}
-
-function isWildcard(host: string): boolean {
-  return host === "0.0.0.0" || host === "::";
+  return { kind: "user", address: unmapIpv4Address(socket.remoteAddress), credential };
 }

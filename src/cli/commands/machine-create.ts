@@ -1,8 +1,7 @@
 /** `shoal machine create` and the flags that it shares with `cluster create`. */
 
-import { isIPv6 } from "node:net";
 import { failure } from "../../lib/errors.ts";
-import { joinAddress } from "../../lib/host-port.ts";
+import { joinAddress, splitAddress } from "../../lib/host-port.ts";
 import { hasRouter, parseBehind, swarmPort } from "../../machine/behind.ts";
 import { PreCreateFailure } from "../../machine/provision.ts";
 import {
@@ -280,8 +279,7 @@ function swarmPlan(flags: Flags): SwarmPlan | null {
     throw failure("invalid", `--join ${join}: expected TOKEN@ADDR`);
   const remote = join.slice(separatorIndex + 1);
   const token = join.slice(0, separatorIndex);
-  if (isIPv6(remote)) {
-    return { kind: "join", token, remote: joinAddress(remote, swarmPort) };
-  }
-  return { kind: "join", token, remote: /:\d+$/.test(remote) ? remote : `${remote}:${swarmPort}` };
+  const address = splitAddress(remote, swarmPort);
+  if (address === null) throw failure("invalid", `--join ${join}: expected TOKEN@ADDR`);
+  return { kind: "join", token, remote: joinAddress(address.host, address.port) };
 }

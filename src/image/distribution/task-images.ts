@@ -60,6 +60,8 @@ export interface TaskImagesOptions {
   readonly named: (name: string, signal: AbortSignal) => Promise<NamedImage | null>;
   /** Requests the stored registry logins for a pull from the managers. */
   readonly logins?: (request: LoginsRequest) => Promise<readonly RegistryLoginSpec[]>;
+  /** Returns a source that pulls through a manager, if `error` shows that this node needs one. */
+  readonly relay?: (request: LoginsRequest, error: unknown) => BlobSource | null;
   readonly clock: Clock;
   readonly log: Log;
 }
@@ -106,16 +108,32 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
       openRepository: (credentials) => new Repository(client, reference, credentials, images),
       signal,
     };
-    const pullFromRegistry = (manifestTimeoutMs: number | null) =>
-      tryLogins(logins, (source) =>
+    const pullFromRegistry = async (manifestTimeoutMs: number | null) => {
+      const pullFrom = (source: BlobSource) =>
         pullFromSource(
           options,
           familiarReference(reference),
           { source, manifestTimeoutMs },
           report,
           signal,
-        ),
-      );
+        );
+      try {
+        await tryLogins(logins, pullFrom);
+      } catch (error) {
+        const relay =
+          owner &&
+          options.relay?.({ kind: owner.kind, id: owner.id, image: container.image }, error);
+        if (!relay) throw error;
+        await pullFrom(relay).catch((relayError: unknown) => {
+          if (!(relayError instanceof ShoalError)) throw relayError;
+          throw failure(
+            "unavailable",
+            `${errorMessage(error)}; through a manager: ${relayError.message}`,
+            relayError,
+          );
+        });
+      }
+    };
     try {
       if (localImage === null) {
         await pullMissingImage(options, container.image, pullFromRegistry, report, signal);

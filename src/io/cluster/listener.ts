@@ -9,6 +9,7 @@ import { createServer, type Server } from "node:https";
 import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
 import { type WebSocket, WebSocketServer } from "ws";
+import { listenDualStack } from "../../lib/dual-stack.ts";
 import { errorMessage, failure, httpStatusForCode, ShoalError } from "../../lib/errors.ts";
 import { joinAddress, unmapIpv4Address } from "../../lib/host-port.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
@@ -22,7 +23,6 @@ import {
 } from "../../wire/limits.ts";
 import { clusterPaths } from "../../wire/session.ts";
 import { ConnectionLimit, listenerCaps } from "../connections/connection-limit.ts";
-import { listenDualStack } from "../connections/dual-stack.ts";
 import { keyDigest } from "./authority-keys.ts";
 import { identityFromSubject } from "./certificates.ts";
 import { waitForDrain } from "./drained.ts";
@@ -86,6 +86,7 @@ export interface ClusterHandlers {
     query: URLSearchParams,
     address: string,
     response: ServerResponse,
+    peer: Identity,
   ): Promise<void>;
   /**
    * Returns the current rights of the node `nodeId`. Workers request them to authorize their peers.
@@ -339,9 +340,9 @@ class MutualTlsListener implements ClusterListener {
     const isBlob = path.startsWith(`${clusterPaths.blobs}/`);
     const peer = await this.#authorize(request, isBlob ? clusterPaths.blobs : path, response);
     const address = unmapIpv4Address(request.socket.remoteAddress);
-    if (isBlob) {
+    if (isBlob && peer !== null) {
       const digest = path.slice(clusterPaths.blobs.length + 1);
-      return await handlers.blobs(digest, query, address, response);
+      return await handlers.blobs(digest, query, address, response, peer);
     }
     if (path === clusterPaths.ca) return reply(response, 200, handlers.ca());
     if (path === clusterPaths.join) {

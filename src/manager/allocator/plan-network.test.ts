@@ -154,3 +154,12 @@ test("the error names the exhausted pools", () => {
     "unavailable: network new: no free /24 subnet is left in the address pools 10.0.0.0/24; remove a network, or ask for a subnet elsewhere with --subnet",
   );
 });
+
+test("an IPv6 pool supplies subnets that avoid other networks and the nodes' addresses", () => {
+  const spec = wish({ ipv6: { subnet: null, gateway: null } });
+  const other = aNetwork("other", { ipv6: { subnet: "fd00:1::/64", gateway: "fd00:1::1" } });
+  const node = aNode("a", { description: aDescription({ otherAddresses: ["fd00:1:0:1::5"] }) });
+  const plan = (pool: string) => planNetwork(viewOf([other], [node], ["10.0.0.0/8", pool]), spec);
+  expect(plan("fd00:1::/48")).toMatchObject({ ipv6: { subnet: "fd00:1:0:2::/64" } });
+  expect(String(plan("fd00:1::/63"))).toContain("no free /64 subnet is left");
+});

@@ -4,8 +4,8 @@
  */
 import { failure, ShoalError } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, overlaps, parseCidr } from "../../lib/ipv4.ts";
-import { overlaps6, parseCidr6 } from "../../lib/ipv6.ts";
-import { defaultAddressPool, defaultSubnetSize } from "../../model/defaults.ts";
+import { firstFreeSubnet6, formatCidr6, overlaps6, parseCidr6 } from "../../lib/ipv6.ts";
+import { defaultAddressPool, defaultSubnetSize, ipv6SubnetSize } from "../../model/defaults.ts";
 import type { Network, NetworkSpec } from "../../model/network.ts";
 import { vniOption } from "../../model/network-options.ts";
 import { firstFreeSubnet } from "../../overlay-net/plan/addresses.ts";
@@ -58,7 +58,9 @@ export function planNetwork(view: View, spec: NetworkSpec): NetworkAllocation | 
       ipv6 === undefined ? [] : [[name, ipv6.subnet] as const],
     ),
   );
-  const freeSubnet = overlayIpv6Subnet(vni);
+  const freeSubnet =
+    spec.ipv6.subnet ?? chooseIpv6Subnet(view, spec.name, vni, usedSubnets.values());
+  if (freeSubnet instanceof ShoalError) return freeSubnet;
   const ipv6 = planIpv6(spec.name, spec.ipv6, { block: subnet, gateway }, freeSubnet, usedSubnets);
   return ipv6 instanceof ShoalError ? ipv6 : { ...allocation, ipv6 };
 }
@@ -131,7 +133,36 @@ function chooseSubnet(view: View, spec: NetworkSpec): Cidr | ShoalError {
   if (freeSubnet !== null) return freeSubnet;
   return failure(
     "unavailable",
-    `network ${spec.name}: no free /${prefixLength} subnet is left in the address pools ${pools.join(", ")}; remove a network, or ask for a subnet elsewhere with --subnet`,
+    `network ${spec.name}: no free /${prefixLength} subnet is left in the address pools ${pools.filter((pool) => parseCidr(pool) !== null).join(", ")}; remove a network, or ask for a subnet elsewhere with --subnet`,
+  );
+}
+
+/** Returns a free subnet of the swarm's IPv6 pools, or a unique local one if it has no such pool. */
+function chooseIpv6Subnet(
+  view: View,
+  name: string,
+  vni: number,
+  usedSubnets: Iterable<string>,
+): string | ShoalError {
+  const parseBlocks = (texts: Iterable<string>) =>
+    [...texts].flatMap((text) => parseCidr6(text)?.block ?? []);
+  const [cluster] = view.table("clusters").all();
+  const pools = parseBlocks(cluster?.addressPools ?? []);
+  if (pools.length === 0) return overlayIpv6Subnet(vni);
+  // A subnet that contained the address of a node would make that node unreachable.
+  const nodeAddresses = [...view.table("nodes").all()].flatMap(({ address, description }) =>
+    [address, description?.dataPathAddress ?? "", ...(description?.otherAddresses ?? [])].map(
+      (ip) => `${ip}/128`,
+    ),
+  );
+  const used = parseBlocks([...usedSubnets, ...nodeAddresses]);
+  for (const pool of pools) {
+    const free = firstFreeSubnet6(pool, ipv6SubnetSize, used);
+    if (free !== null) return formatCidr6(free);
+  }
+  return failure(
+    "unavailable",
+    `network ${name}: no free /${ipv6SubnetSize} subnet is left in the address pools ${pools.map(formatCidr6).join(", ")}; remove a network, or ask for a subnet elsewhere with --subnet`,
   );
 }
 

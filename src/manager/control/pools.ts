@@ -1,7 +1,9 @@
 /** Validates the address pools of a new cluster. */
+
 import { failure } from "../../lib/errors.ts";
 import { type Cidr, formatCidr, formatIpv4, overlaps, parseCidr } from "../../lib/ipv4.ts";
-import { defaultAddressPool } from "../../model/defaults.ts";
+import { type Cidr6, formatCidr6, overlaps6, parseCidr6 } from "../../lib/ipv6.ts";
+import { defaultAddressPool, ipv6SubnetSize } from "../../model/defaults.ts";
 import { defaultGateway, firstFreeSubnet } from "../../overlay-net/plan/addresses.ts";
 
 /**
@@ -20,7 +22,8 @@ export function validatePools(
     );
   }
   const seen: Cidr[] = [];
-  for (const pool of pools) {
+  validateIpv6Pools(pools.filter(isIpv6Pool));
+  for (const pool of pools.filter((text) => !isIpv6Pool(text))) {
     const parsed = parseCidr(pool);
     if (parsed === null || parsed.address !== parsed.block.base) {
       throw failure(
@@ -47,6 +50,47 @@ export function validatePools(
     }
     seen.push(block);
   }
+}
+
+/** Returns the pools of a new cluster. Every network needs an IPv4 subnet. */
+export function withIpv4Pool(pools: readonly string[]): readonly string[] {
+  return pools.every(isIpv6Pool) ? [defaultAddressPool, ...pools] : pools;
+}
+
+function isIpv6Pool(pool: string): boolean {
+  return pool.includes(":");
+}
+
+function validateIpv6Pools(pools: readonly string[]): void {
+  const seen: Cidr6[] = [];
+  for (const pool of pools) {
+    const parsed = parseCidr6(pool);
+    if (parsed === null || parsed.address !== parsed.block.base || !isUnicast(parsed.block)) {
+      throw failure(
+        "invalid",
+        `invalid address pool ${pool}: expected a global or unique local IPv6 block without host bits, such as fd00:1::/48`,
+      );
+    }
+    const { block } = parsed;
+    if (block.prefixLength > ipv6SubnetSize) {
+      throw failure(
+        "invalid",
+        `address pool ${pool} is smaller than one subnet of /${ipv6SubnetSize}`,
+      );
+    }
+    const overlapping = seen.find((other) => overlaps6(other, block));
+    if (overlapping !== undefined) {
+      throw failure("invalid", `address pools ${formatCidr6(overlapping)} and ${pool} overlap`);
+    }
+    seen.push(block);
+  }
+}
+
+/** Returns true for a block in 2000::/3 or fc00::/7. */
+function isUnicast({ base, prefixLength }: Cidr6): boolean {
+  return (
+    (prefixLength >= 3 && base >> 125n === 1n) || (prefixLength >= 7 && base >> 121n === 0x7en)
+  );
 }
 
 /**

@@ -3,7 +3,7 @@
 import { getStack } from "../../access/model/user.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
-import { listImages } from "../../model/image-mounts.ts";
+import { listImagePulls } from "../../model/image-mounts.ts";
 import {
   describeLoginScope,
   type RegistryLogin,
@@ -11,6 +11,7 @@ import {
   validateRegistryLogin,
 } from "../../model/registry-login.ts";
 import type { Labels } from "../../model/stored.ts";
+import type { ContainerSpec } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -49,37 +50,52 @@ export function selectLoginsForNode(
   request: LoginsRequest,
   host: string,
 ): readonly RegistryLogin[] {
-  const owners = findImageOwners(view, nodeId, request);
-  if (owners.length === 0) {
-    throw failure(
-      "forbidden",
-      `node ${nodeId} has no ${request.kind} for which it has to pull this image`,
-    );
-  }
-  const stacks = new Set([...owners.flatMap((labels) => getStack(labels) || []), ""]);
+  const owners = requireImageOwners(view, nodeId, request);
+  const stacks = new Set([...owners.flatMap(({ labels }) => getStack(labels) || []), ""]);
   return [...stacks].flatMap((stack) => findLogin(view, host, stack) ?? []);
 }
 
-/** Returns the labels of the services for which the node has to pull the image. */
+/** A service for which a node has to pull an image. */
+interface ImageOwner {
+  readonly labels: Labels;
+  /** The service's credentials, if they are for the registry of the image. */
+  readonly registryAuth: ContainerSpec["registryAuth"];
+}
+
+/** Throws "forbidden" unless the rows show that the node has to pull the image. */
+export function requireImageOwners(
+  view: View,
+  nodeId: string,
+  request: LoginsRequest,
+): readonly ImageOwner[] {
+  const owners = findImageOwners(view, nodeId, request);
+  if (owners.length > 0) return owners;
+  throw failure(
+    "forbidden",
+    `node ${nodeId} has no ${request.kind} for which it has to pull this image`,
+  );
+}
+
 function findImageOwners(
   view: View,
   nodeId: string,
   { kind, id, image }: LoginsRequest,
-): readonly Labels[] {
+): readonly ImageOwner[] {
+  const toOwners = (container: ContainerSpec, labels: Labels) =>
+    listImagePulls(container)
+      .filter((pull) => pull.image === image)
+      .map(({ registryAuth }) => ({ labels, registryAuth }));
   if (kind === "task") {
     const task = view.table("tasks").get(id);
     if (task?.nodeId !== nodeId || task.serviceId === "") return [];
     const isPreparing = !isTerminal(task.desired) && isBefore(task.status.state, "starting");
-    return isPreparing && listImages(task.spec.container).includes(image)
-      ? [getTaskLabels(view, task)]
-      : [];
+    return isPreparing ? toOwners(task.spec.container, getTaskLabels(view, task)) : [];
   }
   const transfer = view.table("volumes").get(id)?.transfer;
   if (transfer?.kind !== "move" || transfer.nodeId !== nodeId) return [];
   return transfer.serviceIds
     .flatMap((serviceId) => view.table("services").get(serviceId)?.spec ?? [])
-    .filter(({ task }) => listImages(task.container).includes(image))
-    .map(({ labels }) => labels);
+    .flatMap(({ task, labels }) => toOwners(task.container, labels));
 }
 
 function findLogin(view: View, host: string, stack: string): RegistryLogin | undefined {

@@ -2,11 +2,13 @@
  * Sends HTTP requests to registries. Handles certificates, proxies and timeouts, and words errors
  * as Go's HTTP client does.
  */
+
 import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { Agent, buildConnector, type Dispatcher, ProxyAgent, request } from "undici";
 import { abortable } from "../../../lib/abortable.ts";
-import { errorMessage, failure, type ShoalError } from "../../../lib/errors.ts";
+import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
+import { bracketHost } from "../../../lib/host-port.ts";
 import { maskCredentials } from "../../../lib/url-credentials.ts";
 import type { EndpointTls } from "../endpoints.ts";
 import {
@@ -215,12 +217,20 @@ export function connectionError(
   );
 }
 
+/** Returns the system's error codes for all addresses that a failed request has tried. */
+export function listConnectionErrors(error: unknown): readonly string[] {
+  if (error instanceof AggregateError) return error.errors.flatMap(listConnectionErrors);
+  if (error instanceof ShoalError) return listConnectionErrors(error.cause);
+  const code = (error as NodeJS.ErrnoException | null | undefined)?.code;
+  return code === undefined ? [] : [code];
+}
+
 function describeNetworkError(url: string, error: unknown): string {
   const cause = error instanceof AggregateError ? error.errors[0] : error;
   const { code } = cause as NodeJS.ErrnoException;
   const { hostname, port, protocol } = new URL(url);
   const { address, port: usedPort } = cause as { address?: string; port?: number };
-  const hostAndPort = `${address ?? hostname}:${usedPort ?? (port || (protocol === "https:" ? 443 : 80))}`;
+  const hostAndPort = `${address === undefined ? hostname : bracketHost(address)}:${usedPort ?? (port || (protocol === "https:" ? 443 : 80))}`;
   switch (code) {
     case "ECONNREFUSED":
       return `dial tcp ${hostAndPort}: connect: connection refused`;
