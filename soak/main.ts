@@ -11,12 +11,13 @@ import { describeFailure, Tally } from "./report.ts";
 import { shrink } from "./shrink.ts";
 import { runSimulatedEpisode, simulatedSteps } from "./simulator/episode.ts";
 
-const usage = `Usage:  script/soak [--minutes N] [--seed S]
+const usage = `Usage:  script/soak [--minutes N] [--seed S] [--mesh]
         script/soak --simulator [--seeds N] [--seed S]
 
 A generated operator works on a swarm under faults, and docs/concepts/guarantees.md is the judge.
 
   --minutes N         How long to work on real nodes (default 10)
+  --mesh              Use the mesh, with one worker behind NAT
   --simulator         Work on simulated nodes
   --seeds N           The number of simulated episodes (default 100)
   --seed S            The seed of the first episode (default: random)
@@ -46,6 +47,7 @@ function readOptions() {
       build: text,
       focus: text,
       simulator: flag,
+      mesh: flag,
       "keep-going": flag,
       verbose: flag,
       help: flag,
@@ -57,7 +59,7 @@ function readOptions() {
     throw new Error(`--${name} must be a whole number, not "${value}"`);
   };
   const misplaced = (
-    values.simulator ? (["minutes", "build"] as const) : (["seeds"] as const)
+    values.simulator ? (["minutes", "build", "mesh"] as const) : (["seeds"] as const)
   ).find((name) => name in values);
   if (misplaced !== undefined)
     throw new Error(
@@ -87,7 +89,10 @@ class Soak {
   constructor(options: Options) {
     this.#options = options;
     const earlier = options.build && process.env["SOAK_EARLIER_PROGRAMS"];
-    this.#nodes = new NodeSoak({ earlierPrograms: earlier ?? null });
+    this.#nodes = new NodeSoak({
+      earlierPrograms: earlier ?? null,
+      hasMesh: options.mesh === true,
+    });
     mkdirSync(this.#directory, { recursive: true });
   }
 
@@ -158,6 +163,7 @@ class Soak {
     const shortest = await shrink(failure, replay, () => listed === undefined && Date.now() < end);
     const flags = [
       simulator && "--simulator",
+      this.#options.mesh && "--mesh",
       build && `--build ${build}`,
       focus && `--focus ${focus}`,
       this.#options["keep-going"] && "--keep-going",

@@ -202,7 +202,7 @@ export class Operator {
 /** Returns true for a command that only shows something. */
 export function isReading(line: string): boolean {
   const verbs =
-    /^\S+ (\S+ )?(ls|ps|inspect|explain|logs|history|export|plan|snapshots|reach|doctor|df|info|whoami|version|events|audit|images|top|exec|simulate|nodes|receivers|silences)( |$)/;
+    /^\S+ (\S+ )?(ls|ps|inspect|explain|logs|history|export|plan|snapshots|reach|doctor|df|info|whoami|version|events|audit|images|top|exec|simulate|nodes|receivers|silences|paths)( |$)/;
   return verbs.test(line) || /--dry-run|--status/.test(line) || line.endsWith(" http ca");
 }
 

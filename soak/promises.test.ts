@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { promises, recoveryMs } from "./promises.ts";
+import { pathRecoveryMs, promises, recoveryMs } from "./promises.ts";
 
 test("docs/concepts/guarantees.md states exactly the promises that the soak judges", () => {
   const [, table = ""] = readFileSync("docs/concepts/guarantees.md", "utf8").split(
@@ -10,6 +10,7 @@ test("docs/concepts/guarantees.md states exactly the promises that the soak judg
   expect(rows.map((row) => row.split("|")[1]?.trim())).toEqual(Object.values(promises));
 });
 
-test("the promise of recovery states the time that the judge waits", () => {
+test("the promises state the times that the judges wait", () => {
   expect(promises.recovery).toContain(`Within ${recoveryMs / 60_000} minutes`);
+  expect(promises.paths).toContain(`within ${pathRecoveryMs / 1_000} seconds`);
 });

@@ -17,6 +17,7 @@ export const promises = {
   alerts: "Each trouble that lasts raises an alert, and nothing else does.",
   logs: "The log of a removed task has each of its lines once, until it expires or is removed.",
   maintenance: "Maintenance takes at most one node at a time.",
+  paths: "When a path of the mesh fails, traffic resumes within 5 seconds, and no task restarts.",
   isolation: "A user sees and changes nothing of another stack.",
   quotas: "A user stays within the stack's quota.",
   leftovers:
@@ -26,6 +27,9 @@ export type PromiseName = keyof typeof promises;
 
 /** The time that the promise `recovery` states. */
 export const recoveryMs = 120_000;
+
+/** The time that the promise `paths` states. */
+export const pathRecoveryMs = 5_000;
 
 export class BrokenPromise extends Error {
   override readonly name = "BrokenPromise";

@@ -55,6 +55,8 @@ export interface Site {
   readonly isEarlierBuild: boolean;
   readonly managers: readonly string[];
   readonly workers: readonly string[];
+  /** It is set if the swarm uses the mesh. The clients reach this worker like any other node. */
+  readonly workerBehindNat?: string | undefined;
   readonly faults: readonly Fault[];
   /** What the receivers of alerts have got. Each has a path below `receiverUrl`. */
   readonly inbox: Inbox;
@@ -95,7 +97,8 @@ export interface Site {
   listRebootOrders(): Promise<readonly string[]>;
   /** Shuts a node down as its init system would, and starts it again. */
   reboot(node: string): Promise<void>;
-  inject(node: string, fault: Fault): Promise<void>;
+  /** With `other`, the fault applies to the link between the two nodes. */
+  inject(node: string, fault: Fault, other?: string): Promise<void>;
   heal(node: string, fault: Fault): Promise<void>;
   /** Describes what the nodes hold beyond an empty swarm. */
   findLeftovers(): Promise<readonly string[]>;

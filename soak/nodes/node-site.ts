@@ -45,6 +45,8 @@ const allFaults: readonly Fault[] = [
 export interface NodeSiteOptions {
   /** The directory with `shoal` and `shoald` of an earlier build, or null for this build. */
   readonly earlierPrograms: string | null;
+  /** If true, the swarm uses the mesh, and its last worker is behind NAT. */
+  readonly hasMesh?: boolean;
   /** Leaves out the faults that match. */
   readonly omittedFaults?: RegExp;
 }
@@ -57,6 +59,7 @@ export class NodeSite implements Site {
   readonly isEarlierBuild: boolean;
   readonly managers: readonly string[];
   readonly workers: readonly string[];
+  readonly workerBehindNat: string | undefined;
   readonly faults: readonly Fault[];
   readonly swarm: Swarm = new Swarm("soak", 3, 2);
   readonly inbox: Inbox = new Inbox(Date.now);
@@ -69,10 +72,11 @@ export class NodeSite implements Site {
   readonly #dataRoots = new Map<string, string>();
   #baseline: ReadonlySet<string> = new Set();
 
-  constructor({ earlierPrograms, omittedFaults }: NodeSiteOptions) {
+  constructor({ earlierPrograms, hasMesh, omittedFaults }: NodeSiteOptions) {
     this.isEarlierBuild = earlierPrograms !== null;
     this.managers = this.swarm.managers;
     this.workers = this.swarm.workers;
+    this.workerBehindNat = hasMesh ? this.workers.at(-1) : undefined;
     this.faults = allFaults.filter((fault) => omittedFaults?.test(fault) !== true);
     this.#shoal = join(earlierPrograms ?? programs, "shoal");
     if (earlierPrograms !== null) process.env["SHOALD"] = join(earlierPrograms, "shoald");
@@ -88,6 +92,7 @@ export class NodeSite implements Site {
       "600m",
       "--memory",
       "700m",
+      ...(this.workerBehindNat ? ["--mesh", "--behind", "none,nat"] : []),
       ...(hasClockFault ? ["--fake-clock"] : []),
       ...(this.isEarlierBuild ? [] : ["--engine-opt", `reboot-command=touch ${rebootMark}`]),
     );
@@ -312,10 +317,11 @@ export class NodeSite implements Site {
     await this.swarm.machine("restart", node);
   }
 
-  async inject(node: string, fault: Fault): Promise<void> {
+  async inject(node: string, fault: Fault, other?: string): Promise<void> {
+    const place = other === undefined ? [node] : ["--between", `${node},${other}`];
     if (fault === "kill") this.#killed.add(node);
     await this.swarm.machine(
-      ...(fault === "kill" ? ["kill", node] : ["fault", node, ...fault.split(" ")]),
+      ...(fault === "kill" ? ["kill", node] : ["fault", ...place, ...fault.split(" ")]),
     );
   }
 

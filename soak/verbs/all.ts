@@ -7,6 +7,7 @@ import { faultVerbs } from "./faults.ts";
 import { imageVerbs } from "./images.ts";
 import { logVerbs } from "./logs.ts";
 import { maintenanceVerbs } from "./maintenance.ts";
+import { meshVerbs } from "./mesh.ts";
 import { nodeVerbs } from "./nodes.ts";
 import { proxyVerbs } from "./proxies.ts";
 import { rolloutVerbs } from "./rollouts.ts";
@@ -39,5 +40,6 @@ export const verbs: readonly Verb[] = [
   ...proxyVerbs,
   ...alertVerbs,
   ...logVerbs,
+  ...meshVerbs,
   ...faultVerbs,
 ];
