@@ -43,6 +43,11 @@ export class Guest {
     return new Guest(name, await machine("ip", name));
   }
 
+  /** Returns the guest's IPv6 address, or "" if it is behind NAT. */
+  findIpv6Address(): Promise<string> {
+    return machine("inspect", "--format", "{{.Driver.IPv6Address}}", this.name);
+  }
+
   /** Runs a shell script as root and returns its output. Throws if a command in it fails. */
   async sh(script: string): Promise<string> {
     const { code, out, err } = await this.attempt(script);
@@ -88,7 +93,7 @@ export class Guest {
     const options = [
       ...[`IdentityFile=${folder}/id_ed25519`, `UserKnownHostsFile=${folder}/known_hosts`],
       ...["IdentitiesOnly=yes", "BatchMode=yes", "LogLevel=ERROR", "ConnectTimeout=30"],
-      ...["ControlMaster=auto", `ControlPath=${folder}/ssh.sock`, "ControlPersist=600"],
+      ...["ControlMaster=auto", `ControlPath=${folder}/ssh.sock`, "ControlPersist=3600"],
       "StreamLocalBindUnlink=yes",
       ...["ServerAliveInterval=5", "ServerAliveCountMax=12"],
     ];

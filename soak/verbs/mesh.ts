@@ -33,7 +33,7 @@ const showPaths: Verb = {
 };
 
 const keepMesh: Verb = {
-  name: "try-to-switch-mesh-off",
+  name: "try-to-do-without-mesh",
   needsRealNodes: true,
   weight: (situation) => when(hasMesh(situation) && !situation.operator.isDisturbed, 1),
   async run({ operator }) {
@@ -41,6 +41,8 @@ const keepMesh: Verb = {
     const { code, err } = await operator.run("root", "shoal swarm update --mesh off");
     confirm(code !== 0, "the mesh was switched off while a node needs it");
     confirm(err.includes(workerBehindNat), "a refusal does not name the node behind NAT", err);
+    const promotion = await operator.run("root", `shoal node promote ${workerBehindNat}`);
+    confirm(promotion.code !== 0, "a node behind NAT was promoted");
     await outputOf(operator, "root", "shoal swarm update --mesh on");
     await expectPaths(operator, workerBehindNat);
   },
