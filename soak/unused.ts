@@ -20,5 +20,6 @@ export const unusedLabels: Readonly<Record<string, string>> = {
   "shoal.alert.calm": "The operator sets it with a flag of the swarm.",
   "shoal.alert.delay": "The operator sets it with a flag of the swarm.",
   "shoal.build": "Shoal sets it on the containers of a build.",
+  "shoal.mesh": "The operator sets it with a flag of the swarm.",
   "shoal.volume.stacks": "Shoal sets it on the mounts that a deployer writes.",
 };
