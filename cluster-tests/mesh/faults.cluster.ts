@@ -24,7 +24,11 @@ describe.runIf(isLong)("faults of the mesh", { timeout: 180_000 }, () => {
     return node?.Paths.find(({ Hostname }) => Hostname === to);
   }
   const pathIs = (from: string, to: string, type: string) =>
-    expect.poll(async () => (await findPath(from, to))?.Type, { timeout: 60_000 }).toBe(type);
+    until(
+      `a ${type} path from ${from} to ${to}`,
+      async () => (await findPath(from, to))?.Type === type || null,
+      60_000,
+    );
 
   async function expectResumed(): Promise<void> {
     const pauses = await Promise.all([direct.longestPauseMs(), relayed.longestPauseMs()]);
@@ -87,14 +91,11 @@ describe.runIf(isLong)("faults of the mesh", { timeout: 180_000 }, () => {
   });
 
   test.each([
-    ["wireguard-go is killed", "kill -9 $(pgrep -f '^wireguard-go --foreground')"],
+    ["wireguard-go is killed", 'kill -9 $(pgrep -fx "wireguard-go --foreground $device")'],
     ["the ruleset is flushed", "nft flush ruleset"],
-    [
-      "the interface is set down",
-      "ip link set $(ip -br link | grep -o '^wg-shoal-[a-z0-9]*') down",
-    ],
+    ["the interface is set down", "ip link set $device down"],
   ])("%s", async (_, script) => {
-    await ssh(home, script);
+    await ssh(home, `device=$(ip -br link | grep -o '^wg-shoal-[a-z0-9]*'); ${script}`);
     await expectResumed();
   });
 

@@ -114,10 +114,13 @@ test.runIf(isLong)(
 );
 
 test.runIf(isLong)(
-  "the input rules apply, and not those of DOCKER-USER",
+  "the input rules apply, and those of DOCKER-USER are bypassed only on request",
   async () => {
     await sh(node, "iptables -I DOCKER-USER -i lone0 -p tcp -j DROP");
     expect(await ask(`${node.address}:8080`)).toBe(timedOut);
+    await answers("[fd99::1]:8080", refused);
+    await node.stop();
+    await node.start("--userland-proxy=true");
     await expectBalancing("[fd99::1]:8080");
     await sh(
       node,

@@ -72,6 +72,7 @@ import { describeNode, encryptionProbe, type NodeEngine, openEngine } from "./op
 import { shutDownProxy } from "./open-http-proxy.ts";
 import { followWithIssuer } from "./open-issuer.ts";
 import { openLogs } from "./open-logs.ts";
+import { removeLeftoverMesh } from "./open-mesh.ts";
 import { openRegistry } from "./open-registry.ts";
 import { createWorkerOpener, type WorkerOpener } from "./open-worker.ts";
 import { serveUsedImages } from "./retained-images.ts";
@@ -122,7 +123,10 @@ export async function startDaemon(
   await node.taskSockets.start(api);
   await swarm.resume();
   nodeEngine.networks.start();
-  if (swarm.local().state === "inactive") await nodeEngine.http.proxy.leave();
+  if (swarm.local().state === "inactive") {
+    await nodeEngine.http.proxy.leave();
+    await removeLeftoverMesh(nodeEngine.native, log);
+  }
   nodeEngine.http.proxy.watchSession(node.worker);
   nodeEngine.http.address.start(node.worker);
   node.housekeeping.start();
@@ -204,7 +208,14 @@ async function openNode(
   const { proxy } = nodeEngine.http;
   const metrics = await createMetrics({ config, engine, proxy, clock, log, swarm: () => swarm });
   const pulledImages = metrics?.countedImages(images) ?? images;
-  const sources = imageSources(pulledImages, registries, () => swarm, host.architecture, log);
+  const sources = imageSources(
+    pulledImages,
+    registries,
+    () => swarm,
+    host.architecture,
+    () => worker.meshAddress(),
+    log,
+  );
   const logs = await openLogs({
     dataRoot: config.dataRoot,
     engine,

@@ -46,10 +46,11 @@ export function imageSources(
   client: RegistryClient,
   swarm: () => SwarmNode,
   architecture: string,
+  meshAddress: () => string | null,
   log: Log,
 ): ImageSources {
   const platform = `linux/${architecture}`;
-  const peers = managersAsPeers(swarm);
+  const peers = { ...managersAsPeers(swarm), meshAddress };
   const blobs = new PeerBlobs(images, clock);
   const findImage = findOnManagers(swarm, blobs);
   const names = new ImageNameClient((...request) => findImageByName(peers, ...request));

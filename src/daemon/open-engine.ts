@@ -142,7 +142,9 @@ export async function openEngine(options: EngineOptions): Promise<NodeEngine> {
   });
   const networks: NodeNetworks = createNodeNetworks({
     firewall,
-    userlandProxy: config.userlandProxy,
+    userlandProxy: config.userlandProxy ?? true,
+    // The proxy's clients would bypass the rules with which the operator protects published ports.
+    isProxyLocal: () => config.userlandProxy === null && firewall.restrictsPorts,
     native,
     clock,
     log,

@@ -1,5 +1,7 @@
 /** Connects a node's part of the mesh to its core, its networks and its cluster listener. */
+
 import { type Clock, sleep } from "../lib/clock.ts";
+import { errorMessage } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { AgentOptions } from "../membership/agent-contract.ts";
@@ -31,6 +33,15 @@ export async function openMesh(
   });
   await mesh.load();
   return mesh;
+}
+
+/** Removes the mesh of a node that has stopped while it left its swarm. */
+export async function removeLeftoverMesh(native: NativeCore, log: Log): Promise<void> {
+  await native
+    .call("mesh-remove", {})
+    .catch((error: unknown) =>
+      log.warn({ error: errorMessage(error) }, "removing the mesh failed"),
+    );
 }
 
 /** Delays the tasks of a node that has just joined or booted, so that their first packets arrive. */

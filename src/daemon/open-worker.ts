@@ -18,6 +18,7 @@ import type { Random } from "../lib/random.ts";
 import type { NodeLogs } from "../logs/node/node-logs.ts";
 import type { Rebooter } from "../maintenance/node/rebooter.ts";
 import type { AgentHandle, AgentOptions } from "../membership/agent-contract.ts";
+import type { NodeMesh } from "../mesh/node/node-mesh.ts";
 import type { Network } from "../model/network.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
@@ -49,6 +50,8 @@ export interface WorkerOpener {
   findTask(taskId: string): AssignedTask | undefined;
   /** Returns true while the node has a session with the leader. */
   isConnected(): boolean;
+  /** Returns the `host:port` at which other nodes connect to this one in the mesh, or null. */
+  meshAddress(): string | null;
   /** Sends the node's description to the managers if it has changed. */
   refreshDescription(): void;
   /** Serves a connection from a node that copies a managed volume. */
@@ -79,6 +82,8 @@ export function createWorkerOpener(dependencies: {
 }): WorkerOpener {
   const { engine, httpProxy, clock, random, log } = dependencies;
   let agent: Agent | null = null;
+  let currentMesh: NodeMesh | null = null;
+  dependencies.conditions.include(() => [currentMesh?.finding ?? []].flat());
   const volumeHost = new DiskVolumeHost({
     engine,
     images: dependencies.images,
@@ -106,6 +111,7 @@ export function createWorkerOpener(dependencies: {
     networks: async () => [...(agent?.assignments.networks.values() ?? [])],
     findTask: (taskId) => agent?.assignments.tasks.get(taskId),
     isConnected: () => agent?.connected === true,
+    meshAddress: () => currentMesh?.address ?? null,
     refreshDescription: () => agent?.describe(),
     async openAgent(options) {
       const db = await openWorkerDb(options.databaseDirectory, {
@@ -117,7 +123,7 @@ export function createWorkerOpener(dependencies: {
         resolveConnected = resolve;
       });
       const mesh = await openMesh(options, { ...dependencies, onStatus: () => agent?.describe() });
-      dependencies.conditions.include(() => [mesh.finding ?? []].flat());
+      currentMesh = mesh;
       const networks = withProxy(dependencies.networks.createTaskNetworks(), httpProxy, clock);
       const newAgent = createAgent({
         nodeId: options.nodeId,
@@ -165,7 +171,7 @@ export function createWorkerOpener(dependencies: {
       });
       const cleanUp = async (): Promise<void> => {
         if (agent === newAgent) agent = null;
-        dependencies.conditions.include(() => []);
+        if (currentMesh === mesh) currentMesh = null;
         await db.close();
       };
       return {

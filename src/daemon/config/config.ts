@@ -95,7 +95,8 @@ export interface Config {
   readonly defaultAddressPools: readonly AddressPool[];
   readonly bridge: BridgeSettings;
   readonly firewall: FirewallSettings;
-  readonly userlandProxy: boolean;
+  /** Null means the default, with which the host's firewall decides. */
+  readonly userlandProxy: boolean | null;
   /** The default driver options of new bridge networks. */
   readonly defaultBridgeOptions: Readonly<Record<string, string>>;
   /** DNS settings for containers. Each non-empty field overrides the host's resolv.conf. */
@@ -247,7 +248,7 @@ function buildConfig(settings: Settings): Config {
     defaultAddressPools: settings.list("default-address-pools").map(parsePool),
     bridge: readBridgeSettings(settings),
     firewall: readFirewallSettings(settings),
-    userlandProxy: settings.switch("userland-proxy") ?? true,
+    userlandProxy: settings.switch("userland-proxy") ?? null,
     defaultBridgeOptions: readBridgeOptions(settings),
     dns: readDnsSettings(settings),
     notices: [...collectNotices(settings), ...collectNetworkNotices(settings)],

@@ -40,7 +40,10 @@ async function readNftTables(hasIptables: boolean): Promise<Rulesets> {
     return [{ unavailable: "Native nftables rules could not be listed with nft." }];
   const tables = chains.nftables
     .flatMap(({ chain }) => chain ?? [])
-    .filter(({ family, table }) => ["ip", "inet"].includes(family) && table !== "shoal")
+    .filter(
+      ({ family, table }) =>
+        ["ip", "inet"].includes(family) && !["shoal", "shoal-mesh"].includes(table),
+    )
     .filter(({ hook }) => hook === "input" || hook === "forward")
     // iptables-nft has already listed its own chains, including the matches that nft cannot show.
     .filter(

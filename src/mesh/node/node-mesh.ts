@@ -75,9 +75,10 @@ export class NodeMesh {
     return this.#tunnels;
   }
 
-  /** The node's address while other nodes connect to it, or null. */
+  /** The `host:port` at which other nodes connect to this one in the mesh, or null. */
   get address(): string | null {
-    return sendsInMesh(this.#phase) ? (this.#self?.address ?? null) : null;
+    const isUsed = sendsInMesh(this.#phase) && this.#self !== undefined;
+    return isUsed ? `${this.#self?.address}:${this.#options.host.port}` : null;
   }
 
   /** True while the node sends through the mesh, but has not tested its paths yet. */

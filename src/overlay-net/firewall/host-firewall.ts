@@ -14,6 +14,7 @@ import { ChangeRecord } from "./change-record.ts";
 import { Firewalld } from "./firewalld.ts";
 import { enableForwarding, type Family, forwardsSelectively, isForwarding } from "./forwarding.ts";
 import { Iptables } from "./iptables.ts";
+import { parseFilterTable, restrictsPorts } from "./iptables-plan.ts";
 import { type FamilyFacts, familyWarnings, warning } from "./warnings.ts";
 
 /** The interval for polling the core for firewall changes. A poll does not spawn a process. */
@@ -40,7 +41,7 @@ export interface FirewallOptions {
   readonly native: NativeCore;
   readonly clock: Clock;
   readonly log: Log;
-  /** Called when Shoal's own nftables table may differ from what the core wrote. */
+  /** Called when Shoal's own nftables table may differ from what the core wrote, or `restrictsPorts` changes. */
   readonly onTableChanged: () => void;
 }
 
@@ -79,6 +80,7 @@ export class ManagedFirewall implements HostFirewall {
   #coreConnectionCount: number;
   #cancelPoll: () => void = () => {};
   #stopped = false;
+  #restrictsPorts = false;
 
   private constructor(options: FirewallOptions, record: ChangeRecord) {
     const { execRoot, log, native, settings } = options;
@@ -111,6 +113,11 @@ export class ManagedFirewall implements HostFirewall {
   stop(): void {
     this.#stopped = true;
     this.#cancelPoll();
+  }
+
+  /** True if the operator's rules in DOCKER-USER keep some IPv4 clients from published ports. */
+  get restrictsPorts(): boolean {
+    return this.#restrictsPorts;
   }
 
   async requireIpv6(): Promise<void> {
@@ -176,7 +183,17 @@ export class ManagedFirewall implements HostFirewall {
     );
     this.#zoneStale = true;
     this.#facts = results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
+    this.#noteRestrictions();
     for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+
+  #noteRestrictions(): void {
+    const listings = this.#facts.find(({ family }) => family === "IPv4")?.listings ?? [];
+    const isRestricted = listings.some(({ text }) => restrictsPorts(parseFilterTable(text)));
+    if (listings.length === 0 || isRestricted === this.#restrictsPorts) return;
+    this.#restrictsPorts = isRestricted;
+    this.#options.log.info({ isRestricted }, "the restrictions in DOCKER-USER have changed");
+    this.#options.onTableChanged();
   }
 
   #needsForwarding(family: Family): boolean {

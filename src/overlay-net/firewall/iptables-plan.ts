@@ -52,6 +52,13 @@ export function parseFilterTable(listing: string): FilterTable {
   return { dropsByDefault: /^-P FORWARD DROP/m.test(listing), chains };
 }
 
+/** Returns true if a rule in DOCKER-USER may drop packets, itself or in another chain. */
+export function restrictsPorts(table: FilterTable): boolean {
+  return (table.chains.get(userChain) ?? []).some((rule) =>
+    /(?:^| )-[jg] (?!(?:ACCEPT|RETURN|LOG|NFLOG)\b)/.test(rule),
+  );
+}
+
 /**
  * Returns the commands for `iptables-restore --noflush`. They do not change the rules of other
  * programs.

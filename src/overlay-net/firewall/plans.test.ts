@@ -1,6 +1,12 @@
 import { expect, test } from "vitest";
 import { planZones } from "./firewalld.ts";
-import { type DesiredRules, parseFilterTable, planRemoval, planRules } from "./iptables-plan.ts";
+import {
+  type DesiredRules,
+  parseFilterTable,
+  planRemoval,
+  planRules,
+  restrictsPorts,
+} from "./iptables-plan.ts";
 
 const table = (rules: string) => parseFilterTable(rules.replaceAll("; ", "\n"));
 const plan = (rules: string, wanted: Partial<DesiredRules> = {}) =>
@@ -105,4 +111,15 @@ test("the input of the mesh is accepted first, and only while its interface exis
     removal,
     removal,
   ]);
+});
+
+test.each([
+  ["-j RETURN", false],
+  ["-i br0 -o br0 -j ACCEPT", false],
+  ["-j LOG --log-prefix x", false],
+  ["! -s 192.0.2.0/24 -j DROP", true],
+  ["-j ufw-user-forward", true],
+  ["-g LOGDROP", true],
+])("the rule %s in DOCKER-USER restricts published ports: %s", (rule, expected) => {
+  expect(restrictsPorts(table(`-N DOCKER-USER; -A DOCKER-USER ${rule}`))).toBe(expected);
 });

@@ -42,6 +42,7 @@ export interface NetworkReconcilerOptions {
   readonly users: NetworkUsers;
   readonly firewall?: HostFirewall;
   readonly userlandProxy?: boolean;
+  readonly isProxyLocal?: () => boolean;
   /** Returns the node-local networks. */
   readonly locals: () => readonly LocalNetwork[];
   /**
@@ -334,6 +335,7 @@ export class NetworkReconciler {
         locals,
         users,
         userlandProxy,
+        isProxyLocal: this.#options.isProxyLocal?.() === true,
         existing: actual,
       });
       this.#plannedState = desired;

@@ -67,6 +67,8 @@ export interface NodeNetworksOptions {
   readonly firewall?: HostFirewall;
   /** If true, the core's proxy serves the TCP ports that the kernel cannot forward over IPv6. */
   readonly userlandProxy?: boolean;
+  /** Returns true if the proxy must serve only `::1`. */
+  readonly isProxyLocal?: () => boolean;
   /** Returns the node-local networks. The first one is the default network. */
   readonly locals: () => readonly LocalNetwork[];
   /** Creates the local network `docker_gwbridge` with a subnet outside `avoid`. */

@@ -56,6 +56,8 @@ export interface PlanInput {
   readonly users: readonly NetworkUser[];
   /** If true, the core's proxy serves the TCP ports that the kernel cannot forward over IPv6. */
   readonly userlandProxy?: boolean;
+  /** If true, the proxy serves only `::1`. */
+  readonly isProxyLocal?: boolean;
   /** The secrets for encrypted networks. Absent if they are not known yet. */
   readonly secrets?: NetworkSecrets;
   /**
@@ -269,7 +271,7 @@ export function planNetworks(input: PlanInput): NetworkState {
     overlappingSandboxes,
     hostBridgeNetworkIds,
   );
-  if (input.userlandProxy) publishThroughProxy(published, users);
+  if (input.userlandProxy) publishThroughProxy(published, users, input.isProxyLocal === true);
   const activeNetworks = input.networks.filter(({ vni }) => sandboxes.has(sandboxName(vni)));
   return {
     sandboxes,

@@ -104,6 +104,7 @@ export function publishHost(
 export function publishThroughProxy(
   published: Map<string, DesiredPublication>,
   users: readonly NetworkUser[],
+  isLocal: boolean,
 ): void {
   const usersById = new Map(users.map((user) => [user.id, user]));
   const ipv4OnlyKeys = new Set(
@@ -120,7 +121,9 @@ export function publishThroughProxy(
     const needsClientAddress =
       userId === null ? keepsClient : usersById.get(userId)?.needsClientAddress;
     const address =
-      needsClientAddress || published.has(keyOn(anyIpv6Address)) ? ipv6Loopback : anyIpv6Address;
+      isLocal || needsClientAddress || published.has(keyOn(anyIpv6Address))
+        ? ipv6Loopback
+        : anyIpv6Address;
     published.set(keyOn(address), {
       protocol,
       port,

@@ -7,7 +7,8 @@ import type { ServerResponse } from "node:http";
 import { waitForDrain } from "../../../io/cluster/drained.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
-import { bracketHost } from "../../../lib/host-port.ts";
+import { bracketHost, getHost } from "../../../lib/host-port.ts";
+import { isMeshAddress } from "../../../mesh/model/addresses.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { type Digest, isDigest } from "../../format/content-store.ts";
 import type { ImageContents, ImageStore } from "../../format/image-store.ts";
@@ -77,6 +78,7 @@ export class PeerBlobs {
    * - `manifest`: send the manifest of the image that the digest identifies.
    * - `name`: look up a local image by name instead.
    * - `refer`: the client accepts a list of other holders, which spreads the load.
+   * - `mesh`: the client's `host:port` in the mesh, which referrals name instead of its source.
    * - `small`: do not wait for a send slot.
    */
   async handleRequest(
@@ -110,7 +112,8 @@ export class PeerBlobs {
       throw failure("not-found", `${digest} is not stored on this node`);
     }
     const port = query.get("port") ?? "";
-    const requester = `${bracketHost(address)}:${port}`;
+    const mesh = query.get("mesh") ?? "";
+    const requester = isMeshAddress(getHost(mesh)) ? mesh : `${bracketHost(address)}:${port}`;
     const recipients = this.#recipients.get(digest);
     const shouldRefer =
       query.has("refer") &&

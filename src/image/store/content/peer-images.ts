@@ -43,6 +43,8 @@ export interface PeerOptions {
   readonly identity: () => TlsIdentity;
   /** Returns the port on which this node serves blobs. */
   readonly port: () => string;
+  /** Returns the `host:port` at which it serves them in the mesh, or null. */
+  readonly meshAddress?: () => string | null;
   readonly clock: Clock;
 }
 
@@ -159,7 +161,8 @@ class PeerSource implements BlobSource {
     signal: AbortSignal,
   ): Promise<IncomingMessage> {
     const { identity, port, clock } = this.#options;
-    const path = `${digest}?${new URLSearchParams({ ...query, port: port() })}`;
+    const mesh = this.#options.meshAddress?.();
+    const path = `${digest}?${new URLSearchParams({ ...query, port: port(), ...(mesh && { mesh }) })}`;
     let misses = 0;
     for (let tries = 0; tries < busyTriesMax; tries++) {
       const refer = misses < missesMax ? "&refer" : "";
