@@ -17,22 +17,6 @@ describe.runIf(isLong)("a node with only IPv6", () => {
   const shoal = join(programs, "shoal");
   let registry: ChildProcess | undefined;
 
-  async function enableMesh(): Promise<void> {
-    const { Spec, Version } = await swarm.api<{ Spec: object; Version: { Index: number } }>(
-      first,
-      "/swarm",
-    );
-    await must("curl", [
-      "-sS",
-      "--fail-with-body",
-      "--unix-socket",
-      swarm.socket(first),
-      "--json",
-      JSON.stringify({ ...Spec, Labels: { "shoal.mesh": "on" } }),
-      `http://shoal/swarm/update?version=${Version.Index}`,
-    ]);
-  }
-
   beforeAll(async () => {
     const options = ["--engine-opt", `insecure-registry=${registryHost}`];
     await swarm.make(...options);
@@ -65,6 +49,8 @@ describe.runIf(isLong)("a node with only IPv6", () => {
 
   test("creates a swarm only with the mesh", async () => {
     await expect(swarm.docker(node, "swarm", "init")).rejects.toThrow("shoal swarm init --mesh");
+    await must(shoal, ["swarm", "init", "--mesh"], { env: swarm.dockerEnvironment(node) });
+    await swarm.docker(node, "swarm", "leave", "--force");
   });
 
   test("joins once the mesh is on", async () => {
@@ -79,7 +65,7 @@ describe.runIf(isLong)("a node with only IPv6", () => {
         `[${await swarm.ipv6Address(first)}]:2377`,
       );
     await expect(joinSwarm()).rejects.toThrow("shoal swarm update --mesh on");
-    await enableMesh();
+    await must(shoal, ["swarm", "update", "--mesh", "on"], { env: swarm.dockerEnvironment(first) });
     await swarm.explained(joinSwarm);
     const address = await swarm.docker(first, "node", "inspect", "-f", "{{.Status.Addr}}", node);
     expect(address).toBe(await swarm.ipv6Address(node));
