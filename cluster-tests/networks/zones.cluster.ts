@@ -78,7 +78,7 @@ describe.runIf(isLong)("a swarm with zones", { timeout: 240_000 }, () => {
     await expect
       .poll(() => inspect(third), { timeout: 90_000, interval: 2_000 })
       .toMatch(/Round Trip:\s+\d+ms \(varies by \d+ms\)\n Extra Timeout:\s+\d+s/);
-    expect(await services.docker("node", "inspect", third)).toContain('"ExtraTimeout"');
+    expect(await sites.shoal("node", "inspect", third)).toContain('"ExtraTimeout"');
     expect(await inspect(second)).not.toContain("Extra Timeout");
   });
 });
