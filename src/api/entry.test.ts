@@ -140,6 +140,7 @@ describe("the dashboard", () => {
       "GET /shoal/v1/logs",
       "GET /shoal/v1/nodes/df",
       "GET /shoal/v1/nodes/forecast",
+      "GET /shoal/v1/nodes/paths",
       "GET /shoal/v1/placement/rebalance",
       "GET /shoal/v1/quotas",
       "GET /shoal/v1/reboots",

@@ -179,6 +179,8 @@ function nodeRow(node: Node, manager: ManagerStatus | undefined): NodeRow {
       text: describeCondition(condition),
     })),
     address: node.address,
+    meshAddress: node.mesh?.address ?? "",
+    roundTripMs: description?.roundTrip?.medianMs ?? null,
     engineVersion: description?.engineVersion ?? "",
     featureLevel: description === null ? null : describedLevel(description),
     platform: description === null ? "" : `${description.os}/${description.architecture}`,

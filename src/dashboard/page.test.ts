@@ -142,6 +142,51 @@ describe.skipIf(!hasBrowser || !hasBuiltPage)("in a browser", { timeout: timeout
     }
   });
 
+  test("lists the paths in the mesh, for all nodes and for one", async () => {
+    const world = largeClusterState(5, 5);
+    const mesh = { address: "247.0.0.1", key: "", relay: 0, phase: "on" } as const;
+    world.nodes = world.nodes.map((node) => ({ ...node, mesh }));
+    const from = { Address: mesh.address, Implementation: "kernel" } as const;
+    const to = { RoundTripMs: 31.4, MTU: 1420, SentBytes: 2048 };
+    world.paths = [
+      {
+        ...from,
+        NodeID: "node3",
+        Hostname: "w1",
+        Paths: [
+          { ...to, NodeID: "node4", Hostname: "w2", Type: "relayed", Via: "m2" },
+          { ...to, NodeID: "node1", Hostname: "m2", Type: "direct", Via: "192.0.2.2:2377" },
+        ],
+      },
+      { ...from, NodeID: "node4", Hostname: "w2", Error: "it did not answer", Paths: [] },
+    ];
+    const served = await serveDashboard({ world });
+    try {
+      await browser.resize(1280, 800);
+      await browser.goto(await served.link());
+      await browser.untilShown("w2");
+      await browser.evaluate(`location.hash = "#/nodes"`);
+      await browser.untilShown("Paths");
+      await browser.click("Paths");
+      await browser.untilShown("The paths of w2 are unknown: it did not answer");
+      const rows = `[...document.querySelectorAll("tbody tr")].map((row) =>
+        [...row.cells].slice(0, 6).map((cell) => cell.textContent).join("|"))`;
+      expect(await browser.evaluate(rows)).toEqual([
+        "w1|m2|direct|192.0.2.2:2377|31 ms|1420",
+        "w1|w2|relayed|m2|31 ms|1420",
+      ]);
+      await look("paths");
+      await browser.click("w1");
+      await browser.untilShown("Resources");
+      await browser.untilShown("192.0.2.2:2377");
+      expect(await browser.evaluate("document.body.innerText")).not.toContain("did not answer");
+      await browser.resize(390, 800);
+      await browser.until(fits);
+    } finally {
+      await served.close();
+    }
+  });
+
   test("fails over to another manager when the current one is lost", async () => {
     const world = largeClusterState(5, 20);
     world.swarm = {

@@ -46,6 +46,7 @@ const dashboardActions: Readonly<Partial<Record<Resource, readonly Action[]>>> =
 /** Other routes with the same operations issue certificates or delete data, which the page never does. */
 const dashboardRoutes: ReadonlySet<string> = new Set([
   "GET /shoal/v1/nodes/df",
+  "GET /shoal/v1/nodes/paths",
   "GET /shoal/v1/reboots",
   "GET /shoal/v1/users/:name",
   "POST /shoal/v1/users/:name/revoke",

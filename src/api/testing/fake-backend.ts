@@ -55,7 +55,8 @@ export function fakeBackend(state: FakeState): ServerBackend {
     },
     mesh: {
       status: async () => ({ Requested: false, Phase: "off", Waiting: [] }),
-      paths: async () => [],
+      paths: async (ids) =>
+        (state.paths ?? []).filter(({ NodeID }) => ids.length === 0 || ids.includes(NodeID)),
     },
     reboots: fakeReboots,
     nodeDisks: { measure: async () => [], prune: async () => [] },

@@ -5,6 +5,7 @@ import type { LocalNetwork } from "../../backend/networks.ts";
 import type { LocalSwarm } from "../../backend/system.ts";
 import type { RouteStatus } from "../../http/model/status.ts";
 import type { InstantMs } from "../../lib/clock.ts";
+import type { NodePathsJson } from "../../mesh/model/status.ts";
 import type { Cluster } from "../../model/cluster.ts";
 import type { Container } from "../../model/container.ts";
 import type { EngineEvent } from "../../model/event.ts";
@@ -30,6 +31,7 @@ import type { Volume } from "../../model/volume.ts";
 /** The data that a test can set. `calls` records the operations that the backend received. */
 export interface FakeState {
   routes?: readonly RouteStatus[];
+  paths?: readonly NodePathsJson[];
   swarm: LocalSwarm;
   cluster: Cluster;
   nodes: Node[];

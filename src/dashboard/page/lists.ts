@@ -8,6 +8,7 @@ import { conditionBadges } from "./node-conditions.ts";
 import { maintenancePanel } from "./node-maintenance.ts";
 import { disksTable, formatReservations } from "./node-resources.ts";
 import type { Overview, ServiceRow } from "./overview.ts";
+import { isInMesh, pathsTable } from "./paths-view.ts";
 import type { ClusterState } from "./state.ts";
 import { SearchableTable } from "./table.ts";
 import { sectionTabs } from "./tabs.ts";
@@ -73,10 +74,15 @@ export function nodesView(
   section: string,
 ): ComponentChild {
   if (!hasRole("admin")) return nodesTable(state, overview);
+  const nodes = Object.values(overview.nodes);
+  const renderSection = () => {
+    if (section === "paths") return pathsTable(nodes);
+    return section === "disks" ? disksTable() : nodesTable(state, overview);
+  };
   return [
     maintenancePanel(overview, null),
-    sectionTabs("#/nodes", ["Nodes", "Disks"], section),
-    section === "disks" ? disksTable() : nodesTable(state, overview),
+    sectionTabs("#/nodes", ["Nodes", "Disks", ...(nodes.some(isInMesh) ? ["Paths"] : [])], section),
+    renderSection(),
   ];
 }
 

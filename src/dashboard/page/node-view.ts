@@ -10,6 +10,7 @@ import { maintenancePanel } from "./node-maintenance.ts";
 import { type Availability, proposeAvailability, proposeLabel } from "./node-proposals.ts";
 import { diskSection, formatReservations, resourcesSection } from "./node-resources.ts";
 import type { NodeRow, Overview, TaskRow } from "./overview.ts";
+import { pathsSection } from "./paths-view.ts";
 import { table } from "./table.ts";
 
 interface Props {
@@ -33,6 +34,7 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
       h("span", null, node.isLeader ? "leader" : node.role),
       h("span", null, node.availability),
       h("span", null, node.address),
+      node.roundTripMs !== null && h("span", null, `${node.roundTripMs} ms from the leader`),
       h("span", null, node.platform),
       ...Object.entries(node.labels).map(([key, value]) =>
         h("span", { class: "chip" }, `${key}=${value}`),
@@ -80,7 +82,12 @@ export function NodeView({ node, tasks, overview, propose }: Props): ComponentCh
             ],
           })),
         ),
-    hasRole("admin") && [diskSection(node), h("h2", null, "Labels"), labelForm(node, propose)],
+    hasRole("admin") && [
+      pathsSection(node),
+      diskSection(node),
+      h("h2", null, "Labels"),
+      labelForm(node, propose),
+    ],
   ]);
 }
 

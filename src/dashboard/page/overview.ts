@@ -27,6 +27,10 @@ export interface NodeRow {
     readonly text: string;
   }[];
   readonly address: string;
+  /** It is empty unless the node is in the mesh. */
+  readonly meshAddress: string;
+  /** The round trip to the leader. It is null unless the node is distant. */
+  readonly roundTripMs: number | null;
   readonly engineVersion: string;
   readonly featureLevel: number | null;
   readonly platform: string;

@@ -57,7 +57,7 @@ export function route(
     const props = { key: `${id}/${taskId}`, service, tasks, overview, section, taskId, propose };
     return { title: service.name, content: h(ServiceView, props) };
   }
-  if (view === "nodes" && id !== "" && id !== "disks") {
+  if (view === "nodes" && !["", "disks", "paths"].includes(id)) {
     const node = Object.hasOwn(overview.nodes, id) ? overview.nodes[id] : undefined;
     if (node === undefined) return notice("This node does not exist.");
     const tasks = cluster.byNode.get(id) ?? noTasks;
