@@ -95,7 +95,11 @@ export async function openListener(
       ? createServer(options)
       : withPlainHttpError(createTlsServer({ ...options, ...endpoint.tls, ...mutualTls }));
   prepare(server);
-  await listenOnTcp(server, endpoint.host, endpoint.port, log);
+  const { host, port } = endpoint;
+  // Without TLS, only a firewall protects the API, and its rules may cover IPv4 alone.
+  if (endpoint.tls !== null) await listenOnTcp(server, host, port, log);
+  else
+    await startListening(server, joinAddress(host, port), log, () => server.listen({ host, port }));
   return server;
 }
 
