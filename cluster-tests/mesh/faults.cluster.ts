@@ -1,7 +1,9 @@
 /** Breaks the paths of the mesh under an open connection. The tests run in order. */
+
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { isLong, until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
+import { Services } from "../lib/services.ts";
 import { Swarm } from "../lib/swarm.ts";
 import { checksOn, runShoal, Stream } from "./site.ts";
 
@@ -125,6 +127,17 @@ describe.runIf(isLong)("faults of the mesh", { timeout: 180_000 }, () => {
       .toBe(1200);
     await checks.checkVirtualIpsAndExec();
     await checks.checkLogs();
+    // A large assignment must pass too, although the session runs outside the mesh.
+    const flags = [
+      "--constraint",
+      `node.hostname==${office}`,
+      "--env",
+      `LARGE=${"x".repeat(9_000)}`,
+    ];
+    await new Services(swarm).create("large", flags);
+    await checks.container("large", office);
+    await swarm.docker(manager, "service", "rm", "large");
+    await expect.poll(listContainers, { timeout: 30_000 }).toEqual(containers);
     expect(await runShoal(swarm, "network", "doctor")).toMatchObject({ code: 0 });
     await expectResumed();
   });
@@ -139,7 +152,8 @@ describe.runIf(isLong)("faults of the mesh", { timeout: 180_000 }, () => {
         ),
       );
     const { code, out } = await runShoal(swarm, "network", "doctor");
-    expect([code, out]).toEqual([1, expect.stringContaining("open UDP 2377 on the managers")]);
+    expect([code, out]).toEqual([1, expect.stringContaining(`let ${office} send UDP`)]);
+    expect(out.match(/no path/g)).toHaveLength(1);
     await swarm.machine("heal");
     await checks.checkVirtualIpsAndExec();
     expect(await listContainers()).toEqual(containers);

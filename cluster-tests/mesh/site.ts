@@ -3,11 +3,11 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { must, programs, run, until } from "../lib/command.ts";
+import { must, type Outcome, programs, run, until } from "../lib/command.ts";
 import type { Swarm } from "../lib/swarm.ts";
 import { PairChecks } from "./pair-checks.ts";
 
-export function runShoal(swarm: Swarm, ...args: string[]) {
+export function runShoal(swarm: Swarm, ...args: string[]): Promise<Outcome> {
   const env = swarm.dockerEnvironment(swarm.managers[0] ?? "");
   return run(join(programs, "shoal"), args, { env, timeoutMs: 120_000 });
 }

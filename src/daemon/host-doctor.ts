@@ -2,6 +2,7 @@
  * Gathers host information for `shoal doctor`, using the settings of the running daemon or those
  * that it would start with.
  */
+import { swarmFiles } from "../membership/swarm-state.ts";
 import { join, resolve } from "node:path";
 import { pingDaemon, readDaemonWarnings } from "../doctor/adapters/daemon.ts";
 import { readFirewall } from "../doctor/adapters/firewall.ts";
@@ -99,7 +100,7 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     clock: await readClock(),
     programs: await readPrograms(),
     network: await readNetwork(config?.dns.nameservers ?? []),
-    mesh: await readMesh(swarm ? [swarm.dataPathAddress, getHost(swarm.clusterAddress)] : []),
+    mesh: await readMesh(swarm ? [swarm.dataPathAddress, getHost(swarm.clusterAddress)] : [], swarmFiles(dataRoot).meshFile),
   };
 }
 

@@ -34,8 +34,8 @@ function wireGuardFinding({ kernel, mesh }: Facts): Finding {
   const needs = [!mesh.hasWireGuardGo && "wireguard-go", !mesh.hasTunDevice && "/dev/net/tun"];
   return {
     check,
-    status: "note",
-    message: `The kernel lacks WireGuard, and ${problem}. Only the mesh needs it.`,
+    status: mesh.isOn ? "failed" : "note",
+    message: `The kernel lacks WireGuard, and ${problem}. ${mesh.isOn ? "This swarm's mesh needs it." : "Only the mesh needs it."}`,
     advice: `To use the mesh, boot a kernel with CONFIG_WIREGUARD, or provide ${needs.filter(Boolean).join(" and ")}.`,
   };
 }
@@ -43,7 +43,12 @@ function wireGuardFinding({ kernel, mesh }: Facts): Finding {
 function exposureFinding(facts: Facts): Finding {
   const check = "VXLAN exposure";
   const ok = (message: string): Finding => ({ check, status: "ok", message });
-  if (facts.mesh.isOn) return ok("The mesh carries the overlay networks.");
+  if (facts.mesh.isOn) {
+    if (facts.mesh.hasInterface) return ok("The mesh carries the overlay networks.");
+    const message = "The swarm has the mesh, but this node has no interface for it.";
+    const advice = "The daemon must be running, and it reports the cause as the condition mesh.";
+    return { check: "mesh", status: "failed", message, advice, commands: ["shoal info"] };
+  }
   const port = `UDP ${facts.settings.dataPathPort}`;
   const addresses = listPublicAddresses(facts);
   if (addresses.length === 0) return ok("The node has no known public IPv4 address.");

@@ -95,8 +95,9 @@ export interface HostAddress {
 }
 
 export interface MeshFacts {
-  /** Whether this node has the mesh's interface. */
+  /** Whether this node's swarm has the mesh. */
   readonly isOn: boolean;
+  readonly hasInterface: boolean;
   readonly hasWireGuardGo: boolean;
   readonly hasTunDevice: boolean;
   /** The IPv4 addresses of the host's interfaces. */

@@ -111,10 +111,17 @@ async function joinThroughAny(
       return await requestJoin(address, caPem, body, timeouts.factor);
     } catch (error) {
       if (error instanceof ShoalError && error.code !== "unavailable") throw error;
-      failures.push(errorMessage(error));
+      failures.push(errorMessage(error) + explainFamily(address, errorMessage(error)));
     }
   }
   throw failure("unavailable", `could not join the swarm: ${failures.join("; ")}`);
+}
+
+function explainFamily(address: string, problem: string): string {
+  const [, host, port] = /^([^[]*:.*):(\d{4})$/.exec(address) ?? [];
+  if (host !== undefined) return ` (to specify a port, write [${host}]:${port})`;
+  if (!/network is unreachable|ENETUNREACH/.test(problem)) return "";
+  return ` (this host has no route to it; if the manager has both IPv4 and IPv6, use its other address)`;
 }
 
 /** Returns the first of `addresses` that responds with the root certificate that `digest` pins. */

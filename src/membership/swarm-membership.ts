@@ -441,7 +441,10 @@ export class SwarmMembership {
       managers,
       this.#options.clock,
       this.#options.timeouts,
-    );
+    ).catch((error: unknown) => {
+      // The managers have answered, so the advice about the firewall would be wrong.
+      throw this.#rejectionReason === null ? error : failure("unavailable", this.#rejectionReason);
+    });
   }
 
   async #openAgent(): Promise<void> {

@@ -12,7 +12,7 @@ export interface MeshPeer {
   readonly endpoints: readonly string[];
   /** Other endpoints from which relays receive its packets, because it is behind NAT. */
   readonly seenAt: readonly string[];
-  /** False while it has no session, so that a missing path to it is no surprise. */
+  /** False while it has no session or has reported that it is cut off, which explains a missing path. */
   readonly isReady: boolean;
 }
 

@@ -1,6 +1,7 @@
 /** Formats the output of `shoal info` with the same order and labels as `docker info`. */
 
 import { shoalVersion } from "../../lib/version.ts";
+import { isMeshRequested } from "../../mesh/model/settings.ts";
 import type { InfoJson, SwarmInfoJson } from "../../specs/engine-types.ts";
 import { escapeLine, escapeValues } from "./escape.ts";
 import { bytesSize, humanDuration } from "./units.ts";
@@ -95,6 +96,7 @@ function swarmLines(swarm: SwarmInfoJson): string[] {
     if (pools.length > 0) lines.push(`  Default Address Pool: ${pools.join("  ")}  `);
     if ((cluster.SubnetSize ?? 0) > 0) lines.push(`  SubnetSize: ${cluster.SubnetSize}`);
     if ((cluster.DataPathPort ?? 0) > 0) lines.push(`  Data Path Port: ${cluster.DataPathPort}`);
+    if (isMeshRequested(spec.Labels ?? {})) lines.push("  Mesh: on");
     lines.push(
       "  Orchestration:",
       `   Task History Retention Limit: ${spec.Orchestration.TaskHistoryRetentionLimit ?? 5}`,

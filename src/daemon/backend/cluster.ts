@@ -111,7 +111,7 @@ export function createClusterBackend(
     leave: (force) => swarm.leave(force),
     inspect: async () => requireCluster((await linearizedState()).view),
     async update(version, spec, rotate, root) {
-      await checkMeshEnd(swarm, (await linearizedState()).view, spec);
+      await checkMeshEnd(swarm, store.view, spec);
       const { manager, view } = await linearizedState();
       const next = await planRootChange(
         requireCluster(view),

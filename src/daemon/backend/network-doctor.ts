@@ -8,7 +8,7 @@ import { ingressNetwork } from "../../manager/common/ingress.ts";
 import { dataPathAddress } from "../../manager/dispatcher/assignments-peers.ts";
 import { dialNode } from "../../membership/advertised-addresses.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
-import { withMeshFindings } from "../../mesh/backend/doctor.ts";
+import { withMeshFindings, withNatAdvice } from "../../mesh/backend/doctor.ts";
 import { queryPaths } from "../../mesh/backend/mesh.ts";
 import { reachableAt } from "../../mesh/model/addresses.ts";
 import { listedPathsMax, type NodePathsJson } from "../../mesh/model/status.ts";
@@ -73,7 +73,7 @@ export async function diagnoseNetworks(
     dataPathPort: cluster?.dataPathPort ?? 0,
     ingressMtu,
   });
-  if (cluster?.meshPhase == null) return findings;
+  if (cluster?.meshPhase == null) return withNatAdvice(findings, nodes);
   const reports: NodePathsJson[] = [];
   const batchSize = Math.floor(listedPathsMax / nodes.length);
   for (let start = 0; start < nodes.length; start += batchSize)

@@ -1,10 +1,11 @@
 /** Reads the facts for the checks of the mesh, without loading a kernel module. */
+import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
 import { existsSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { readText, toolOutput } from "../../io/host/read.ts";
 import type { MeshFacts } from "../types.ts";
 
-export async function readMesh(advertised: readonly string[]): Promise<MeshFacts> {
+export async function readMesh(advertised: readonly string[], meshFile: string): Promise<MeshFacts> {
   const addresses = Object.entries(networkInterfaces()).flatMap(([label, items = []]) =>
     items
       .filter(({ family }) => family === "IPv4")
@@ -12,7 +13,8 @@ export async function readMesh(advertised: readonly string[]): Promise<MeshFacts
       .map(({ address }) => ({ address, device: label.replace(/:.*/, "") })),
   );
   return {
-    isOn: /^\s*wg-shoal-/m.test(readText("/proc/net/dev") ?? ""),
+    isOn: existsSync(meshFile),
+    hasInterface: (readText("/proc/net/dev") ?? "").includes(meshDevicePrefix),
     hasWireGuardGo: (await toolOutput("wireguard-go", "--version")) !== null,
     // Opening the device would load its module.
     hasTunDevice: existsSync("/dev/net/tun"),

@@ -3,6 +3,7 @@
 import { parseResolvConf } from "../../engine/containers/etc-files.ts";
 import { forwardsIpv4, littleEndianAddress } from "../../io/host/info.ts";
 import { readTable, readText, toolOutput } from "../../io/host/read.ts";
+import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
 import { uplinkPrefix } from "../../overlay-net/plan/plan.ts";
 import { deviceGroup } from "../forwarding.ts";
 import type { NetworkFacts } from "../types.ts";
@@ -40,7 +41,10 @@ export async function readNetwork(configuredServers: readonly string[]): Promise
     .map(({ ifname }) => ifname);
   const hostRoutes = routes.filter(
     ({ device }) =>
-      device !== "*" && !device.startsWith(uplinkPrefix) && !namedDevices.includes(device),
+      device !== "*" &&
+      !device.startsWith(meshDevicePrefix) &&
+      !device.startsWith(uplinkPrefix) &&
+      !namedDevices.includes(device),
   );
   const mainRoute =
     hostRoutes.find(({ destination }) => destination === "0.0.0.0/0") ?? hostRoutes[0];

@@ -16,6 +16,7 @@ import {
 import { WebSocket } from "ws";
 import { type ErrorCode, errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { joinAddress } from "../../lib/host-port.ts";
+import { isMeshAddress } from "../../mesh/model/addresses.ts";
 import type { BackupSnapshot } from "../../volumes/model/backup-snapshot.ts";
 import type { Identity } from "../../wire/authority.ts";
 import type { SnapshotsRequest } from "../../wire/backups.ts";
@@ -403,11 +404,16 @@ async function openRawStream(
         .catch(reject);
     });
     outgoing.once("timeout", () => outgoing.destroy(new Error("no answer")));
-    outgoing.once("error", (error) =>
-      reject(failure("unavailable", `${operation}: ${errorMessage(error)}`, error)),
-    );
+    outgoing.once("error", (error) => reject(toConnectionError(operation, endpoint.host, error)));
     outgoing.end();
   });
+}
+
+function toConnectionError(operation: string, host: string, error: Error): ShoalError {
+  const hint = isMeshAddress(host)
+    ? '; that address is in the mesh, which "shoal network doctor" tests'
+    : "";
+  return failure("unavailable", `${operation}: ${errorMessage(error)}${hint}`, error);
 }
 
 /**
@@ -588,7 +594,7 @@ async function send(
       // Retry if the server closed an idle connection just as it was being reused.
       if (outgoing.reusedSocket && !hasResponse && error.code === "ECONNRESET") {
         resolve(send(options, body, operation));
-      } else reject(failure("unavailable", `${operation}: ${errorMessage(error)}`, error));
+      } else reject(toConnectionError(operation, options.host ?? "", error));
     });
     outgoing.end(body === null ? undefined : JSON.stringify(body));
   });

@@ -4,6 +4,7 @@ import { after, type Clock } from "../../lib/clock.ts";
 import { nameOf } from "../../mesh/control/progress.ts";
 import { isMeshReport, isSeenList } from "../../mesh/control/validate.ts";
 import type { MeshPhase } from "../../model/mesh.ts";
+import { conditionsOf } from "../../model/node-conditions.ts";
 import type { Change, View } from "../../store/types.ts";
 import type { MeshAssignment, MeshPeer, MeshReport, MeshToManager } from "../../wire/mesh.ts";
 import { isDeepEqual } from "../common/dirty.ts";
@@ -118,6 +119,9 @@ export class MeshSessions {
     if (node?.mesh == null) return null;
     const { address, key, relay } = node.mesh;
     const seen = new Set([...this.#seen.values()].flatMap((byNode) => byNode.get(nodeId) ?? []));
+    const isCutOff = conditionsOf(node).some(
+      ({ kind, effect }) => kind === "mesh" && effect !== "warn",
+    );
     return {
       nodeId,
       name: nameOf(node),
@@ -126,7 +130,7 @@ export class MeshSessions {
       relay,
       endpoints: node.description?.mesh?.endpoints ?? [],
       seenAt: [...seen].sort().slice(0, seenEndpointsMax),
-      isReady: node.state === "ready",
+      isReady: node.state === "ready" && !isCutOff,
     };
   }
 }

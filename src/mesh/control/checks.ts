@@ -13,8 +13,17 @@ import { isMeshAddress, meshNodesMax, meshSubnet } from "../model/addresses.ts";
 import { isMeshRequested } from "../model/settings.ts";
 import { lacksMeshSupport, nameOf } from "./progress.ts";
 
-/** Throws `failed-precondition` if the new spec switches the mesh, and the swarm cannot follow. */
-export function checkMeshSwitch(view: View, spec: ClusterSpec): void {
+const obstaclesMax = 10;
+
+/**
+ * Throws `failed-precondition` if the new spec switches the mesh, and the swarm cannot follow.
+ * `hidden` holds the IDs of the nodes that do not answer outside the mesh.
+ */
+export function checkMeshSwitch(
+  view: View,
+  spec: ClusterSpec,
+  hidden: ReadonlySet<string> = new Set(),
+): void {
   const cluster = requireCluster(view);
   const isRequested = isMeshRequested(spec.labels);
   if (isRequested === isMeshRequested(cluster.spec.labels)) return;
@@ -26,10 +35,13 @@ export function checkMeshSwitch(view: View, spec: ClusterSpec): void {
   const nodes = view.table("nodes");
   if (isRequested && nodes.size > meshNodesMax)
     throw refuse(`the swarm has ${nodes.size} nodes, and the mesh supports ${meshNodesMax}`);
-  for (const node of nodes.all()) {
-    const obstacle = isRequested ? findObstacleToOn(node) : findObstacleToOff(node, view);
-    if (obstacle !== null) throw refuse(`node ${nameOf(node)} ${obstacle}`);
-  }
+  const obstacles = [...nodes.all()].flatMap((node) => {
+    const obstacle = isRequested ? findObstacleToOn(node) : findObstacleToOff(node, view, hidden);
+    return obstacle === null ? [] : `node ${nameOf(node)} ${obstacle}`;
+  });
+  const more = obstacles.length - obstaclesMax;
+  if (more > 0) obstacles.splice(obstaclesMax, more, `${more} more nodes cannot switch either`);
+  if (obstacles.length > 0) throw refuse(obstacles.join("\n"));
 }
 
 /** Returns true if the new spec takes the mesh away from nodes that use it. */
@@ -67,11 +79,13 @@ function findObstacleToOn(node: Node): string | null {
   return `has a route to ${route}, but the mesh needs ${meshSubnet}; remove that route`;
 }
 
-function findObstacleToOff(node: Node, view: View): string | null {
+function findObstacleToOff(node: Node, view: View, hidden: ReadonlySet<string>): string | null {
   const { description } = node;
   if (node.state !== "ready" || description === null) return findAbsence(node);
   if (parseIpv4(description.dataPathAddress) === null)
     return `has the data path address ${description.dataPathAddress}, and only the mesh works over IPv6; remove that node first`;
+  if (hidden.has(node.id))
+    return `does not answer outside the mesh, at ${node.clusterAddress}; make that address reachable, or remove the node`;
   if (description.encryptionProblem === null) return null;
   for (const { attachments, status } of view.table("tasks").by("node", node.id)) {
     const network = attachments

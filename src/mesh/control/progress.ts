@@ -38,7 +38,8 @@ export function describeMesh(view: View): MeshStatusJson {
   const { isRequested, phase, next, lagging } = findProgress(view);
   // A node that is absent or broken makes the others lag too.
   const causes = lagging.filter(
-    (node) => node.state !== "ready" || node.description?.mesh?.phase == null,
+    ({ state, description }) =>
+      state !== "ready" || description?.mesh?.phase == null || description.mesh.reachedCount === 0,
   );
   const named = (causes.length > 0 ? causes : lagging).slice(0, reasonsMax);
   const reasons = named.map((node) => explainLag(node, phase));

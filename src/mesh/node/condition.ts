@@ -35,6 +35,7 @@ export function assessMesh(health: MeshHealth): MeshFinding | null {
     kind: "mesh",
     effect: isIsolated ? "avoid" : "warn",
     message: `it has no path to ${names.slice(0, namedPeersMax).join(", ")}${more}`,
-    onsetMs: conditionOnsetMs,
+    // A node that is cut off reports that first, so that its peers stay quiet.
+    onsetMs: isIsolated ? conditionOnsetMs : 2 * conditionOnsetMs,
   };
 }

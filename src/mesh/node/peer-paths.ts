@@ -22,8 +22,8 @@ class Path {
   misses = 0;
   answers = 0;
   roundTripMs: number | null = null;
-  pingedAt = Number.NEGATIVE_INFINITY;
-  answeredAt = Number.NEGATIVE_INFINITY;
+  pingedAt: number = Number.NEGATIVE_INFINITY;
+  answeredAt: number = Number.NEGATIVE_INFINITY;
   isPending = false;
 }
 

@@ -29,7 +29,7 @@ function planContainer({ networkId = "bridge", ...variant }: Variant) {
   const egress = new Map<NetworkUser, Egress>([[user, { attachment, gateway: "172.17.0.1" }]]);
   const published = new Map<string, DesiredPublication>();
   publishHost(published, egress, egress, new Map(), new Set(["bridge"]));
-  publishThroughProxy(published, [user]);
+  publishThroughProxy(published, [user], false);
   return published;
 }
 
@@ -65,7 +65,7 @@ test.each<[string, Partial<DesiredPublication>, string[]]>([
   const targets = [5, 6].map((host) => ({ address: `10.0.0.${host}`, port: 80 }));
   const ingressPort = { protocol: "tcp", port: 81, targets, userId: null, ...change } as const;
   const published = new Map<string, DesiredPublication>([["tcp/81", ingressPort]]);
-  publishThroughProxy(published, []);
+  publishThroughProxy(published, [], false);
   expect(listIpv6Ports(published)).toEqual(expected);
 });
 

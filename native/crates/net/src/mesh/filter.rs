@@ -10,14 +10,14 @@ use super::Settings;
 use crate::netfilter::Filter;
 use crate::netfilter::constants::{NF_ACCEPT, NF_DROP};
 use crate::netfilter::expressions::{
-    Connection, DESTINATION_PORT, Expressions, IP_DESTINATION, IP_SOURCE, Meta,
-    STATE_ESTABLISHED_OR_RELATED, interface_key,
+    Connection, DESTINATION_PORT, Expressions, IP_DESTINATION, IP_SOURCE, Meta, SOURCE_PORT,
+    STATE_ESTABLISHED_OR_RELATED, TCP_FLAGS, interface_key,
 };
 use crate::netfilter::transaction::{
     ADDRESS, Data, Element, FORWARDED, INBOUND_BEFORE_CONNTRACK, LOCAL_INPUT,
     OUTBOUND_AFTER_CONNTRACK, OUTBOUND_AFTER_NAT, Transaction,
 };
-use crate::netlink::constants::AF_INET;
+use crate::netlink::constants::{AF_INET, AF_INET6};
 use crate::netlink::socket::{NetlinkError, ignore};
 use crate::operations::Protocol;
 use crate::types::{Address, Cidr};
@@ -38,6 +38,8 @@ const DESTINATIONS: &str = "detour-destinations";
 const WITHOUT_RELAY: [u8; 4] = [255, 255, 15, 255];
 const SUBNET_PREFIX_LENGTH: u8 = 16;
 const ICMP: u8 = 1;
+/// Such a segment fits into the smallest MTU of IPv6, which many VPNs have too.
+const SEGMENT_BYTES_MAX: u32 = 1220;
 
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -55,7 +57,50 @@ pub fn put(filter: &mut Filter, settings: &Settings) -> Result<(), NetlinkError>
         change.set(DESTINATIONS, ADDRESS, Some(ADDRESS));
         add_detour_rules(change, settings);
         add_access_rules(change, settings);
-    })
+        add_segment_rules(change, settings);
+    })?;
+    // The mesh also works on a kernel without a packet filter for IPv6.
+    let _ = filter.commit(AF_INET6, |change| {
+        change.table();
+        add_segment_rules(change, settings);
+    });
+    Ok(())
+}
+
+/// Keeps the segments of connections to the cluster port small. Joins and sessions run outside the mesh,
+/// and must pass a path that drops large packets before the mesh can measure it.
+fn add_segment_rules(change: &mut Transaction, settings: &Settings) {
+    const SYN: u8 = 2;
+    let bytes = settings.path_mtu.min(SEGMENT_BYTES_MAX) as u16;
+    let device = interface_key(&settings.device);
+    for (chain, hook, interface, port) in [
+        (
+            "segments-in",
+            LOCAL_INPUT,
+            Meta::InputName,
+            DESTINATION_PORT,
+        ),
+        (
+            "segments-out",
+            OUTBOUND_AFTER_NAT,
+            Meta::OutputName,
+            SOURCE_PORT,
+        ),
+    ] {
+        change.base_chain(chain, hook);
+        change.rule(chain, |rule| {
+            rule.protocol(Protocol::Tcp)
+                .load(0, port)
+                .equals(0, &settings.port.to_be_bytes())
+                .load(0, TCP_FLAGS)
+                .mask(0, &[SYN])
+                .equals(0, &[SYN])
+                .meta(0, interface)
+                .not_equals(0, &device)
+                .put(0, &bytes.to_be_bytes())
+                .lower_mss()
+        });
+    }
 }
 
 fn add_detour_rules(change: &mut Transaction, settings: &Settings) {
@@ -160,6 +205,7 @@ pub fn remove(filter: &mut Filter) -> Result<(), NetlinkError> {
     if !filter.has_table()? {
         return Ok(());
     }
+    let _ = filter.commit(AF_INET6, Transaction::remove_table);
     ignore(
         libc::ENOENT,
         filter.commit(AF_INET, Transaction::remove_table),

@@ -362,8 +362,6 @@ impl Expressions {
     pub fn clamp_mss(self) -> Self {
         const PATH_MSS: u32 = 3;
         const TO_NETWORK_ORDER: u32 = 1;
-        const TCP_OPTION: u32 = 1;
-        const MAXIMUM_SEGMENT_SIZE: u8 = 2;
         self.add("rt", |data| data.be32(1, REGISTER_BASE).be32(2, PATH_MSS))
             .add("byteorder", |data| {
                 data.be32(1, REGISTER_BASE)
@@ -372,13 +370,20 @@ impl Expressions {
                     .be32(4, 2)
                     .be32(5, 2)
             })
-            .add("exthdr", |data| {
-                data.u8(2, MAXIMUM_SEGMENT_SIZE)
-                    .be32(3, 2)
-                    .be32(4, 2)
-                    .be32(6, TCP_OPTION)
-                    .be32(7, REGISTER_BASE)
-            })
+            .lower_mss()
+    }
+
+    /// Lowers the TCP maximum segment size to the value in register 0.
+    pub fn lower_mss(self) -> Self {
+        const TCP_OPTION: u32 = 1;
+        const MAXIMUM_SEGMENT_SIZE: u8 = 2;
+        self.add("exthdr", |data| {
+            data.u8(2, MAXIMUM_SEGMENT_SIZE)
+                .be32(3, 2)
+                .be32(4, 2)
+                .be32(6, TCP_OPTION)
+                .be32(7, REGISTER_BASE)
+        })
     }
 
     /// Loads one byte that is 1 if IPsec will encrypt the packet.
