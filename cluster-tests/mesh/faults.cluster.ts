@@ -159,6 +159,15 @@ describe.runIf(isLong)("faults of the mesh", { timeout: 180_000 }, () => {
     expect(await listContainers()).toEqual(containers);
   });
 
+  test("a node that ignores pings says so, and the advised command helps", async () => {
+    await ssh(office, "sysctl -w net.ipv4.icmp_echo_ignore_all=1");
+    const { out } = await runShoal(swarm, "network", "doctor");
+    await ssh(office, /run "(sysctl [^"]+)"/.exec(out)?.[1] ?? expect.fail(out));
+    await expect
+      .poll(() => runShoal(swarm, "network", "doctor"), { timeout: 60_000 })
+      .toMatchObject({ code: 0 });
+  });
+
   test("after a reboot, a node restores the mesh without a manager", async () => {
     const [{ Address: address = "" } = {}] = await checks.paths(manager);
     await swarm.machine("kill", office);

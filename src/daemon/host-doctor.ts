@@ -2,7 +2,7 @@
  * Gathers host information for `shoal doctor`, using the settings of the running daemon or those
  * that it would start with.
  */
-import { swarmFiles } from "../membership/swarm-state.ts";
+
 import { join, resolve } from "node:path";
 import { pingDaemon, readDaemonWarnings } from "../doctor/adapters/daemon.ts";
 import { readFirewall } from "../doctor/adapters/firewall.ts";
@@ -27,7 +27,7 @@ import type { HostFacts, Settings } from "../doctor/types.ts";
 import { readChecked } from "../io/files/checked-json.ts";
 import { errorMessage } from "../lib/errors.ts";
 import { getHost } from "../lib/host-port.ts";
-import type { SwarmState } from "../membership/swarm-state.ts";
+import { type SwarmState, swarmFiles } from "../membership/swarm-state.ts";
 import {
   defaultDataPathPort,
   defaultDataRoot,
@@ -100,7 +100,10 @@ export async function gatherHostFacts(options: DoctorOptions): Promise<HostFacts
     clock: await readClock(),
     programs: await readPrograms(),
     network: await readNetwork(config?.dns.nameservers ?? []),
-    mesh: await readMesh(swarm ? [swarm.dataPathAddress, getHost(swarm.clusterAddress)] : [], swarmFiles(dataRoot).meshFile),
+    mesh: await readMesh(
+      swarm ? [swarm.dataPathAddress, getHost(swarm.clusterAddress)] : [],
+      swarmFiles(dataRoot).meshFile,
+    ),
   };
 }
 

@@ -61,6 +61,7 @@ const network = (change: Partial<NetworkFacts>) => ({
 const mesh = (change: Partial<MeshFacts>) => ({
   mesh: {
     isOn: false,
+    hasInterface: false,
     hasWireGuardGo: false,
     hasTunDevice: true,
     addresses: [{ address: "192.168.1.2", device: "eth0" }],
@@ -278,7 +279,7 @@ test.each<[string, Partial<HostFacts>, boolean]>([
   ["a carrier's address", onEth1("100.64.0.5"), false],
   ["a public address that is not advertised", onEth1("203.0.113.5"), true],
   ["one-to-one NAT", mesh({ advertised: ["203.0.113.5"] }), true],
-  ["the mesh", mesh({ advertised: ["203.0.113.5"], isOn: true }), false],
+  ["the mesh", mesh({ advertised: ["203.0.113.5"], isOn: true, hasInterface: true }), false],
   ["no swarm", { ...onEth1("203.0.113.5"), inSwarm: false }, false],
   ["a bridge network", { ...onEth1("203.0.113.5"), ...network({ ownDevices: ["eth1"] }) }, false],
   [
@@ -303,6 +304,12 @@ test.each<[string, Partial<HostFacts>, boolean]>([
   const problems = problemsOf({ inSwarm: true, ...change });
   expect(problems.filter(({ check }) => check === "VXLAN exposure")).toMatchObject(
     isExposed ? [warning] : [],
+  );
+});
+
+test("a node of a swarm with the mesh fails without the mesh's interface", () => {
+  expect(problemsOf({ inSwarm: true, ...mesh({ isOn: true }) })).toContainEqual(
+    expect.objectContaining({ check: "mesh", status: "failed", commands: ["shoal info"] }),
   );
 });
 

@@ -1,11 +1,15 @@
 /** Reads the facts for the checks of the mesh, without loading a kernel module. */
-import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
+
 import { existsSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { readText, toolOutput } from "../../io/host/read.ts";
+import { meshDevicePrefix } from "../../mesh/model/addresses.ts";
 import type { MeshFacts } from "../types.ts";
 
-export async function readMesh(advertised: readonly string[], meshFile: string): Promise<MeshFacts> {
+export async function readMesh(
+  advertised: readonly string[],
+  meshFile: string,
+): Promise<MeshFacts> {
   const addresses = Object.entries(networkInterfaces()).flatMap(([label, items = []]) =>
     items
       .filter(({ family }) => family === "IPv4")

@@ -228,7 +228,12 @@ async function pullMissingImage(
       (error instanceof ShoalError && error.code === "unavailable");
     if (!isGone) throw error;
     const problem = await fetchFromNodes({ ...options, peers }, reference, null, report, signal);
-    if (problem !== null) await pullFromRegistry(null);
+    if (problem === null) return;
+    options.log.warn(
+      { image, error: problem },
+      "the nodes that have run the image did not serve it",
+    );
+    await pullFromRegistry(null);
   }
 }
 

@@ -37,11 +37,11 @@ export function findProgress(view: View): MeshProgress {
 export function describeMesh(view: View): MeshStatusJson {
   const { isRequested, phase, next, lagging } = findProgress(view);
   // A node that is absent or broken makes the others lag too.
-  const causes = lagging.filter(
-    ({ state, description }) =>
-      state !== "ready" || description?.mesh?.phase == null || description.mesh.reachedCount === 0,
+  const broken = lagging.filter(
+    ({ state, description }) => state !== "ready" || description?.mesh?.phase == null,
   );
-  const named = (causes.length > 0 ? causes : lagging).slice(0, reasonsMax);
+  const cutOff = lagging.filter(({ description }) => description?.mesh?.reachedCount === 0);
+  const named = ([broken, cutOff].find(({ length }) => length > 0) ?? lagging).slice(0, reasonsMax);
   const reasons = named.map((node) => explainLag(node, phase));
   return {
     Requested: isRequested,

@@ -5,10 +5,13 @@ import type { MeshPeer } from "../../wire/mesh.ts";
 import { conditionOnsetMs, setupRetryMs } from "./limits.ts";
 
 const namedPeersMax = 3;
+export const ignoredPingsText =
+  'it ignores the pings with which other nodes find their paths; run "sysctl -w net.ipv4.icmp_echo_ignore_all=0" on it, and correct /etc/sysctl.d';
 
 export interface MeshHealth {
   readonly phase: MeshPhase;
   readonly problem: string | null;
+  readonly ignoresPings: boolean;
   readonly isRelay: boolean;
   readonly reachedCount: number;
   readonly unreachable: readonly MeshPeer[];
@@ -25,6 +28,13 @@ export function assessMesh(health: MeshHealth): MeshFinding | null {
       effect: isUsed ? "block" : "warn",
       message: problem,
       onsetMs: setupRetryMs,
+    };
+  if (health.ignoresPings)
+    return {
+      kind: "mesh",
+      effect: isUsed ? "avoid" : "warn",
+      message: ignoredPingsText,
+      onsetMs: 0,
     };
   const names = health.unreachable.flatMap(({ name, isReady }) => (isReady ? name : [])).sort();
   if (names.length === 0) return null;

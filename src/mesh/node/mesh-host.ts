@@ -26,6 +26,8 @@ export interface MeshHost {
   listEndpoints(description: NodeDescription): Promise<readonly string[]>;
   /** Makes the cluster listener accept connections at this mesh address, or at none. */
   listenAt(address: string | null): Promise<void>;
+  /** Returns true if the kernel answers no ping, so that other nodes find no path to it. */
+  ignoresPings(): boolean;
   /** Returns true if a TCP connection runs through the mesh. */
   hasConnections(): Promise<boolean>;
 }

@@ -37,6 +37,7 @@ function setUp() {
     }),
     listEndpoints: async () => ["192.0.2.1:2377"],
     listenAt: async () => {},
+    ignoresPings: () => false,
     hasConnections: async () => world.hasConnections,
   };
   const call = async (name: string, fields: NativeMeshSettings) => {

@@ -11,7 +11,7 @@ import type { MeshTunnels } from "../../overlay-net/plan/tunnels.ts";
 import type { MeshAssignment, MeshPeer, MeshToAgent, MeshToManager } from "../../wire/mesh.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import { meshDevice } from "../model/addresses.ts";
-import { assessMesh, type MeshFinding } from "./condition.ts";
+import { assessMesh, ignoredPingsText, type MeshFinding } from "./condition.ts";
 import { findActiveKey, updateKeys } from "./keys.ts";
 import { drainMsMax, drainPollMs, tickMs } from "./limits.ts";
 import type { MeshHost, MeshKey } from "./mesh-host.ts";
@@ -94,6 +94,7 @@ export class NodeMesh {
     return assessMesh({
       phase: this.#phase,
       problem,
+      ignoresPings: this.#options.host.ignoresPings(),
       isRelay: Boolean(this.#self?.relay),
       reachedCount: paths.listPeers("up").length,
       unreachable: paths.listPeers("down"),
@@ -155,7 +156,9 @@ export class NodeMesh {
 
   receive(message: MeshToAgent): void {
     if (message.kind === "mesh-query") {
-      const { isKernel, problem, paths } = this.#interface;
+      const { isKernel, paths } = this.#interface;
+      const problem =
+        this.#interface.problem ?? (this.#options.host.ignoresPings() ? ignoredPingsText : null);
       const report = { isKernel, problem, paths: paths.listPaths() };
       this.#send({ kind: "mesh-report", sequence: message.sequence, report });
       return;
@@ -290,7 +293,9 @@ export class NodeMesh {
     const reachedCount = this.#interface.paths.listPeers("up").length;
     return {
       underlayMtu: this.#interface.pathMtu(this.#description?.underlayMtu ?? 0),
-      phase: this.#appliedPhase,
+      // The node is then named as the one that holds up the switch.
+      phase:
+        this.#phase === "prepare" && this.#options.host.ignoresPings() ? null : this.#appliedPhase,
       ...(this.#phase === "prepare" && { reachedCount }),
     };
   }

@@ -1,10 +1,12 @@
 /** The files, keys and sockets of a node's part of the mesh. */
+
 import { generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
 import { rm } from "node:fs/promises";
 import { createServer, isIP, type Server, type Socket } from "node:net";
 import { readChecked, writeChecked } from "../../../io/files/checked-json.ts";
 import { findSourceAddress } from "../../../io/host/info.ts";
+import { readText } from "../../../io/host/read.ts";
 import { execute } from "../../../io/programs/execute.ts";
 import { errorMessage } from "../../../lib/errors.ts";
 import { isUnspecifiedHost, joinAddress, splitAddress } from "../../../lib/host-port.ts";
@@ -65,6 +67,7 @@ export function openMeshHost({ path, clusterAddress, listener, log }: MeshHostOp
       server.on("error", (error) => log.error({ error: error.message }, "a listener failed"));
       extra = { address, server };
     },
+    ignoresPings: () => Number(readText("/proc/sys/net/ipv4/icmp_echo_ignore_all")) > 0,
     async hasConnections() {
       const args = ["-Htn", "state", "established", "dst", meshSubnet];
       return (await execute("ss", args, { timeoutMs: ssTimeoutMs })).stdout.trim() !== "";
