@@ -1,7 +1,8 @@
 /** Breaks the paths of the mesh under an open connection. The tests run in order. */
 
+import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { isLong, until } from "../lib/command.ts";
+import { isLong, programs, run, until } from "../lib/command.ts";
 import { kill, pidsOf } from "../lib/kill.ts";
 import { Services } from "../lib/services.ts";
 import { Swarm } from "../lib/swarm.ts";
@@ -31,6 +32,17 @@ describe.runIf(isLong)("faults of the mesh", { timeout: 180_000 }, () => {
       async () => (await findPath(from, to))?.Type === type || null,
       60_000,
     );
+
+  async function joinAs(role: string, node: string) {
+    const token = await swarm.docker(manager, "swarm", "join-token", "-q", role);
+    return await swarm.dockerRun(node, [
+      "swarm",
+      "join",
+      "--token",
+      token,
+      await swarm.machine("ip", manager),
+    ]);
+  }
 
   async function expectResumed(): Promise<void> {
     const pauses = await Promise.all([direct.longestPauseMs(), relayed.longestPauseMs()]);
@@ -198,7 +210,24 @@ describe.runIf(isLong)("faults of the mesh", { timeout: 180_000 }, () => {
     await swarm.docker(manager, "node", "rm", "--force", mobile);
     await expect.poll(reach, { timeout: 10_000 }).toBe(0);
     expect(await swarm.docker(mobile, "ps", "-q")).toBe(container);
+    expect((await joinAs("worker", mobile)).err).toContain("was removed from the swarm");
     await swarm.docker(mobile, "swarm", "leave");
     expect(await ssh(mobile, "ip link; nft list tables; ps -e")).not.toMatch(/wg-shoal|shoal-mesh/);
+  });
+
+  test("a node behind NAT cannot be a manager, and the advised commands undo its join", async () => {
+    const { err } = await joinAs("manager", mobile);
+    const commands = [...err.matchAll(/"docker ([^"]+)"/g)].map(([, line = ""]) => line.split(" "));
+    expect(commands, err).toHaveLength(2);
+    for (const args of commands) await swarm.docker(manager, ...args);
+    expect(await swarm.nodes(manager)).toHaveLength(5);
+    const env = swarm.dockerEnvironment(mobile);
+    const init = await run(
+      join(programs, "shoal"),
+      ["swarm", "init", "--mesh", "--data-path-port", "2377"],
+      { env },
+    );
+    expect(init.err).toContain("the mesh uses UDP port 2377");
+    expect(await joinAs("worker", mobile)).toMatchObject({ code: 0 });
   });
 });

@@ -59,3 +59,8 @@ export function leaveText(manager: Manager): string {
       : ""
   }The only way to restore a swarm that has lost consensus is to reinitialize it with \`--force-new-cluster\`. Use \`--force\` to suppress this message.`;
 }
+
+/** The join of a manager whose advertised address belongs to a router has timed out. */
+export function hiddenManagerText(address: string, nodeId: string): string {
+  return `Timeout was reached before node joined: this node is behind NAT, and the other managers must reach it at ${address}. Run "docker node demote ${nodeId}" and "docker node rm --force ${nodeId}" on a manager. Then forward that port to this node, or join it as a worker`;
+}

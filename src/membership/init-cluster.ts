@@ -13,6 +13,7 @@ import type { Random } from "../lib/random.ts";
 import { requireFirstDataPath } from "../manager/address-families.ts";
 import { firstSubnet, validatePools, withIpv4Pool } from "../manager/control/pools.ts";
 import { createCluster } from "../manager/control/swarm.ts";
+import { isMeshRequested } from "../mesh/model/settings.ts";
 import { defaultClusterSpec, defaultDataPathPort, defaultSubnetSize } from "../model/defaults.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { ActionGroup } from "../store/types.ts";
@@ -57,6 +58,13 @@ export async function prepareNewCluster(
   validatePools(request.addressPools, subnetSize, routes);
   const spec = { ...defaultClusterSpec, ...request.spec };
   requireFirstDataPath(spec, dataPathAddress);
+  // Encrypted networks use the port after the data path port.
+  if (isMeshRequested(spec.labels) && [0, 1].includes(state.listenPort - state.dataPathPort)) {
+    throw failure(
+      "invalid",
+      `swarm init: the mesh uses UDP port ${state.listenPort}, so VXLAN cannot use --data-path-port ${state.dataPathPort}; omit that flag, because its port need not be open`,
+    );
+  }
   const root = await certificateAuthority.createRoot(clock.now());
   const identity = await createFirstManagerIdentity(
     root,

@@ -40,7 +40,7 @@ import {
 } from "./advertised-addresses.ts";
 import type { AgentHandle, AgentOptions } from "./agent-contract.ts";
 import { watchUnlockKey } from "./autolock.ts";
-import { clonedText, outdatedLogText, removedText } from "./docker-messages.ts";
+import { clonedText, hiddenManagerText, outdatedLogText, removedText } from "./docker-messages.ts";
 import { ManagerRoutes } from "./manager-routes.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { type OpenedManager, openManager } from "./open-manager.ts";
@@ -443,7 +443,10 @@ export class SwarmMembership {
       this.#options.timeouts,
     ).catch((error: unknown) => {
       // The managers have answered, so the advice about the firewall would be wrong.
-      throw this.#rejectionReason === null ? error : failure("unavailable", this.#rejectionReason);
+      if (this.#rejectionReason !== null) throw failure("unavailable", this.#rejectionReason);
+      const { role, asked, clusterAddress, nodeId } = this.#state;
+      if (role !== "manager" || asked?.here !== false) throw error;
+      throw failure("unavailable", hiddenManagerText(clusterAddress, nodeId), error);
     });
   }
 

@@ -1,8 +1,11 @@
 /** Waits until a node is ready, so that `swarm init` and `swarm join` can return. */
+
 import { after, type Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
+import { getPort } from "../lib/host-port.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { Manager } from "../manager/manager.ts";
+import { defaultClusterPort } from "../model/defaults.ts";
 import type { AgentHandle } from "./agent-contract.ts";
 
 /** How long init and join wait for the node to become ready before they report an error. */
@@ -38,7 +41,7 @@ export async function waitUntilReady(
       reject(
         failure(
           "unavailable",
-          `Timeout was reached before node joined: no manager answered at ${managers.join(", ")} in ${Math.round(waitMs / 1000)} s; check that TCP port 2377 is open between the nodes`,
+          `Timeout was reached before node joined: no manager answered at ${managers.join(", ")} in ${Math.round(waitMs / 1000)} s; check that TCP port ${getPort(managers[0] ?? "") ?? defaultClusterPort} is open between the nodes`,
         ),
       ),
     );

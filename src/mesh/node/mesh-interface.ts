@@ -1,5 +1,5 @@
 /** Keeps a node's WireGuard interface, its peers and its detours as they should be. */
-import { errorMessage } from "../../lib/errors.ts";
+import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { Random } from "../../lib/random.ts";
 import type { MeshPeer } from "../../wire/mesh.ts";
 import { type NativeCore, NativeError } from "../../wire/native-core.ts";
@@ -57,8 +57,8 @@ export class MeshInterface {
       return true;
     } catch (error) {
       // The core restarts by itself, and the interface works meanwhile.
-      const isCoreDown = !(error instanceof NativeError) && this.#isKernel !== null;
-      if (isCoreDown) return false;
+      const isCoreDown = error instanceof ShoalError && !(error instanceof NativeError);
+      if (isCoreDown && this.#isKernel !== null) return false;
       this.#problem = error instanceof NativeError ? error.reason : errorMessage(error);
       this.#appliedSettings = "";
       this.#retryAt = now + setupRetryMs;
@@ -73,6 +73,11 @@ export class MeshInterface {
 
   async #update(desired: DesiredInterface, now: number): Promise<void> {
     const { self, peers, underlayMtu, ...rest } = desired;
+    if (rest.vxlanPorts.includes(this.#host.port)) {
+      throw new Error(
+        `the mesh and VXLAN both need UDP port ${this.#host.port}; let the node leave, and join it again with another port in --listen-addr`,
+      );
+    }
     if (peers !== this.#peers) this.paths.assign(self, peers);
     this.#peers = peers;
     const device = meshDevice(self.nodeId);

@@ -111,6 +111,13 @@ test("a node sends nothing to a mesh address until its interface exists", async 
   expect(mesh.finding).toMatchObject({ effect: "avoid", message: "it has no path to other" });
 });
 
+test("a node whose port is that of VXLAN says so", async () => {
+  const { mesh, change } = await setUp().join();
+  mesh.setDataPathPort(2376);
+  await change("on", "public-1");
+  expect(mesh.finding?.message).toContain("the mesh and VXLAN both need UDP port 2377");
+});
+
 test.each([
   ["prepare", "192.0.2.2", false],
   ["send", "247.0.0.2", false],
