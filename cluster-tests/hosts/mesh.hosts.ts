@@ -1,6 +1,6 @@
 /**
  * Tests the mesh on the kernel's WireGuard, with a public manager, two workers behind NAT and one
- * without IPv4. All have ufw enabled, and only the manager opens a port for Shoal.
+ * without IPv4. All have ufw enabled, and only the manager opens a port for the mesh.
  */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -43,7 +43,8 @@ test("mesh: each kind of traffic passes between a manager, two workers behind NA
     bootServer("hosts-public", "none", "2377/tcp", "2377/udp"),
     bootServer("hosts-nat1", "nat"),
     bootServer("hosts-nat2", "nat"),
-    bootServer("hosts-ipv6", "ipv6-only"),
+    // IPv6 clients reach published ports through the userland proxy, to which ufw applies.
+    bootServer("hosts-ipv6", "ipv6-only", "7000:7003/tcp"),
   ]);
   const [manager, nat1, nat2, ipv6Only] = guests;
   const runClient = await connectClients(guests);
