@@ -93,7 +93,8 @@ export class PairChecks {
 
   async checkLogs(): Promise<void> {
     for (const node of this.#site.nodes) {
-      const logs = await this.#docker("service", "logs", "--raw", `web-${node}`);
+      const read = () => this.#docker("service", "logs", "--raw", `web-${node}`);
+      const logs = await this.#until(`the logs of ${node}`, read);
       expect(logs).toContain(`started on ${node}`);
     }
   }

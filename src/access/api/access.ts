@@ -138,7 +138,7 @@ async function authorizeManager(
   { description, operation, reference }: AccessRequest,
   { containers }: Pick<Backend, "containers">,
 ): Promise<void> {
-  if (operation?.resource === "node" && operation.action === "stats") return;
+  if (operation?.resource === "node" && ["stats", "diagnose"].includes(operation.action)) return;
   if (operation?.resource === "dashboard" && operation.action === "stats") return;
   if (operation?.resource === "http" && operation.action === "stats") return;
   if (operation?.resource === "audit") return;

@@ -4,7 +4,7 @@ import { getBackend } from "../../api/request-scope.ts";
 import type { RouteTable } from "../../api/route-table.ts";
 import { meshApiPath, pathsApiPath } from "../model/status.ts";
 
-const access = { action: "inspect", resource: "swarm", role: "admin" } as const;
+const access = { action: "diagnose", resource: "node", role: "admin" } as const;
 
 export function meshRoutes(routes: RouteTable): void {
   routes.get(meshApiPath, access, async (request, reply) =>
