@@ -54,8 +54,9 @@ test.each([
   ]);
 });
 
-test("the userland proxy is on unless it is turned off", () => {
-  expect(parse({}).userlandProxy).toBe(true);
+test("the userland proxy is turned on, turned off, or left to the default", () => {
+  expect(parse({}).userlandProxy).toBeNull();
+  expect(parse({ "userland-proxy": true })).toMatchObject({ userlandProxy: true, notices: [] });
   expect(parse({ "userland-proxy": false })).toMatchObject({ userlandProxy: false, notices: [] });
 });
 
