@@ -173,7 +173,7 @@ export class HeartbeatMonitor {
   ): number {
     // In a large swarm some heartbeat is always late, and each change would be sent to all nodes.
     if (scale > 1) return heartbeatMs * scale * 2;
-    // Distance delays all heartbeats alike, so clients avoid a distant node as soon as any other.
+    // Distance delays all heartbeats equally, so clients avoid a distant node as soon as any other.
     const remainingMs = this.#allowedMs(nodeId, heartbeatMs + suspectAfterMs) - silentMs;
     if (remainingMs > 0) return Math.min(remainingMs, heartbeatMs + suspectAfterMs);
     const isRelayed = relay !== undefined && relay.nodeId !== nodeId;

@@ -101,7 +101,7 @@ test("each phase waits for all nodes, on the way up and on the way down", () => 
 });
 
 test.each(["off", "remove"])(
-  "a node that dies during the switch is named, and the way out is: %s",
+  "a node that fails during the switch is named, and the remedy is: %s",
   (way) => {
     const { proposer, view, node, settle, change, report, request } = setUp();
     request("on");
