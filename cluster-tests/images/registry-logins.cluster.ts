@@ -1,10 +1,11 @@
 /** Tests stored registry logins with Debian's docker-registry, one manager and two workers. */
-import { type ChildProcess, spawn } from "node:child_process";
+
+import type { ChildProcess } from "node:child_process";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { hashSync } from "bcryptjs";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { programs, run, until } from "../lib/command.ts";
+import { setRegistryPassword, startRegistry } from "../lib/registry.ts";
 import { busyboxTar, Swarm } from "../lib/swarm.ts";
 
 const swarm = new Swarm("logins", 1, 2);
@@ -20,8 +21,7 @@ const shoal = (input: string, ...args: string[]) =>
   run(join(programs, "shoal"), args, { env: swarm.dockerEnvironment(manager), input });
 const login = (password: string, ...flags: string[]) =>
   shoal(`${password}\n`, "registry", "login", host, "-u", "ci", "--password-stdin", ...flags);
-const setPassword = (password: string) =>
-  writeFile(path("htpasswd"), `ci:${hashSync(password, 4)}\n`);
+const setPassword = (password: string) => setRegistryPassword(swarm, password);
 const createService = (name: string, ...flags: string[]) =>
   swarm.dockerRun(manager, [
     ...["service", "create", "-d", "--name", name, "--stop-grace-period", "0s"],
@@ -34,19 +34,7 @@ beforeAll(async () => {
   process.env["PATH"] = `${process.env["PATH"]}:${path("bin")}`;
   await swarm.make("--engine-opt", `insecure-registry=${host}`);
   await swarm.addresses();
-  await setPassword("first-password");
-  const config = {
-    version: "0.1",
-    storage: { filesystem: { rootdirectory: path("registry") } },
-    http: { addr: host },
-    auth: { htpasswd: { realm: "test", path: path("htpasswd") } },
-  };
-  await writeFile(path("registry.yml"), JSON.stringify(config));
-  registry = spawn("docker-registry", ["serve", path("registry.yml")], { stdio: "ignore" });
-  await until(
-    "the registry",
-    async () => (await fetch(`http://${host}/v2/`)).status === 401 || null,
-  );
+  registry = await startRegistry(swarm, host, "first-password");
   await docker("import", await busyboxTar(swarm.storage), image);
   await docker("login", "-u", "ci", "-p", "first-password", host);
   await docker("push", image);

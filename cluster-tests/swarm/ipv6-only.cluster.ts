@@ -1,10 +1,11 @@
 /** Tests a node with only IPv6 in a swarm whose managers advertise IPv4 and whose registry has only IPv4. */
-import { type ChildProcess, spawn } from "node:child_process";
-import { readFile, writeFile } from "node:fs/promises";
+
+import type { ChildProcess } from "node:child_process";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { hashSync } from "bcryptjs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { isLong, must, programs, until } from "../lib/command.ts";
+import { startRegistry } from "../lib/registry.ts";
 import { busyboxTar, Swarm } from "../lib/swarm.ts";
 
 describe.runIf(isLong)("a node with only IPv6", () => {
@@ -24,19 +25,7 @@ describe.runIf(isLong)("a node with only IPv6", () => {
     const listeners = ["dashboard=[::]:8080", "metrics-addr=[::]:9323", "registry=[::1]:5000"];
     const nodeOptions = [...options, ...listeners.flatMap((option) => ["--engine-opt", option])];
     await swarm.machine("create", "--behind", "ipv6-only", ...nodeOptions, node);
-    await writeFile(path("htpasswd"), `ci:${hashSync("password", 4)}\n`);
-    const config = {
-      version: "0.1",
-      storage: { filesystem: { rootdirectory: path("registry") } },
-      http: { addr: registryHost },
-      auth: { htpasswd: { realm: "test", path: path("htpasswd") } },
-    };
-    await writeFile(path("registry.yml"), JSON.stringify(config));
-    registry = spawn("docker-registry", ["serve", path("registry.yml")], { stdio: "ignore" });
-    await until(
-      "the registry",
-      async () => (await fetch(`http://${registryHost}/v2/`)).status === 401 || null,
-    );
+    registry = await startRegistry(swarm, registryHost, "password");
     await swarm.docker(first, "import", await busyboxTar(swarm.storage), image);
     await swarm.docker(first, "login", "-u", "ci", "-p", "password", registryHost);
     await swarm.docker(first, "push", image);

@@ -2,11 +2,11 @@
  * Verifies that a swarm survives wrong clocks, expired certificates, changed addresses, and cloned
  * or rolled-back machines, and the loss of a registry. Each test has its own swarm.
  */
-import { spawn } from "node:child_process";
-import { writeFile } from "node:fs/promises";
+
 import { join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { isLong, must, until } from "../lib/command.ts";
+import { startRegistry } from "../lib/registry.ts";
 import { Swarm } from "../lib/swarm.ts";
 
 const [m1, m2, m3, w1, w2] = ["rec-m1", "rec-m2", "rec-m3", "rec-w1", "rec-w2"] as const;
@@ -281,15 +281,8 @@ describe.runIf(isLong)("a registry that is gone", () => {
   test.each(["SIGKILL", "SIGSTOP"] as const)("tasks restart, scale and move after %s", (signal) =>
     onSwarm(1, 2, async () => {
       const image = `${registryHost()}/app:1`;
-      const file = join(swarm.storage, "registry.yml");
-      const storage = { filesystem: { rootdirectory: join(swarm.storage, "registry") } };
-      await writeFile(
-        file,
-        JSON.stringify({ version: "0.1", storage, http: { addr: registryHost() } }),
-      );
-      const registry = spawn("docker-registry", ["serve", file], { stdio: "ignore" });
+      const registry = await startRegistry(swarm, registryHost());
       onTestFinished(() => void registry.kill("SIGKILL"));
-      await until("the registry", () => fetch(`http://${registryHost()}/v2/`));
       const tar = join(swarm.storage, "busybox.tar");
       await swarm.docker(m1, "import", "--change", "ENV APP=1", tar, image);
       await swarm.docker(m1, "push", image);
