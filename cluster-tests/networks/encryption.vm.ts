@@ -8,18 +8,20 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { checkout, must, until } from "../lib/command.ts";
+import { checkout, must, programs, until } from "../lib/command.ts";
 import { busyboxTar } from "../lib/swarm.ts";
 import { machine, makePackage, stepMs, storage } from "../lib/virtual-machines.ts";
 
 const text = "nobody on the way may read this";
 
-/** Runs the Docker CLI against a machine, with the flags from `shoal machine config`. */
-async function docker(name: string, ...args: readonly string[]): Promise<string> {
+/** Runs a CLI against a machine, with the flags from `shoal machine config`. */
+async function runClient(program: string, name: string, args: readonly string[]): Promise<string> {
   const words = (await machine("config", name)).split("\n").map((word) => word.replaceAll('"', ""));
   const env = { DOCKER_CONFIG: join(storage, "docker-config") };
-  return (await must("docker", [...words, ...args], { env, timeoutMs: stepMs })).trim();
+  return (await must(program, [...words, ...args], { env, timeoutMs: stepMs })).trim();
 }
+
+const docker = (name: string, ...args: readonly string[]) => runClient("docker", name, args);
 
 beforeAll(async () => {
   await mkdir(storage, { recursive: true });
@@ -65,6 +67,53 @@ test.each([
     expect(packets.includes(text)).toBe(isReadable);
     await docker("enc-w1", "rm", "-f", `on-${network}`);
     await docker("enc-m1", "network", "rm", network);
+  },
+  2 * stepMs,
+);
+
+test(
+  "a connection on an encrypted network stays open and unreadable while the mesh replaces IPsec, and back",
+  async () => {
+    const create = ["network", "create", "-d", "overlay", "--attachable", "--opt", "encrypted"];
+    await docker("enc-m1", ...create, "switched");
+    const start = (node: string, name: string, script: string) =>
+      docker(
+        node,
+        "run",
+        "-d",
+        "--name",
+        name,
+        "--network",
+        "switched",
+        "busybox",
+        "sh",
+        "-c",
+        script,
+      );
+    await start("enc-w1", "sender", `while echo '${text}'; do usleep 100000; done | nc -l -p 80`);
+    const file = join(storage, "switched.pcap");
+    await rm(file, { force: true });
+    await writeDown("switched", file);
+    // The sender accepts one connection, so no line arrives after it breaks.
+    await start("enc-m1", "receiver", "while :; do sleep 1d | nc sender 80; done");
+    const countLines = async () => (await docker("enc-m1", "logs", "receiver")).split(text).length;
+    const linesArrive = async () => {
+      const before = await countLines();
+      await until("more lines", async () => (await countLines()) > before + 10 || null, 120_000);
+    };
+    const usesIpsec = async () => (await machine("ssh", "enc-m1", "ip xfrm state")).includes("esp");
+    await linesArrive();
+    for (const state of ["on", "off"]) {
+      await runClient(join(programs, "shoal"), "enc-m1", ["swarm", "update", "--mesh", state]);
+      await linesArrive();
+      expect(await usesIpsec()).toBe(state === "off");
+    }
+    const packets = await readFile(file);
+    expect(packets.length).toBeGreaterThan((await countLines()) * text.length);
+    expect(packets.includes(text)).toBe(false);
+    await docker("enc-m1", "rm", "-f", "receiver");
+    await docker("enc-w1", "rm", "-f", "sender");
+    await docker("enc-m1", "network", "rm", "switched");
   },
   2 * stepMs,
 );

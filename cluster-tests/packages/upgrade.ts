@@ -1,11 +1,11 @@
 /**
  * Upgrades a swarm from an earlier build to this one while its tasks send HTTP requests to each
- * other. `script/upgrade` runs it. The clients are tasks because the first release has no published
- * ports.
+ * other, and then switches the mesh on under the same tasks. `script/upgrade` runs it. The clients
+ * are tasks because the first release has no published ports.
  */
 import { mkdir, rename, symlink } from "node:fs/promises";
 import { join } from "node:path";
-import { checkout, until } from "../lib/command.ts";
+import { checkout, must, until } from "../lib/command.ts";
 import { runMain } from "../lib/run-main.ts";
 import { Swarm, webCommand } from "../lib/swarm.ts";
 
@@ -60,6 +60,10 @@ async function upgrade(swarm: Swarm, place: string): Promise<number> {
   await install(join(checkout, "dist/package"), place);
   say(`upgrading ${swarm.machines.length} machines`);
   await swarm.machine("cluster", "upgrade", swarm.name);
+  await afterMore(200);
+  say("switching the mesh on");
+  const env = swarm.dockerEnvironment(manager);
+  await must(join(place, "bin/shoal"), ["swarm", "update", "--mesh", "on"], { env });
   const lines = await afterMore(200);
   const after = await all();
   const replaced = before.filter((id) => !after.includes(id)).length;
