@@ -21,8 +21,8 @@ afterEach(async () => {
 });
 const none = {
   host: null,
-  tls: false,
-  tlsVerify: false,
+  tls: null,
+  tlsVerify: null,
   caFile: null,
   certFile: null,
   keyFile: null,
@@ -324,6 +324,31 @@ it("a daemon that accepts the connection but never responds is given up on", asy
   await once(server, "connection");
   vi.advanceTimersByTime(90_000);
   expect(await result).toMatchObject({ code: 1, err: expect.stringContaining("did not respond") });
+});
+
+it.each([
+  [["-H=unix:///no/shoal.sock"], {}, "daemon at unix:///no/shoal.sock."],
+  [["-DH=unix:///no/shoal.sock"], {}, "daemon at unix:///no/shoal.sock."],
+  [["--debug=false", "-Hunix:///no/shoal.sock"], {}, "daemon at unix:///no/shoal.sock."],
+  // This is the output of `shoal machine config`.
+  [["--tlsverify", '--tlscacert="/no/ca.pem"', "-H=tcp://127.0.0.1:1"], {}, "open /no/ca.pem:"],
+  [["--tlsverify=true", "-H=tcp://127.0.0.1:1"], { DOCKER_CERT_PATH: "/no" }, "open /no/ca.pem:"],
+  [
+    ["--tlsverify=false", "--tlskey=/no/key.pem", "-H=tcp://127.0.0.1:1"],
+    { DOCKER_CERT_PATH: "/no", DOCKER_TLS_VERIFY: "1" },
+    "open /no/key.pem:",
+  ],
+  [["--tls=maybe"], {}, 'invalid argument "maybe" for "--tls" flag'],
+])("the global flags %j have the syntax of the Docker CLI", async (flags, env, error) => {
+  expect((await runCli([...flags, "ps"], env)).err).toContain(error);
+});
+
+it("the flags of a group have the syntax of the Docker CLI", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "shoal-cli-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const env = { MACHINE_STORAGE_PATH: "/dev/null" };
+  const result = await runCli(["machine", "--debug=false", `-s=${directory}`, "ls", "-q"], env);
+  expect(result).toEqual({ code: 0, out: "", err: "" });
 });
 
 it("node drain --dry-run warns that a node is down", async () => {

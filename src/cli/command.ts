@@ -73,11 +73,9 @@ export function buildCommand(
 ): Command {
   const fullName = `${path} ${spec.name}`;
   if ("commands" in spec) {
-    const group = quietCommand(new Command(spec.name));
     // An unknown subcommand is named in the error, and not one of its flags.
-    group.passThroughOptions();
+    const group = createCommand({ ...spec, flagsFirst: true });
     group.helpInformation = () => groupHelp(spec, fullName);
-    for (const flag of spec.flags ?? []) addFlag(group, flag);
     for (const command of spec.commands)
       group.addCommand(buildCommand(command, fullName, cli, setExitCode));
     group.argument("[words...]");
@@ -116,8 +114,11 @@ export function toCommandError(
   return new CommandError(errorMessage(error), 1);
 }
 
-/** Stops Commander from printing errors and exiting, because the CLI handles both itself. */
-export function quietCommand(command: Command): Command {
+type Syntax = Pick<CommandSpec, "name" | "flags" | "flagsFirst">;
+
+/** Creates a command with its flags. It neither prints errors nor exits, because the CLI does both. */
+export function createCommand(syntax: Syntax): Command {
+  const command = new PflagCommand(syntax);
   command.exitOverride();
   command.enablePositionalOptions();
   command.configureOutput({ writeErr: () => {}, outputError: () => {} });
@@ -125,11 +126,13 @@ export function quietCommand(command: Command): Command {
   command.helpCommand(false);
   command.showSuggestionAfterError(false);
   command.allowExcessArguments(true);
+  if (syntax.flagsFirst === true) command.passThroughOptions();
+  for (const flag of syntax.flags ?? []) addFlag(command, flag);
   return command;
 }
 
-/** Adds a flag. A boolean flag also accepts `--NAME=true` and `--NAME=false` (see LeafCommand). */
-export function addFlag(command: Command, flag: FlagSpec): void {
+/** Adds a flag. A boolean flag also accepts `--NAME=true` and `--NAME=false` (see PflagCommand). */
+function addFlag(command: Command, flag: FlagSpec): void {
   const dashes = flag.short === undefined ? "" : `-${flag.short}, `;
   const value = flag.kind === "bool" ? "" : ` <${flag.shown ?? flag.kind}>`;
   const option = new Option(`${dashes}--${flag.name}${value}`, flag.help);
@@ -157,10 +160,8 @@ function buildLeaf(
   cli: () => Promise<Cli>,
   setExitCode: (exitCode: number) => void,
 ): Command {
-  const command = quietCommand(new LeafCommand(spec));
+  const command = createCommand(spec);
   for (const alias of spec.aliases ?? []) command.alias(alias);
-  if (spec.flagsFirst === true) command.passThroughOptions();
-  for (const flag of spec.flags ?? []) addFlag(command, flag);
   for (const subcommand of spec.below ?? [])
     command.addCommand(buildCommand(subcommand, fullName, cli, setExitCode));
   command.argument("[args...]");
@@ -195,10 +196,10 @@ function findFlagOwner(command: Command, flag: string): Command | null {
   return null;
 }
 
-/** An executable command. It supports the flag syntax of pflag that Commander does not. */
-class LeafCommand extends Command {
-  readonly #spec: CommandSpec;
-  constructor(spec: CommandSpec) {
+/** Supports the flag syntax of pflag that Commander does not. */
+class PflagCommand extends Command {
+  readonly #spec: Syntax;
+  constructor(spec: Syntax) {
     super(spec.name);
     this.#spec = spec;
   }
@@ -211,7 +212,7 @@ class LeafCommand extends Command {
  * Rewrites `--detach=false` to the hidden option `--detach:false`, and short flags such as `-dt`
  * and `-e=A` to long ones. Other arguments are unchanged.
  */
-function rewriteFlags(argv: readonly string[], spec: CommandSpec): string[] {
+function rewriteFlags(argv: readonly string[], spec: Syntax): string[] {
   const flags = spec.flags ?? [];
   const result: string[] = [];
   for (let index = 0; index < argv.length; index += 1) {

@@ -16,8 +16,8 @@ const engines = new Map<string, FixtureEngine>();
 const hostOf = (name: string): string => engines.get(name)?.host ?? "";
 const noFlags = {
   host: null,
-  tls: false,
-  tlsVerify: false,
+  tls: null,
+  tlsVerify: null,
   caFile: null,
   certFile: null,
   keyFile: null,

@@ -52,8 +52,9 @@ export type Endpoint =
 export interface HostOptions {
   readonly host: string | null;
   readonly context?: string | null;
-  readonly tls: boolean;
-  readonly tlsVerify: boolean;
+  /** These two are null without their flags, and then the environment decides. */
+  readonly tls: boolean | null;
+  readonly tlsVerify: boolean | null;
   readonly caFile: string | null;
   readonly certFile: string | null;
   readonly keyFile: string | null;
@@ -67,8 +68,10 @@ export function resolveEndpoint(options: HostOptions, env: Environment): Endpoin
   const context = selectedContext(options, env);
   if (context !== null) return contextEndpoint(context, options, env);
   const host = options.host || defaultEndpointHost(env);
-  const verify = options.tlsVerify || Boolean(env["DOCKER_TLS_VERIFY"]);
-  const withTls = verify || options.tls || Boolean(env["DOCKER_TLS"]);
+  const verify = options.tlsVerify ?? Boolean(env["DOCKER_TLS_VERIFY"]);
+  // As in the Docker CLI, `--tlsverify=false` also enables TLS.
+  const withTls =
+    verify || options.tlsVerify !== null || (options.tls ?? Boolean(env["DOCKER_TLS"]));
   const endpoint = parseHost(host, withTls ? () => readTls(options, verify, env) : null);
   if (/^[\w.-]+@/.test(host)) {
     throw endpointError(`invalid bind address format: ${host}. For SSH, write ssh://${host}`);
@@ -114,7 +117,8 @@ function currentContext(env: Environment): string {
 function contextEndpoint(name: string, options: HostOptions, env: Environment): Endpoint {
   const contextError = (problem: string): Error =>
     endpointError(`context ${JSON.stringify(name)}: ${problem}`);
-  if (options.tls || options.tlsVerify || options.caFile || options.certFile || options.keyFile) {
+  const { tls: usesTls, tlsVerify, caFile, certFile, keyFile } = options;
+  if ((usesTls ?? tlsVerify) !== null || caFile || certFile || keyFile) {
     throw contextError(
       "a context has its own TLS settings. Remove the --tls flags, or use --host.",
     );

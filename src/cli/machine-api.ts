@@ -145,8 +145,8 @@ export class HttpEngineApi implements EngineApi {
       certDirectory === null ? null : join(certDirectory, name);
     const options = {
       host: url,
-      tls: false,
-      tlsVerify: certDirectory !== null,
+      tls: null,
+      tlsVerify: certDirectory === null ? null : true,
       caFile: file("ca.pem"),
       certFile: file("cert.pem"),
       keyFile: file("key.pem"),

@@ -1,7 +1,7 @@
 /** Defines the command tree and the global flags of `shoal`, and runs one invocation. */
 
 import { existsSync } from "node:fs";
-import { Command, CommanderError } from "commander";
+import { type Command, CommanderError } from "commander";
 import { audit } from "../access/cli/audit.ts";
 import { quotaCommands } from "../access/cli/quota.ts";
 import { userCommands, whoami } from "../access/cli/user.ts";
@@ -11,12 +11,11 @@ import { defaultDataRoot } from "../model/defaults.ts";
 import { type Cli, createOutputs, type Terminal } from "./cli.ts";
 import { EngineClient } from "./client.ts";
 import {
-  addFlag,
   buildCommand,
   CommandError,
   type CommandSpec,
+  createCommand,
   type GroupSpec,
-  quietCommand,
   toCommandError,
 } from "./command.ts";
 import { completionCommand } from "./commands/completion.ts";
@@ -188,13 +187,11 @@ export async function runShoal(
   signal: AbortSignal,
 ): Promise<number> {
   const args = withHelpFlag(argv);
-  const root = quietCommand(new Command("shoal"));
   // Do not parse flags after an unknown command, so that the error names the command instead of a
   // flag.
-  root.passThroughOptions();
+  const root = createCommand({ name: "shoal", flags: globalFlags, flagsFirst: true });
   root.helpInformation = rootHelp;
   root.configureOutput({ writeOut: (text) => void terminal.out.write(text) });
-  for (const flag of globalFlags) addFlag(root, flag);
 
   let engine: EngineClient | null = null;
   const cli: Cli = {
@@ -344,18 +341,18 @@ function setOutputs(command: Command, terminal: Terminal): void {
 }
 
 function hostOptions(values: Readonly<Record<string, unknown>>): HostOptions {
-  const text = (name: string): string | null => {
-    const value = values[name];
-    return Array.isArray(value) ? String(value.at(-1)) : null;
-  };
+  const flags = new Flags(values);
+  // In `shoal $(shoal machine config NAME)`, the shell keeps the quotes around the paths.
+  const path = (name: string) => flags.text(name)?.replace(/^"(.*)"$/s, "$1") ?? null;
+  const enabled = (name: string) => (flags.has(name) ? flags.isEnabled(name) : null);
   return {
-    host: text("host"),
-    context: text("context"),
-    tls: values["tls"] === true,
-    tlsVerify: values["tlsverify"] === true,
-    caFile: text("tlscacert"),
-    certFile: text("tlscert"),
-    keyFile: text("tlskey"),
+    host: flags.text("host"),
+    context: flags.text("context"),
+    tls: enabled("tls"),
+    tlsVerify: enabled("tlsverify"),
+    caFile: path("tlscacert"),
+    certFile: path("tlscert"),
+    keyFile: path("tlskey"),
   };
 }
 
