@@ -174,6 +174,11 @@ withPrometheus("finished jobs raise no alert, and a crash loop does", async () =
     return isSettled ? [...alerts.keys()] : null;
   };
   expect(await until("the alert for the crash loop", findAlerts, mostMs)).toEqual(["pay"]);
+  // The managers' own alert opens independently of the rule in Prometheus.
+  const listFiring = async () => [
+    ...(await query('shoal_alert_firing{rule="SwarmServiceCrashLoop"}', "subject")).keys(),
+  ];
+  await expect.poll(listFiring, { timeout: mostMs, interval: 250 }).toEqual(["pay"]);
   const env = swarm.dockerEnvironment(manager);
   expect(await must(join(programs, "shoal"), ["service", "explain", "pay"], { env })).toMatch(
     /^pay: crash loop: failed \d+ times in 1 min.*\nLast error: task: non-zero exit \(3\)\nNext step: /,
