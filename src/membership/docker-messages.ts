@@ -2,8 +2,10 @@
  * Error messages about a node's swarm state. Those that Docker also has are copied exactly, because
  * scripts match on them.
  */
+
 import type { InstantMs } from "../lib/clock.ts";
 import type { Manager } from "../manager/manager.ts";
+import type { NodeRole } from "../model/node.ts";
 
 export const notManagerText: string =
   'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm and try again.';
@@ -62,5 +64,16 @@ export function leaveText(manager: Manager): string {
 
 /** The join of a manager whose advertised address belongs to a router has timed out. */
 export function hiddenManagerText(address: string, nodeId: string): string {
-  return `Timeout was reached before node joined: this node is behind NAT, and the other managers must reach it at ${address}. Run "docker node demote ${nodeId}" and "docker node rm --force ${nodeId}" on a manager. Then forward that port to this node, or join it as a worker`;
+  return `Timeout was reached before node joined: this node is behind NAT, and the other managers must reach it at ${address}. ${undoJoinText(nodeId, "manager")}. Then forward that port to this node, or join it as a worker`;
+}
+
+/** A manager of an earlier release has admitted a node whose IPv6 address it cannot use. */
+export function ipv6UnsupportedText(nodeId: string, role: NodeRole): string {
+  return `this node cannot join with an IPv6 address, because the manager runs an earlier release. ${undoJoinText(nodeId, role)}. Then upgrade the managers, or use IPv4 addresses`;
+}
+
+/** Names the commands that remove the entry of a node whose join has failed. */
+function undoJoinText(nodeId: string, role: NodeRole): string {
+  const demotion = role === "manager" ? `"docker node demote ${nodeId}" and ` : "";
+  return `Run ${demotion}"docker node rm --force ${nodeId}" on a manager`;
 }

@@ -1,7 +1,9 @@
 /** Tests swarms with IPv6 addresses on loopback, with real certificates, Raft and sessions. */
+
 import { afterEach, expect, test } from "vitest";
 import { getPort } from "../lib/host-port.ts";
 import { requireCluster } from "../manager/common/lookup.ts";
+import { ipv6UnsupportedText } from "./docker-messages.ts";
 import type { SwarmNode } from "./swarm-node.ts";
 import { freeAddress, LoopbackNodes } from "./testing/loopback-nodes.ts";
 
@@ -53,4 +55,11 @@ test("the default listener accepts both families, and sees IPv4 peers as IPv4", 
   expect(manager.local().nodeCount).toBe(2);
   await nodes.join(second, token, overIpv6, { ...(await automatic()), ...ipv4DataPath });
   expect(second.local().nodeAddress).toBe("::1");
+});
+
+test.each([
+  ["worker", ["docker node rm --force n1"]],
+  ["manager", ["docker node demote n1", "docker node rm --force n1"]],
+] as const)("a %s that an earlier release has admitted is removed with %j", (role, commands) => {
+  expect(ipv6UnsupportedText("n1", role).match(/docker node [^"]+/g)).toEqual(commands);
 });

@@ -23,6 +23,7 @@ import {
   toStableAddress,
 } from "./addresses.ts";
 import { isLocalAddress, thisHost, toRequestedAddresses } from "./advertised-addresses.ts";
+import { ipv6UnsupportedText } from "./docker-messages.ts";
 import type { SwarmState } from "./swarm-state.ts";
 
 export interface JoinedCluster {
@@ -70,10 +71,7 @@ export async function joinCluster(
     managerAlternatives === undefined &&
     [host, dataPathAddress].map(getFamily).includes("IPv6")
   ) {
-    throw failure(
-      "failed-precondition",
-      `this node cannot join with an IPv6 address, because the manager runs an earlier release; upgrade the managers or use IPv4 addresses, and remove the unused entry with \`docker node rm ${reply.nodeId}\``,
-    );
+    throw failure("failed-precondition", ipv6UnsupportedText(reply.nodeId, reply.role));
   }
   const state: SwarmState = {
     version: 1,
