@@ -17,6 +17,7 @@ import { serviceLabelWarnings } from "./label-warnings.ts";
 const candidates = [
   ...["30s", "5", "5%", "discover", "tcp://:80", "A=b", "7d", "one", "web"],
   ...["keep", "binpack", "start-first", "replace", "gpu:1", "skip", "live", "follow", "::1"],
+  ...["1-2", "http://stats"],
 ];
 const switchValues: Labels = {
   "shoal.sticky": "true",

@@ -37,11 +37,13 @@ export const featureLevels = {
   operations: 13,
   /** The encrypted mesh, IPv6 between nodes, and zones. */
   mesh: 14,
+  /** Autoscaling, and services that sleep. */
+  scaling: 15,
 } as const;
 export type FeatureLevel = (typeof featureLevels)[keyof typeof featureLevels];
 
 /** The level of this code. */
-export const currentLevel: FeatureLevel = featureLevels.mesh;
+export const currentLevel: FeatureLevel = featureLevels.scaling;
 
 /** Returns the level of a node. It can be higher than `currentLevel`. */
 export function describedLevel(description: NodeDescription): number {

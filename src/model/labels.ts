@@ -18,6 +18,7 @@ import { type LogLabelValues, logLabels } from "./log-labels.ts";
 import { meshLabel } from "./mesh-label.ts";
 import { type OperationsLabelValues, operationsLabels } from "./operations-labels.ts";
 import { type ProbeAddress, probeAddress } from "./probe-address.ts";
+import { type ScaleLabelValues, scaleLabels } from "./scale-labels.ts";
 import type { Labels } from "./stored.ts";
 
 export type { LabelChange, LabelDefinition, LabelTarget } from "./label-definition.ts";
@@ -25,7 +26,11 @@ export type { LabelChange, LabelDefinition, LabelTarget } from "./label-definiti
 const { secrets, stagedFailover } = featureLevels;
 
 /** The value of each label. The compiler checks the table against this type. */
-interface LabelValues extends DistanceLabelValues, LogLabelValues, OperationsLabelValues {
+interface LabelValues
+  extends DistanceLabelValues,
+    LogLabelValues,
+    OperationsLabelValues,
+    ScaleLabelValues {
   mesh: boolean;
   affinity: readonly string[] | null;
   allowFrom: readonly AllowRule[] | null;
@@ -445,6 +450,7 @@ export const shoalLabels: { readonly [N in keyof LabelValues]: LabelDefinition<L
     withOlderManager: "refused",
     nodeLevel: featureLevels.runtimes,
   }),
+  ...scaleLabels,
   schedule: label({
     key: "shoal.schedule",
     targets: ["service"],

@@ -24,6 +24,7 @@ import type { NetworkSpec } from "./network.ts";
 import type { NodeSpec } from "./node.ts";
 import { validateProbes } from "./probes.ts";
 import type { Limits, Resources } from "./resources.ts";
+import { validateScalePolicy } from "./scale-policy.ts";
 import { parseSchedule, scheduleLabel } from "./schedule.ts";
 import { resolveSecretVariables } from "./secret-env.ts";
 import { isJob, type ServiceSpec, type UpdateConfig } from "./service.ts";
@@ -82,6 +83,7 @@ function validateLabels(spec: ServiceSpec): void {
     validateCanary(spec);
     validateRouting(spec);
     validateProbes(spec);
+    validateScalePolicy(spec);
     checkClientAddressLabels(spec);
     parseTaskDevices(spec.labels);
     validateTaskApi(spec);

@@ -79,6 +79,17 @@ const labelRules: { readonly [N in keyof typeof shoalLabels]: Rule<string> } = {
   // The runtime decides how a container is isolated, and the nvidia runtime adds GPUs.
   runtime: (name, context) =>
     requireGrant(context, name === nvidiaRuntime ? "devices" : "unconfined", "select a runtime"),
+  // Quotas count the maximum of the range.
+  scale: "free",
+  scaleConnections: "free",
+  scaleCpu: "free",
+  scaleDownAfter: "free",
+  scaleIdle: "free",
+  scaleIgnore: "free",
+  scalePerTask: "free",
+  // The address is read from a task's network namespace, so it reaches only what the task reaches.
+  scaleQueue: "free",
+  scaleRequests: "free",
   schedule: "free",
   scheduleMissed: "free",
   scheduleOverlap: "free",
