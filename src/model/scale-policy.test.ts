@@ -21,6 +21,7 @@ function withVolume(source: string, labels: Labels = {}, readOnly = false): Part
 
 const cpu = { cpu: "0.5" };
 const queue = { queue: "http://shop_stats:9000/depth?of=mail", "per-task": "30" };
+const onOverlay = { task: aTaskSpec({ networks: [{ target: "net", aliases: [] }] }) };
 const exclusive = { labels: { "shoal.exclusive": "wait" } };
 
 test("readScalePolicy converts the targets, and fills in the defaults", () => {
@@ -80,10 +81,12 @@ test.each([
   ["the mode global", scaled("1-4", cpu, { mode: { kind: "global" } })],
   ["refers to the CPU reservation", scaled("1-4", { cpu: "70%" })],
   ["requires shoal.http", scaled("1-4", { requests: "5" })],
-  ["dnsrr", scaled("1-4", { connections: "5" }, { endpointMode: "dnsrr" })],
-  ["requires shoal.scale.per-task", scaled("1-4", { queue: queue.queue })],
+  ["dnsrr", scaled("1-4", { connections: "5" }, { ...onOverlay, endpointMode: "dnsrr" })],
+  ["neither an overlay network", scaled("1-4", { connections: "5" })],
+  ["needs an overlay network", scaled("1-4", queue)],
+  ["requires shoal.scale.per-task", scaled("1-4", { queue: queue.queue }, onOverlay)],
   ["requires shoal.scale.queue", scaled("1-4", { ...cpu, "per-task": "3" })],
-  ["cannot wake", scaled("0-4", queue)],
+  ["cannot wake", scaled("0-4", queue, onOverlay)],
   ["begins with 0", scaled("1-4", { ...cpu, idle: "1h" })],
   ["no effect", scaled("0-1", cpu)],
   ["would write to volume data", scaled("1-4", cpu, withVolume("data"))],

@@ -1,4 +1,5 @@
 /** Reads and validates the policy by which the leader decides the replica count of a service. */
+import { isClusterNetwork } from "./endpoint.ts";
 import { isExclusive } from "./exclusive.ts";
 import { isRouted } from "./http-routes.ts";
 import { invalidLabel, type LabelDefinition, labelText, readLabel, shoalLabels } from "./labels.ts";
@@ -96,7 +97,7 @@ function findConflict(spec: ServiceSpec): Conflict | null {
 }
 
 function findMetricConflict(spec: ServiceSpec): Conflict | null {
-  const { labels, task, endpointMode } = spec;
+  const { labels, task, endpointMode, ports } = spec;
   if (readLabel(scaleCpu, labels)?.isPercent === true && !task.reservations?.nanoCpus) {
     const advice = "reserve CPUs, or give the target in cores, such as 0.5";
     return [scaleCpu, `a percentage refers to the CPU reservation, and there is none; ${advice}`];
@@ -104,9 +105,16 @@ function findMetricConflict(spec: ServiceSpec): Conflict | null {
   if (isSet(spec, scaleRequests) && !isRouted(labels)) {
     return [scaleRequests, "the HTTP proxy counts the requests, so it requires shoal.http"];
   }
-  if (isSet(spec, scaleConnections) && endpointMode === "dnsrr") {
-    const reason = "connections are counted at the virtual IP, and the endpoint mode is dnsrr";
-    return [scaleConnections, reason];
+  const hasOverlay = task.networks.some(isClusterNetwork);
+  const isBalanced = hasOverlay || ports.some(({ mode }) => mode === "ingress");
+  if (isSet(spec, scaleConnections) && (endpointMode === "dnsrr" || !isBalanced)) {
+    const lack = isBalanced
+      ? "the endpoint mode is dnsrr"
+      : "the service has neither an overlay network nor an ingress port";
+    return [scaleConnections, `connections are counted at the virtual IP, and ${lack}`];
+  }
+  if (isSet(spec, scaleQueue) && !hasOverlay) {
+    return [scaleQueue, "the queue is read from a task, which needs an overlay network for that"];
   }
   if (isSet(spec, scaleQueue) === isSet(spec, scalePerTask)) return null;
   return isSet(spec, scaleQueue)
