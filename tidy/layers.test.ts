@@ -3,9 +3,8 @@ import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
-const features = "volumes access stacks policy http alerts logs distance maintenance mesh".split(
-  " ",
-);
+const features =
+  "volumes access stacks policy http alerts logs distance maintenance mesh scaling".split(" ");
 
 /**
  * Code that only decides, apart from its adapters. It uses no Node module, package, clock,

@@ -73,6 +73,8 @@ export interface ServiceBackend {
       readonly rollback: boolean;
       /** The spec whose registry credentials are kept when the new one has none. */
       readonly registryAuthFrom: "spec" | "previous-spec";
+      /** True if the spec's replica count is only the default, which the client did not ask for. */
+      readonly omitsReplicas?: true;
     },
   ): Promise<{ readonly warnings: readonly string[] }>;
   remove(reference: string): Promise<void>;

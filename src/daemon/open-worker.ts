@@ -22,6 +22,7 @@ import type { NodeMesh } from "../mesh/node/node-mesh.ts";
 import type { Network } from "../model/network.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
+import { createTaskSources } from "../scaling/node/adapters/task-sources.ts";
 import { createResticStore } from "../volumes/backup/adapters/restic-store.ts";
 import { parseBackupRepository } from "../volumes/model/backup-repository.ts";
 import type { BackupSnapshot } from "../volumes/model/backup-snapshot.ts";
@@ -146,6 +147,7 @@ export function createWorkerOpener(dependencies: {
         networks: afterFirstPaths(networks, mesh, clock),
         mesh,
         httpProxy,
+        loadSources: { ...createTaskSources(engine, dependencies.corePath), proxy: httpProxy },
         onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
         onReboot: (order) => void dependencies.rebooter.obey(order),
         volumeHost,

@@ -66,7 +66,7 @@ test.each([
   expect(() => validateServiceSpec(spec)).not.toThrow();
 });
 
-test.each([
+test.each<readonly [string, ServiceSpec]>([
   ...["5", "5-2", "0-0", "1-10001", "-1-2", "1-2\n"].map(
     (text) => ["expected MIN-MAX", scaled(text, cpu)] as const,
   ),

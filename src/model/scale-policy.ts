@@ -122,9 +122,10 @@ function findMetricConflict(spec: ServiceSpec): Conflict | null {
     : [scalePerTask, `it requires ${scaleQueue.key}; set or remove both`];
 }
 
-/** A range such as 3-3 holds the count, and may keep its metrics for later. */
+/** A range such as 3-3 holds the count, and may keep the other labels for later. */
 function findRangeConflict(spec: ServiceSpec, { min, max }: ScaleRange): Conflict | null {
-  if (max > Math.max(min, 1) && !metricLabels.some((label) => isSet(spec, label))) {
+  if (min === max) return null;
+  if (max > 1 && !metricLabels.some((label) => isSet(spec, label))) {
     const keys = metricLabels.map(({ key }) => key).join(", ");
     return [scale, `the count needs a metric; add one of the labels ${keys}`];
   }

@@ -13,6 +13,7 @@ import type { Network } from "../model/network.ts";
 import type { Node } from "../model/node.ts";
 import { rebalanceMode } from "../model/placement-labels.ts";
 import { portKey } from "../model/port.ts";
+import { readScalePolicy } from "../model/scale-policy.ts";
 import type { Config, Secret } from "../model/secret.ts";
 import type { Service } from "../model/service.ts";
 import { slotKey, type Task } from "../model/task.ts";
@@ -104,6 +105,8 @@ export const tableIndexes: TableIndexes = {
       indexValues: (row: Service) =>
         row.isRebalancing === true || rebalanceMode(row.spec) === "auto" ? ["yes"] : [],
     },
+    // The only value is "yes", for services with the label `shoal.scale`.
+    scaled: { unique: null, indexValues: ({ spec }) => (readScalePolicy(spec) ? ["yes"] : []) },
     // The only value is "yes", for services with HTTP routes.
     routed: { unique: null, indexValues: ({ spec }) => (isRouted(spec.labels) ? ["yes"] : []) },
     "http-host": { unique: null, indexValues: ({ spec }) => readRouting(spec.labels).hosts },

@@ -102,6 +102,7 @@ export interface Indexes {
     | "mounts-volumes"
     | "writes-volume"
     | "rebalances"
+    | "scaled"
     | "routed"
     | "http-host"
     | "http-restorable-host"

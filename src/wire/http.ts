@@ -42,6 +42,8 @@ export interface ProxyService {
   readonly isPlainHttp?: true;
   /** True if the service has the label `shoal.balance=nearest`. */
   readonly prefersNearest?: true;
+  /** True if the service has the label `shoal.scale`, so that the node reports its requests. */
+  readonly isMeasured?: true;
   readonly isSticky: boolean;
   readonly timeoutMs: number;
   readonly allowedSubnets: readonly string[] | null;

@@ -13,12 +13,14 @@ import type { HttpAssignment, TrafficSample } from "./http.ts";
 import type { LogAssignment } from "./logs.ts";
 import type { MeshAssignment, MeshToAgent, MeshToManager } from "./mesh.ts";
 import type { RightsSummary } from "./node-rights.ts";
+import type { ScalingToAgent, ScalingToManager } from "./scaling.ts";
 import type { VolumeAssignment, VolumeReport } from "./volumes.ts";
 
 export const sessionVersion = 1;
 
 export type ToManager =
   | MeshToManager
+  | ScalingToManager
   | {
       readonly kind: "hello";
       readonly version: number;
@@ -101,6 +103,7 @@ export interface StatusReport {
 }
 export type ToAgent =
   | MeshToAgent
+  | ScalingToAgent
   /**
    * The manager will keep this connection open and answer heartbeats until the leader has answered
    * the hello.
@@ -264,6 +267,8 @@ export interface ServiceEndpoint {
   readonly canaryShare?: number;
   /** True if the service has the label `shoal.balance=nearest`. */
   readonly prefersNearest?: true;
+  /** True if the node must report the connections that it routes to the service. */
+  readonly countsConnections?: true;
 }
 export interface IngressPort extends PublishedPort {
   /**
@@ -293,6 +298,8 @@ export interface AssignedTask {
   readonly withdrawnFrom?: Task["withdrawnFrom"];
   /** The current labels of the service, whereas `serviceLabels` are fixed when the task is created. */
   readonly policy?: PolicyLabels;
+  /** True if the task has not ended, and its service has the label `shoal.scale`. */
+  readonly isMeasured?: true;
 }
 /**
  * An endpoint on a network. It is a task's address or, if `taskId` is empty, a node's address on

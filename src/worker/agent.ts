@@ -3,31 +3,25 @@
  * running while no manager is reachable.
  */
 
-import { after, type Clock } from "../lib/clock.ts";
+import { after } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
-import type { Log } from "../lib/log.ts";
-import type { Random } from "../lib/random.ts";
 import { Semaphore } from "../lib/semaphore.ts";
-import type { Timeouts } from "../lib/timeouts.ts";
-import type { AgentMesh } from "../mesh/node/node-mesh.ts";
 import { defaultDataPathPort } from "../model/defaults.ts";
 import type { NetworkSecrets } from "../model/encryption.ts";
-import type { NodeDescription, NodeLoad } from "../model/node.ts";
+import type { NodeDescription } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
-import type { Networks } from "../overlay-net/node/networks.ts";
 import { markSuspects } from "../overlay-net/plan/backends.ts";
+import { ScaleReporter } from "../scaling/node/reporter.ts";
 import { VolumeReconciler } from "../volumes/node/reconciler.ts";
-import type { VolumeHost } from "../volumes/node/volume-host.ts";
-import type { HttpAssignment, TrafficSample } from "../wire/http.ts";
-import { defaultLogAssignment, type LogAssignment } from "../wire/logs.ts";
+import { defaultLogAssignment } from "../wire/logs.ts";
 import {
   type AssignedTask,
-  type RebootOrder,
   sessionVersion,
   type ToAgent,
   type ToManager,
 } from "../wire/session.ts";
+import type { AgentOptions } from "./agent-options.ts";
 import {
   type AssignmentState,
   type AssignmentUpdate,
@@ -37,18 +31,16 @@ import {
   restoredState,
 } from "./assignments.ts";
 import { findProxyAttachment, heldAttachments } from "./attachments.ts";
-import { blockedReason, type ConditionSource, findNodeFault } from "./condition-source.ts";
-import type { Executor } from "./executor.ts";
+import { blockedReason, findNodeFault } from "./condition-source.ts";
 import { HostShutdown } from "./host-shutdown.ts";
 import { TaskLeases } from "./leases.ts";
 import { concurrentStartsMax, describeMs, leaveNetworksMs, removedTasksMax } from "./limits.ts";
-import { type GoodbyeReason, Session, type SessionOptions } from "./session.ts";
+import { Session } from "./session.ts";
 import { Signal } from "./signal.ts";
 import { StatusReports } from "./status-reports.ts";
 import { resolveTaskContent } from "./task-content.ts";
 import { TaskRunner } from "./task-runner.ts";
 import { findHandoverReason } from "./volume-handover.ts";
-import type { WorkerDb } from "./worker-db.ts";
 
 /**
  * How long a stopping daemon waits for the leader to store its notice. It is long enough for an
@@ -65,64 +57,7 @@ const exitReportWaitMs = 5_000;
  */
 const leaveRevision = 0;
 
-export type AgentMembership = Omit<
-  Extract<ToAgent, { readonly kind: "membership" }>,
-  "kind" | "networkSecrets"
->;
-
-/** The proxy learns its tasks from the networks, and everything else from the session. */
-export interface AgentProxy {
-  receive(assignment: HttpAssignment): void;
-  apply(): Promise<void>;
-  onTraffic(send: (samples: readonly TrafficSample[]) => void): void;
-}
-
-export interface AgentOptions {
-  readonly nodeId: string;
-  /** Returns the current `host:port` on which this node listens for managers. */
-  readonly clusterAddress: () => string;
-  /**
-   * The `host:port` of each manager that is known at startup. Membership messages replace the list.
-   */
-  readonly managers: readonly string[];
-  readonly connect: SessionOptions["connect"];
-  readonly executor: Executor;
-  readonly networks: Networks;
-  readonly volumeHost: VolumeHost;
-  /** If absent, the node runs no HTTP proxy. */
-  readonly httpProxy?: AgentProxy;
-  /** If absent, the node cannot join a mesh. */
-  readonly mesh?: AgentMesh;
-  readonly onLogAssignment?: (assignment: LogAssignment) => void;
-  readonly onReboot?: (order: RebootOrder) => void;
-  readonly db: WorkerDb;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: Log;
-  /** `peers` are the data path addresses of the other nodes that share a network with this one. */
-  readonly describe: (peers: readonly string[]) => Promise<NodeDescription>;
-  /**
-   * Returns the host's load for display, or null if there is no new sample. If absent, no load is
-   * reported.
-   */
-  readonly load?: () => NodeLoad | null;
-  /** If absent, the node reports no conditions. */
-  readonly conditions?: ConditionSource;
-  /**
-   * Called with the managers' addresses and this node's role, which should be saved for the next
-   * start.
-   */
-  readonly onMembership: (membership: AgentMembership) => void;
-  /** Called once per session, when the cluster has stored that this node is ready. */
-  readonly onRegistered?: () => void;
-  /**
-   * Called when a manager rejects this node. The reason `removed` means that it is no longer a
-   * member.
-   */
-  readonly onGoodbye?: (reason: GoodbyeReason) => void;
-  /** The daemon's timeouts. If absent, the agent creates its own. */
-  readonly timeouts?: Timeouts | undefined;
-}
+export type { AgentMembership, AgentOptions } from "./agent-options.ts";
 
 export interface Agent {
   /**
@@ -167,6 +102,7 @@ class WorkerAgent implements Agent {
   readonly #session: Session;
   readonly #reports: StatusReports;
   readonly #leases: TaskLeases;
+  readonly #scaling: ScaleReporter | undefined;
   readonly #semaphore = new Semaphore(concurrentStartsMax);
   readonly #runners = new Map<string, TaskRunner>();
   /**
@@ -229,6 +165,16 @@ class WorkerAgent implements Agent {
       this.#session.send({ kind: "status", updates }),
     );
     this.#leases = new TaskLeases(options, this.#runners, (message) => this.#session.send(message));
+    this.#scaling =
+      options.loadSources &&
+      new ScaleReporter({
+        sources: options.loadSources,
+        assignments: () => this.#assignments,
+        isRunning: (taskId) => this.#reports.get(taskId)?.state === "running",
+        send: (message) => this.#session.send(message),
+        clock: options.clock,
+        log: options.log,
+      });
     this.volumes = new VolumeReconciler({
       host: options.volumeHost,
       clock: options.clock,
@@ -374,6 +320,7 @@ class WorkerAgent implements Agent {
     this.#unsubscribeConditions();
     this.#options.conditions?.setClockOffset(0);
     this.#leases.stop();
+    this.#scaling?.stop();
     this.#cancelDescribe();
     this.#session.stop();
     this.#reports.stop();
@@ -442,6 +389,7 @@ class WorkerAgent implements Agent {
         return;
       case "http":
         this.#options.httpProxy?.receive(message);
+        this.#scaling?.refresh();
         // A new session's routes wait for its tasks, which are sent next.
         if (this.#isAssigned) void this.#options.httpProxy?.apply();
         return;
@@ -451,6 +399,9 @@ class WorkerAgent implements Agent {
       case "mesh-change":
       case "mesh-query":
         this.#options.mesh?.receive(message);
+        return;
+      case "read-queue":
+        void this.#scaling?.readQueue(message);
         return;
       case "reboot":
         this.#options.onReboot?.(message);
@@ -495,6 +446,7 @@ class WorkerAgent implements Agent {
    */
   #apply(update: AssignmentUpdate, isFullAssignment: boolean): void {
     this.#assignments = update.state;
+    this.#scaling?.refresh();
     const base = this.#revisionBase;
     const saved = this.#options.db.saveAssignment(update.change);
     this.#updates = this.#updates

@@ -1,8 +1,10 @@
 /** Quotas, which limit the total resources that the services of a stack may use. */
+
 import { readCanaryPolicy } from "../../model/canary.ts";
 import type { ServiceSpec } from "../../model/service.ts";
 import type { Stored } from "../../model/stored.ts";
 import type { TaskSpec } from "../../model/task.ts";
+import { withLargestCount } from "../../scaling/model/count.ts";
 
 export const quotaResources = ["nanoCpus", "memoryBytes", "tasks"] as const;
 export type QuotaResource = (typeof quotaResources)[number];
@@ -52,10 +54,11 @@ export function countTasks(spec: ServiceSpec, nodeCount: number): number {
 
 /** Canaries always count, so that the quota has room for them when an update starts. */
 function countCanaries(spec: ServiceSpec): number {
-  return readCanaryPolicy(spec)?.count ?? 0;
+  return readCanaryPolicy(withLargestCount(spec))?.count ?? 0;
 }
 
-function countReplicas({ mode }: ServiceSpec, nodeCount: number): number {
+function countReplicas(spec: ServiceSpec, nodeCount: number): number {
+  const { mode } = withLargestCount(spec);
   switch (mode.kind) {
     case "replicated":
       return mode.replicas;

@@ -108,6 +108,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
       const result = await backend.services.update(pathParameter(request, "id"), version, newSpec, {
         rollback,
         registryAuthFrom: readAuthFrom(query.get("registryAuthFrom")),
+        ...(spec !== null && omitsReplicas(body) && { omitsReplicas: true }),
       });
       return sendJson(reply, { Warnings: nullIfEmpty(result.warnings) });
     },
@@ -180,6 +181,12 @@ function withRegistryAuth(spec: ServiceSpec, request: FastifyRequest): ServiceSp
   const registryAuth = getRegistryAuth(request);
   const { task } = spec;
   return { ...spec, task: { ...task, container: { ...task.container, registryAuth } } };
+}
+
+/** `docker stack deploy` sends this for a service without `replicas`. */
+function omitsReplicas(body: unknown): boolean {
+  const mode = (body as { Mode?: { Replicated?: { Replicas?: unknown } } }).Mode?.Replicated;
+  return mode != null && mode.Replicas == null;
 }
 
 function readAuthFrom(text: string): "spec" | "previous-spec" {

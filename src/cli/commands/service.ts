@@ -4,6 +4,7 @@
  */
 
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { describeFixedCount } from "../../scaling/model/count.ts";
 import type {
   ExplanationJson,
   NetworkJson,
@@ -455,6 +456,10 @@ async function listServices(
 async function scaleService(cli: Cli, reference: string, replicas: number): Promise<string> {
   const service = await getService(cli, reference);
   const spec = structuredClone(service.Spec);
+  if (spec.Labels?.["shoal.scale"] !== undefined) {
+    const advice = describeFixedCount(reference, replicas);
+    throw failure("invalid", `the label shoal.scale decides the replica count; ${advice}`);
+  }
   if (spec.Mode.Replicated !== undefined) spec.Mode.Replicated.Replicas = replicas;
   else if (spec.Mode.ReplicatedJob !== undefined)
     spec.Mode.ReplicatedJob.TotalCompletions = replicas;

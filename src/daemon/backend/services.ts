@@ -28,6 +28,7 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { policyWarnings } from "../../policy/control/refused-clients.ts";
+import { ignoredCountWarnings } from "../../scaling/model/count.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import {
@@ -83,7 +84,7 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       );
       return { id, warnings };
     },
-    async update(reference, version, requested, { rollback, registryAuthFrom }) {
+    async update(reference, version, requested, { rollback, registryAuthFrom, omitsReplicas }) {
       const { warnings } = await change(reference, (view) => {
         const now = clock.now();
         if (rollback) return { ...rollBackService(view, reference, version, now), warnings: [] };
@@ -93,7 +94,10 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
         const updated = updateService(view, reference, version, spec, now, registryAuthFrom);
         return {
           ...updated,
-          warnings: collectWarnings(view, spec, updated.group),
+          warnings: [
+            ...(omitsReplicas ? [] : ignoredCountWarnings(spec, updated.service)),
+            ...collectWarnings(view, spec, updated.group),
+          ],
         };
       });
       return { warnings };
@@ -144,7 +148,11 @@ export function decideCreation(
   const spec = withNodeNetworkNames(localNetworks, requested);
   refuseLocalNetworks(localNetworks, view, spec);
   const created = createService(view, withName(view, spec, random), random, clock.now());
-  return { ...created, warnings: collectWarnings(view, spec, created.group) };
+  const warnings = [
+    ...ignoredCountWarnings(spec, null),
+    ...collectWarnings(view, spec, created.group),
+  ];
+  return { ...created, warnings };
 }
 
 function buildExplanation(view: View, task: Task, now: InstantMs): TaskExplanation {

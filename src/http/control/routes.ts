@@ -1,8 +1,10 @@
 /** Resolves the routes of a host name, and converts them to what the proxies receive. */
+
 import { prefersNearest } from "../../distance/model/zones.ts";
 import { canaryShare } from "../../model/canary.ts";
 import { isPlainHttp, readRouting } from "../../model/http-routes.ts";
 import { readLabel, shoalLabels } from "../../model/labels.ts";
+import { readScalePolicy } from "../../model/scale-policy.ts";
 import type { Service } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 import type { ProxyHost, ProxyService, ProxySettings, RouteTarget } from "../../wire/http.ts";
@@ -95,6 +97,7 @@ export function toProxyService(view: View, id: string): ProxyService | null {
     canaryHeader: readLabel(shoalLabels.canaryHeader, labels),
     ...(isPlainHttp(labels) && { isPlainHttp: true }),
     ...(prefersNearest(labels) && { prefersNearest: true }),
+    ...(readScalePolicy(service.spec) !== null && { isMeasured: true }),
     isSticky: readLabel(shoalLabels.httpSticky, labels),
     timeoutMs: Math.ceil(readLabel(shoalLabels.httpTimeout, labels)),
     allowedSubnets: readLabel(shoalLabels.httpAllow, labels),

@@ -132,4 +132,10 @@ export function parseProcesses(output: string): Processes {
   return { current: pid === undefined ? null : Number(pid), reloadCount };
 }
 
+/** Returns the processes in the output of `show proc` that a reload has replaced, newest first. */
+export function parseOldProcesses(output: string): readonly number[] {
+  const rows = (output.split("# old workers")[1] ?? "").matchAll(/^(\d+) +worker /gm);
+  return [...rows].map(([, pid]) => Number(pid)).sort((a, b) => b - a);
+}
+
 export type Maps = Record<MapName, ReadonlyMap<string, string>>;

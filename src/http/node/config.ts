@@ -101,7 +101,10 @@ export function renderFixedPart(
         withUsers.map(({ id }) => id),
       ),
     ]),
-    table("traffic", `string len 416 size 20k expire 1m store gpc(${unreachedIndex + 1}),gpt(1)`),
+    table(
+      "traffic",
+      `string len 416 size 20k expire 1m store gpc(${unreachedIndex + 1}),gpt(1),conn_cur,conn_cnt`,
+    ),
     table("turns", "string len 16 size 20k expire 1d store gpc0"),
     table("passwords", `binary len 32 size 20k expire ${limits.passwordCacheMs} store gpt0`),
     table("failures", "ipv6 size 100k expire 1m store gpc0,gpc0_rate(1m)"),

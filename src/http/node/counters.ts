@@ -1,4 +1,5 @@
 /** Turns the counters in HAProxy's table `traffic` into the responses since the last reading. */
+import type { TrafficCount } from "../../wire/scaling.ts";
 import { noTraffic, type RouteTraffic } from "../model/traffic.ts";
 
 /** The sum of the latencies, followed by the counters, by the key of each entry. */
@@ -45,4 +46,49 @@ export function diffCounters(before: Counters, after: Counters): readonly RouteT
     });
   }
   return traffic;
+}
+
+/** The requests that an entry of the table tracks, which HAProxy calls connections. */
+interface TrackedRequests {
+  readonly serviceId: string;
+  readonly open: number;
+  readonly total: number;
+  readonly expiresInMs: number;
+}
+
+/** The entries of services, by process and key. */
+export type RequestCounters = ReadonlyMap<string, TrackedRequests>;
+
+/** Parses the output of `show table` of each process. */
+export function parseRequestCounters(outputs: ReadonlyMap<number, string>): RequestCounters {
+  const counters = new Map<string, TrackedRequests>();
+  const pattern = /^\S+ key=([sc](\w+)\/\S+) .*?exp=(\d+) .*?conn_cnt=(\d+) conn_cur=(\d+)/gm;
+  for (const [pid, output] of outputs) {
+    for (const [, key, serviceId = "", ...numbers] of output.matchAll(pattern)) {
+      const [expiresInMs = 0, total = 0, open = 0] = numbers.map(Number);
+      counters.set(`${pid} ${key}`, { serviceId, open, total, expiresInMs });
+    }
+  }
+  return counters;
+}
+
+/** Returns the requests in flight and those that have begun since `before`, by service ID. */
+export function diffRequestCounters(
+  before: RequestCounters,
+  after: RequestCounters,
+): ReadonlyMap<string, TrafficCount> {
+  const counts = new Map<string, TrafficCount>();
+  for (const [key, { serviceId, open, total, expiresInMs }] of after) {
+    const earlier = before.get(key);
+    // An entry that has expired begins at zero, and can have reached its earlier total again.
+    const isNew =
+      earlier === undefined ||
+      total < earlier.total ||
+      (total === earlier.total && earlier.open === 0 && expiresInMs > earlier.expiresInMs);
+    const opened = isNew ? total : total - earlier.total;
+    if (open + opened === 0) continue;
+    const sum = counts.get(serviceId) ?? { open: 0, opened: 0 };
+    counts.set(serviceId, { open: sum.open + open, opened: sum.opened + opened });
+  }
+  return counts;
 }

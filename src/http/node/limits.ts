@@ -21,6 +21,8 @@ export const wrongPasswordsMax = 20;
 export const passwordCacheMs = 300_000;
 /** A process that a reload has replaced closes its remaining connections after this time. */
 export const oldProcessMsMax: number = 24 * 3_600_000;
+/** The requests of this many such processes are counted for autoscaling. */
+export const countedOldProcessesMax = 8;
 
 /** The proxy accepts one connection for each this many bytes of the node's memory. */
 export const bytesPerConnection: number = 128 * 1024;

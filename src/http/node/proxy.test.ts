@@ -82,6 +82,7 @@ class FakeNode {
           this.onApply();
           return null;
         },
+        countRequests: async () => new Map(),
         readTraffic: async () => {
           answer();
           const { traffic } = this;

@@ -2,6 +2,7 @@
  * Runs the HTTP proxy of an entry node, and keeps it in step with the routes and the tasks. It needs
  * no manager to restart the proxy, and the proxy needs no daemon to serve.
  */
+
 import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
 import { CoalescedJob } from "../../lib/coalesced-job.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
@@ -11,6 +12,7 @@ import type { PublishedPort } from "../../model/port.ts";
 import type { Attachment } from "../../model/task.ts";
 import type { ProxyConnection, ProxyNetworks } from "../../overlay-net/node/proxy-networks.ts";
 import type { HttpAssignment, ProxySettings, TrafficSample } from "../../wire/http.ts";
+import type { TrafficCount } from "../../wire/scaling.ts";
 import type { NetworkPeer } from "../../wire/session.ts";
 import type { BuiltInTarget } from "../model/settings.ts";
 import { accumulate, type RouteTraffic } from "../model/traffic.ts";
@@ -29,7 +31,10 @@ export interface HttpProxyOptions {
   readonly id: string;
   readonly container: Pick<ProxyContainer, "isRunning" | "create" | "start" | "remove">;
   readonly networks: Pick<ProxyNetworks, "adopt" | "connect" | "publish" | "release">;
-  readonly haproxy: Pick<Haproxy, "prepareStart" | "waitUntilStarted" | "apply" | "readTraffic">;
+  readonly haproxy: Pick<
+    Haproxy,
+    "prepareStart" | "waitUntilStarted" | "apply" | "readTraffic" | "countRequests"
+  >;
   readonly files: Pick<ProxyFiles, "prepare" | "load" | "save" | "removeConfig">;
   readonly findProgram: () => Promise<Program>;
   /** Returns HAProxy's last alert, or an empty string. */
@@ -113,6 +118,17 @@ export class HttpProxy {
   /** Returns the responses on each current route since the daemon started. */
   totals(): readonly RouteTraffic[] {
     return [...this.#totals.values()];
+  }
+
+  /** True while a route leads to a service with the label `shoal.scale`. */
+  get countsRequests(): boolean {
+    return [...(this.#routes.table?.services.values() ?? [])].some(({ isMeasured }) => isMeasured);
+  }
+
+  /** Returns the requests to those services that are in flight or have begun since the last call. */
+  async countRequests(): Promise<ReadonlyMap<string, TrafficCount>> {
+    const counts = this.#run === null ? [] : await this.#options.haproxy.countRequests();
+    return new Map([...counts].filter(([id]) => this.#routes.table?.services.get(id)?.isMeasured));
   }
 
   /** Returns the parts of Shoal that have a route. */

@@ -11,6 +11,7 @@ import { usesCanaryLabels } from "../../model/canary.ts";
 import { dependsOnLabel, findDependencyCycle } from "../../model/depends-on.ts";
 import { isClusterNetwork } from "../../model/endpoint.ts";
 import { isHttpNetwork } from "../../model/http-routes.ts";
+import { readScalePolicy } from "../../model/scale-policy.ts";
 import {
   isJob,
   nextJobStatus,
@@ -22,6 +23,7 @@ import {
 import type { NetworkAttachmentSpec } from "../../model/task.ts";
 import { validateServiceSpec } from "../../model/validate.ts";
 import { checkServicePolicy } from "../../policy/control/checks.ts";
+import { keepDecidedCount } from "../../scaling/model/count.ts";
 import { checkRow, insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { checkVolumeDeclarations } from "../../volumes/control/volumes.ts";
@@ -49,10 +51,11 @@ const sameDeploymentMsMax = 60_000;
  */
 export function createService(
   view: View,
-  spec: ServiceSpec,
+  requestedSpec: ServiceSpec,
   random: Random,
   now: InstantMs,
 ): { readonly id: string; readonly group: ActionGroup } {
+  const spec = keepDecidedCount(requestedSpec, null);
   validateServiceSpec(spec);
   for (const other of view.table("services").by("name", spec.name.toLowerCase())) {
     throw rpcError(
@@ -99,7 +102,10 @@ export function updateService(
 ): { readonly service: Service; readonly group: ActionGroup } {
   const service = lookUp(view, "services", reference);
   requireVersion(service, version);
-  const spec = withRegistryAuth(requestedSpec, service, registryAuthFrom);
+  const spec = keepDecidedCount(
+    withRegistryAuth(requestedSpec, service, registryAuthFrom),
+    service,
+  );
   validateServiceSpec(spec);
   if (spec.name !== service.spec.name) {
     throw rpcError("not-implemented", "renaming services is not supported");
@@ -221,7 +227,7 @@ export function rollBackService(
   if (service.previousSpec === null) {
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
-  const spec = withCurrentFileNames(view, service.previousSpec);
+  const spec = keepDecidedCount(withCurrentFileNames(view, service.previousSpec), service);
   checkServiceLabels(view, spec, service.spec);
   checkServicePolicy(view, spec, service);
   checkServiceRoutes(view, spec, service);
@@ -268,9 +274,11 @@ export function removeService(
  * Throws if the user's version is stale. Progress updates of a rolling update do not make it stale,
  * but a rollback does, because it changes the spec.
  */
-function requireVersion({ meta, specVersion, updateStatus }: Service, version: number): void {
+function requireVersion({ meta, spec, specVersion, updateStatus }: Service, version: number): void {
   const isRolledBack = updateStatus?.state.startsWith("rollback") ?? false;
-  if (version > meta.version || version < (isRolledBack ? meta.version : specVersion)) {
+  // Every leader that autoscales records a rollback in `specVersion`, and its counts are no conflict.
+  const isStrict = isRolledBack && readScalePolicy(spec) === null;
+  if (version > meta.version || version < (isStrict ? meta.version : specVersion)) {
     throw rpcError("out-of-sequence", "update out of sequence");
   }
 }

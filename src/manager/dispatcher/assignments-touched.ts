@@ -1,10 +1,12 @@
 /**
  * Determines which nodes a row change affects, and which parts of their assignments become stale.
  */
+
 import { getZone, prefersNearest } from "../../distance/model/zones.ts";
 import { canaryShare } from "../../model/canary.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
+import { readScalePolicy } from "../../model/scale-policy.ts";
 import type { Service } from "../../model/service.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
@@ -95,16 +97,15 @@ function touchedByService(before: Service | null, after: Service | null): Touche
   return { ...untouched, endpoints: touchedEndpoints("services", service.id, addresses) };
 }
 
-/** Adds the tasks of a service whose network policy or stack has changed. */
+/** Adds the tasks of a service whose network policy or stack has changed, or that gains or loses `shoal.scale`. */
 function withPolicyChange(
   touched: Touched,
   { before, after }: { readonly before: Service | null; readonly after: Service | null },
   view: View,
 ): Touched {
   if (before === null || after === null || before.spec.labels === after.spec.labels) return touched;
-  if (isJsonEqual(readPolicyLabels(before.spec.labels), readPolicyLabels(after.spec.labels))) {
-    return touched;
-  }
+  const readLive = ({ spec }: Service) => [readPolicyLabels(spec.labels), !readScalePolicy(spec)];
+  if (isJsonEqual(readLive(before), readLive(after))) return touched;
   const tasks = [...view.table("tasks").by("service", after.id)];
   const peers = tasks.flatMap(({ id, attachments }) => touchedEndpoints("tasks", id, attachments));
   return {

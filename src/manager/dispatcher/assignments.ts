@@ -1,6 +1,7 @@
 /** Computes a node's assignments, and the diff from what was last sent to it. */
 
 import type { Network } from "../../model/network.ts";
+import { readScalePolicy } from "../../model/scale-policy.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { readPolicyLabels } from "../../policy/model/network-policy.ts";
@@ -133,7 +134,9 @@ function withPolicy(task: Task, view: View, sent: Assignments): AssignedTask {
     (service === undefined ? sent.tasks.get(task.id)?.policy : undefined) ??
     readPolicyLabels(service?.spec.labels ?? task.serviceLabels);
   const isEmptyPolicy = policy.stack === undefined && policy.allowFrom === undefined;
-  return isEmptyPolicy ? toAssignedTask(task) : { ...toAssignedTask(task), policy };
+  const assigned = isEmptyPolicy ? toAssignedTask(task) : { ...toAssignedTask(task), policy };
+  const isScaled = service !== undefined && readScalePolicy(service.spec) !== null;
+  return isScaled && !isTerminal(task.status.state) ? { ...assigned, isMeasured: true } : assigned;
 }
 
 /** Converts assignments to their wire format. */
@@ -340,6 +343,7 @@ function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
     sent === current ||
     (sent.desired === current.desired &&
       sent.desiredNext === current.desiredNext &&
+      sent.isMeasured === current.isMeasured &&
       sent.policy?.stack === current.policy?.stack &&
       sent.policy?.allowFrom === current.policy?.allowFrom &&
       isJsonEqual(sent.attachments, current.attachments))

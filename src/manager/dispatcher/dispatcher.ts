@@ -49,6 +49,7 @@ import { describeManager, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
 import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
 import { createRowWriter, type RowWriter } from "./row-writer.ts";
+import { ScaleSessions } from "./scale-sessions.ts";
 import {
   type AgentChannel,
   buildMembershipMessage,
@@ -126,6 +127,7 @@ class LeaderDispatcher implements Dispatcher {
   readonly #httpTraffic: HttpTraffic;
   readonly #logs = new LogSessions(this.#sessions);
   readonly #mesh: MeshSessions;
+  readonly #scaling: ScaleSessions;
   readonly queryMesh = (nodeId: string): Promise<MeshReport | null> => this.#mesh.query(nodeId);
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
@@ -146,6 +148,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#writer = createRowWriter(options);
     this.#clockOffsets = new ClockOffsets(options.clock, () => this.#sessions.values());
     this.#mesh = new MeshSessions(this.#sessions, options.clock);
+    this.#scaling = new ScaleSessions(options);
     this.#leases = new Leases({ ...input, writer: this.#writer });
     this.#httpTraffic = new HttpTraffic({ ...options, writer: this.#writer });
     this.#volumes = new VolumeSessions({
@@ -351,6 +354,10 @@ class LeaderDispatcher implements Dispatcher {
       case "http-traffic":
         this.#httpTraffic.receive(session.nodeId, message.samples);
         return;
+      case "scale-report":
+      case "queue-reading":
+        this.#scaling.receive(session.nodeId, message);
+        return;
       case "mesh-seen":
       case "mesh-report":
         if (this.#mesh.receive(session, message)) this.#scheduleFlush();
@@ -443,6 +450,7 @@ class LeaderDispatcher implements Dispatcher {
         }
       }
       this.#volumes.observe(change);
+      this.#scaling.observe(change);
       if (this.#http.observe(change, view)) this.#scheduleFlush();
       if (this.#logs.observe(change, view)) this.#scheduleFlush();
       if (this.#mesh.observe(change)) this.#scheduleFlush();

@@ -2,6 +2,7 @@
 
 import { ShoalError } from "../../lib/errors.ts";
 import type { Service, ServiceSpec } from "../../model/service.ts";
+import { keepDecidedCount } from "../../scaling/model/count.ts";
 import type { View } from "../../store/types.ts";
 import { isDeepEqual } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
@@ -21,7 +22,7 @@ export interface RestoredSpec {
  * would otherwise wait for that port, and get no new tasks meanwhile.
  */
 export function restoreSpec(view: View, service: Service, earlier: ServiceSpec): RestoredSpec {
-  const spec = withCurrentFileNames(view, earlier);
+  const spec = keepDecidedCount(withCurrentFileNames(view, earlier), service);
   const { endpoint, spec: current } = service;
   if (isDeepEqual(spec.ports, current.ports)) return { changes: { spec, endpoint }, remark: "" };
   try {

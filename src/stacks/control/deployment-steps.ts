@@ -38,6 +38,7 @@ import {
 } from "../../model/service.ts";
 import { isEquivalentSpec, keepEquivalentParts } from "../../model/spec-comparison.ts";
 import type { FileReference } from "../../model/task.ts";
+import { keepDecidedCount } from "../../scaling/model/count.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, View } from "../../store/types.ts";
 import type { PlanAction } from "../model/stack-plan.ts";
@@ -253,6 +254,7 @@ function decideService(
     origin === "revision" && before !== null && isOnTrial(before) ? before.canary : null;
   const stored = origin === "update" ? undefined : (stable?.stableSpec ?? before?.spec);
   if (stored !== undefined) spec = withStoredValues(spec, stored);
+  spec = keepDecidedCount(spec, before);
   if (user !== null && origin === "revision") spec = hideForeignNetworks(view, user, spec);
   if (user !== null) spec = prepareServiceSpec(user, view, before, spec);
   checkNetworks(view, spec);

@@ -5,6 +5,7 @@ import { connectionPoolWarnings } from "../../manager/common/proxies.ts";
 import { findVolume } from "../../manager/common/task-volumes.ts";
 import { findChangedPaths } from "../../model/changed-paths.ts";
 import type { NetworkSpec } from "../../model/network.ts";
+import { readScalePolicy } from "../../model/scale-policy.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -36,6 +37,11 @@ export function findUndoneScaling(
   const { mode, name, labels } = before.spec;
   const next = after.spec.mode;
   if (mode.kind !== "replicated" || next.kind !== "replicated") return [];
+  if (mode.replicas === next.replicas || readScalePolicy(after.spec) !== null) return [];
+  if (readScalePolicy(before.spec) !== null) {
+    const Message = `the service was autoscaled to ${mode.replicas} replicas; this deployment removes the label shoal.scale and sets ${next.replicas}`;
+    return [{ Kind: "replicas", Message }];
+  }
   const stackRevision = listStackRevisions(view, getStack(labels) ?? "").findLast(
     ({ services }) => services !== null,
   );
@@ -43,7 +49,7 @@ export function findUndoneScaling(
     stackRevision?.services?.find((spec) => spec.name === name) ??
     listServiceRevisions(view, before.id).at(-1)?.spec;
   if (deployed?.mode.kind !== "replicated") return [];
-  if (mode.replicas === next.replicas || mode.replicas === deployed.mode.replicas) return [];
+  if (mode.replicas === deployed.mode.replicas) return [];
   const Message = `the service was scaled by hand from ${deployed.mode.replicas} to ${mode.replicas} replicas; this deployment undoes that and sets ${next.replicas}`;
   return [{ Kind: "replicas", Message }];
 }

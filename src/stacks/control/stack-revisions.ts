@@ -1,7 +1,9 @@
 /** Records the deployments of a stack. */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
 import type { Service } from "../../model/service.ts";
+import { keepDecidedCount } from "../../scaling/model/count.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import {
@@ -99,6 +101,7 @@ function toFinalOutcome(outcome: RevisionOutcome): RevisionOutcome {
 }
 
 function matchesWithScale(view: View, service: Service, archived: ArchivedSpec): boolean {
-  const isSameScale = JSON.stringify(service.spec.mode) === JSON.stringify(archived.mode);
+  const { mode } = keepDecidedCount(archived, service);
+  const isSameScale = JSON.stringify(service.spec.mode) === JSON.stringify(mode);
   return isSameScale && matchesRevision(view, service, archived);
 }

@@ -1,7 +1,9 @@
 /** Converts the services of a stack back to a stack file. It is the inverse of services.ts. */
+
 import { formatGoDuration } from "../../lib/format-duration.ts";
 import { shoalLabels } from "../../model/labels.ts";
 import type { NetworkSpec } from "../../model/network.ts";
+import { readScalePolicy } from "../../model/scale-policy.ts";
 import type { ServiceSpec, UpdateConfig } from "../../model/service.ts";
 import type { Labels } from "../../model/stored.ts";
 import type { ContainerSpec, FileReference, Mount } from "../../model/task.ts";
@@ -192,7 +194,8 @@ function describeContainer(container: ContainerSpec): Dict {
   };
 }
 
-function describeDeploy({ mode, labels, task, update, rollback, endpointMode }: ServiceSpec): Dict {
+function describeDeploy(spec: ServiceSpec): Dict {
+  const { mode, labels, task, update, rollback, endpointMode } = spec;
   const { limits, reservations, restart, placement } = task;
   const describeResources = (resources: { nanoCpus: number; memoryBytes: number } | null) => ({
     cpus: resources?.nanoCpus ? (resources.nanoCpus / 1e9).toFixed(9).replace(/\.?0+$/, "") : null,
@@ -201,7 +204,8 @@ function describeDeploy({ mode, labels, task, update, rollback, endpointMode }: 
   const jobReplicas = mode.kind === "replicated-job" ? mode.totalCompletions : null;
   return compact({
     mode: mode.kind === "replicated" ? null : mode.kind,
-    replicas: mode.kind === "replicated" ? mode.replicas : jobReplicas,
+    // The count of an autoscaled service is no setting, and would change the file with the load.
+    replicas: mode.kind === "replicated" && !readScalePolicy(spec) ? mode.replicas : jobReplicas,
     endpoint_mode: endpointMode,
     labels: withoutStackLabels(labels),
     resources: compact({

@@ -337,6 +337,24 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
     });
   });
 
+  test("requests are counted by service while they are in flight, and once as begun", async () => {
+    const server = http.createServer();
+    proxy.route("held", "held.test");
+    await proxy.addTask("held", "held", { server });
+    await apply();
+    await proxy.haproxy.countRequests();
+    const answer = status("held.test");
+    const [, response] = (await once(server, "request")) as [unknown, http.ServerResponse];
+    await tally(3, "a.test/api");
+    expect(await status("one.test")).toBe(401);
+    const count = async () => Object.fromEntries(await proxy.haproxy.countRequests());
+    expect(await count()).toEqual({ held: { open: 1, opened: 1 }, api: { open: 0, opened: 3 } });
+    expect(await count()).toEqual({ held: { open: 1, opened: 0 } });
+    response.end();
+    expect(await answer).toBe(200);
+    await expect.poll(count).toEqual({});
+  });
+
   test("requests that no task accepts are counted apart from other errors", async () => {
     proxy.route("deaf", "deaf.test");
     for (const id of ["d1", "d2"]) (await proxy.addTask("deaf", id)).close();
@@ -447,6 +465,7 @@ describe.skipIf(!hasHaproxy)("HAProxy with Shoal's configuration", { timeout: 30
     for (let index = 0; index < slotsMin; index++) proxy.route(`many${index}`, `many${index}.test`);
     await apply();
     expect(await reloadCount()).toBe(before + 1);
+    expect((await proxy.haproxy.countRequests()).get("chat")?.open).toBe(1);
     proxy.replaceDaemon();
     proxy.peers.delete("old");
     await proxy.addTask("chat", "new");

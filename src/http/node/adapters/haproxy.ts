@@ -2,16 +2,30 @@
  * Brings a running HAProxy to the state of a plan. It reads the state back from the process, so it
  * can take over a proxy that an earlier daemon started.
  */
+
 import { chmod, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { type Clock, monotonic, sleep } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
+import type { TrafficCount } from "../../../wire/scaling.ts";
 import type { RouteTraffic } from "../../model/traffic.ts";
 import * as api from "../commands.ts";
 import { certificateList, configFile, defaultCertificateFile, renderBackends } from "../config.ts";
-import { type Counters, diffCounters, parseCounters } from "../counters.ts";
-import { disabledServersMax, reloadProcessIdsMin, startTimeoutMs } from "../limits.ts";
+import {
+  type Counters,
+  diffCounters,
+  diffRequestCounters,
+  parseCounters,
+  parseRequestCounters,
+  type RequestCounters,
+} from "../counters.ts";
+import {
+  countedOldProcessesMax,
+  disabledServersMax,
+  reloadProcessIdsMin,
+  startTimeoutMs,
+} from "../limits.ts";
 import { mapNames, type ProxyPlan } from "../plan.ts";
 import { backendName } from "../slots.ts";
 import { createDefaultCertificate } from "./default-certificate.ts";
@@ -52,6 +66,7 @@ export class Haproxy {
   #counters: Counters | null = null;
   /** The responses that were counted just before a reload. */
   #unreported: readonly RouteTraffic[] = [];
+  #requestCounters: RequestCounters = new Map();
   #loaded: string | null = null;
   /** A configuration that could not be loaded is tried again only when it changes. */
   #failedConfig: string | null = null;
@@ -104,6 +119,23 @@ export class Haproxy {
     this.#counters = parseCounters(output);
     this.#unreported = [];
     return [...unreported, ...(before === null ? [] : diffCounters(before, this.#counters))];
+  }
+
+  /** Returns the requests in flight and those that have begun since the last call, by service ID. */
+  async countRequests(): Promise<ReadonlyMap<string, TrafficCount>> {
+    const listing = await this.#sendToMaster("show proc");
+    const { current } = api.parseProcesses(listing);
+    if (current === null) throw noAnswer();
+    const outputs = new Map<number, string>();
+    // A process that a reload has replaced still serves its WebSockets and downloads.
+    const replaced = api.parseOldProcesses(listing).slice(0, countedOldProcessesMax);
+    for (const pid of [current, ...replaced]) {
+      outputs.set(pid, await this.#send(pid, "show table traffic"));
+    }
+    if (!outputs.get(current)?.includes("# table")) throw noAnswer();
+    const before = this.#requestCounters;
+    this.#requestCounters = parseRequestCounters(outputs);
+    return diffRequestCounters(before, this.#requestCounters);
   }
 
   async #listProcesses(): Promise<api.Processes & { readonly current: number }> {

@@ -1,0 +1,22 @@
+/** Intervals and limits of autoscaling. */
+
+/** How often a node reports, and how often the leader decides. */
+export const reportIntervalMs = 5_000;
+/** The load is the average of this many reports of each node. */
+export const reportsKept = 2;
+/** A node whose last report is older counts as not reporting. It tolerates one late report. */
+export const reportAgeMsMax = 12_000;
+/** How often a node reads the requests in flight, while there are any. */
+export const requestSampleIntervalMs = 1_000;
+export const servicesPerReportMax = 10_000;
+export const tasksPerReportMax = 10_000;
+/** The leader discards a larger number in a report, so that no sum overflows. */
+export const reportedValueMax = 1e12;
+
+export const queueIntervalMs = 10_000;
+export const queueTimeoutMs = 4_000;
+/** An older length counts as missing. It tolerates one failed reading. */
+export const queueAgeMsMax = 25_000;
+export const queueProblemLengthMax = 300;
+/** The queues that one node reads at a time. Further ones wait. */
+export const queueReadsMax = 8;
