@@ -56,6 +56,10 @@ const constants: Readonly<Record<string, string>> = {
 
   "Stored size of one change": "manager/limits.ts#entryBytesMax",
   "Replicas or job completions": "model/validate.ts#replicasMax",
+  "Maximum of `shoal.scale`": "model/scale-labels.ts#scaleReplicasMax",
+  "Time to read the queue of `shoal.scale.queue`": "scaling/model/limits.ts#queueTimeoutMs",
+  "Queues that a node reads at a time": "scaling/model/limits.ts#queueReadsMax",
+  "Services in a node's report of their load": "scaling/model/limits.ts#servicesPerReportMax",
   "Published ports of a service": "model/spec-limits.ts#servicePortsMax",
   "Placement preferences": "model/spec-limits.ts#preferencesMax",
   "Constraints, platforms, generic resources or networks":

@@ -26,8 +26,8 @@ export class HttpSites {
   addresses: readonly string[] = [];
   ca = "";
 
-  constructor(swarm: Swarm) {
-    this.services = new Services(swarm);
+  constructor(swarm: Swarm, manager?: string) {
+    this.services = new Services(swarm, manager);
   }
 
   shoal(...args: string[]): Promise<string> {

@@ -3,6 +3,13 @@
 groups:
   - name: shoal
     rules:
+      - alert: SwarmScaleMetricMissing
+        expr: shoal_alert_firing{rule="SwarmScaleMetricMissing"} and on (instance) swarm_manager_leader == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: Service {{ $labels.subject }} lacks a metric for autoscaling
+          description: Run "shoal service explain {{ $labels.subject }}".
       - alert: SwarmUpdateHeld
         expr: shoal_service_state{state="held"} == 1 and on (instance) swarm_manager_leader == 1
         for: 5m

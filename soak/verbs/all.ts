@@ -1,4 +1,5 @@
 /** Everything that the operator can do. */
+
 import { alertVerbs } from "./alerts.ts";
 import { backupVerbs } from "./backups.ts";
 import { choreVerbs } from "./chores.ts";
@@ -12,6 +13,7 @@ import { nodeVerbs } from "./nodes.ts";
 import { proxyVerbs } from "./proxies.ts";
 import { rolloutVerbs } from "./rollouts.ts";
 import { routeVerbs } from "./routes.ts";
+import { scalingVerbs } from "./scaling.ts";
 import { scratchVolumeVerbs } from "./scratch-volumes.ts";
 import { serviceVerbs } from "./services.ts";
 import { swarmVerbs } from "./swarm.ts";
@@ -25,6 +27,7 @@ export const verbs: readonly Verb[] = [
   ...deploymentVerbs,
   ...rolloutVerbs,
   ...serviceVerbs,
+  ...scalingVerbs,
   ...volumeVerbs,
   ...backupVerbs,
   ...nodeVerbs,

@@ -146,6 +146,7 @@ describe("the dashboard", () => {
       "GET /shoal/v1/reboots",
       "GET /shoal/v1/services/:id/explain",
       "GET /shoal/v1/services/:id/history",
+      "GET /shoal/v1/services/:id/scaling",
       "GET /shoal/v1/services/health",
       "GET /shoal/v1/stacks/:name/file",
       "GET /shoal/v1/stacks/:name/history",

@@ -1,8 +1,10 @@
 /** The backend contract for services, their tasks and the placement of tasks. */
+
 import type { Duplex } from "node:stream";
 import type { RolloutOperation, Service, ServiceSpec } from "../model/service.ts";
 import type { ServiceHealth } from "../model/service-health.ts";
 import type { Task } from "../model/task.ts";
+import type { ScalingJson } from "../scaling/model/status.ts";
 import type { LogsQuery, TaskLogLine } from "./logs.ts";
 
 /** The location of a task's container in the swarm. */
@@ -79,6 +81,8 @@ export interface ServiceBackend {
   ): Promise<{ readonly warnings: readonly string[] }>;
   remove(reference: string): Promise<void>;
   logs(reference: string, query: LogsQuery): AsyncIterable<TaskLogLine>;
+  /** Returns null if the service has no range. With `isLocal`, a follower does not ask the leader. */
+  scaling(reference: string, isLocal: boolean): Promise<ScalingJson | null>;
   /** Explanations are computed lazily during iteration. */
   explain(reference: string): Promise<Iterable<TaskExplanation>>;
 }

@@ -24,6 +24,7 @@ import { readLabel, shoalLabels } from "../model/labels.ts";
 import type { Network } from "../model/network.ts";
 import type { Node, NodeLoad } from "../model/node.ts";
 import { currentConditions, describeCondition } from "../model/node-conditions.ts";
+import { readScalePolicy } from "../model/scale-policy.ts";
 import type { Secret } from "../model/secret.ts";
 import { isJob, type RolloutOperation, type Service, type ServiceSpec } from "../model/service.ts";
 import { healthStates, type ServiceHealth } from "../model/service-health.ts";
@@ -200,6 +201,7 @@ function serviceRow(service: Service): ServiceRow {
   const { spec, canary, updateStatus } = service;
   const { mode } = spec;
   const traffic = currentTraffic(service);
+  const range = readScalePolicy(spec);
   return {
     id: service.id,
     name: spec.name,
@@ -211,6 +213,7 @@ function serviceRow(service: Service): ServiceRow {
         : mode.kind === "replicated-job"
           ? mode.totalCompletions
           : null,
+    ...(range !== null && { scaleRange: [range.min, range.max] }),
     image: formatImage(spec),
     ports: (service.endpoint?.ports ?? []).map(
       (port) => `${port.published}:${port.target}/${port.protocol}`,

@@ -10,6 +10,7 @@ import { eachInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import { assessServices } from "../manager/health/service-health.ts";
 import { proxyContainerId } from "../model/http-routes.ts";
 import { currentConditions } from "../model/node-conditions.ts";
+import { readScalePolicy } from "../model/scale-policy.ts";
 import type { Service } from "../model/service.ts";
 import { taskStates } from "../model/task-state.ts";
 import type { RaftStatus } from "../raft/types.ts";
@@ -214,6 +215,17 @@ function* serviceFamilies(view: View, now: InstantMs): Steps<readonly Family[]> 
       "shoal_service_tasks_running",
       "Number of running tasks of a service.",
       services.map(({ labels, health }) => [labels, health.running]),
+    ),
+    ...(["min", "max"] as const).map((bound) =>
+      family(
+        "gauge",
+        `shoal_service_scale_${bound}`,
+        `The ${bound}imum replica count of a service with the label shoal.scale.`,
+        services.flatMap(({ labels, service }) => {
+          const policy = readScalePolicy(service.spec);
+          return policy === null ? [] : [[labels, policy[bound]] as const];
+        }),
+      ),
     ),
     family(
       "gauge",

@@ -130,6 +130,19 @@ export interface CanaryTraffic {
   readonly comparison: string;
 }
 
+/** What the autoscaler has stored, besides the count in the spec. */
+export interface ScalingStatus {
+  readonly lastChange: {
+    readonly at: InstantMs;
+    readonly from: number;
+    readonly to: number;
+    /** The metric and its value. */
+    readonly reason: string;
+  } | null;
+  /** The metric that has been missing for a while, which keeps the service from shrinking. */
+  readonly missingMetric: string | null;
+}
+
 /** The current run of a job. */
 export interface JobStatus {
   /** The number of the run, starting at 0. Each task records the iteration that it belongs to. */
@@ -183,7 +196,8 @@ export interface Service extends Stored {
   readonly spec: ServiceSpec;
   /**
    * The version of the write that last changed `spec`. Each task records the version that it was
-   * created from. Code that changes `spec` sets this to `specVersionOfThisWrite`.
+   * created from. Code that changes `spec` sets this to `specVersionOfThisWrite`, unless the leader
+   * only changes the count of a service with `shoal.scale`.
    */
   readonly specVersion: number;
   readonly previousSpec: ServiceSpec | null;
@@ -194,6 +208,8 @@ export interface Service extends Stored {
   readonly canary?: CanaryState | null;
   /** True while a user has paused the update. */
   readonly isUpdatePaused?: boolean;
+  /** Absent until the autoscaler has written the row. */
+  readonly scaling?: ScalingStatus;
   /** Absent if the service is not a job. */
   readonly job?: JobStatus;
   /** Null until the allocator has processed the service. */

@@ -57,7 +57,7 @@ const exitReportWaitMs = 5_000;
  */
 const leaveRevision = 0;
 
-export type { AgentMembership, AgentOptions } from "./agent-options.ts";
+export type { AgentMembership, AgentOptions, AgentProxy } from "./agent-options.ts";
 
 export interface Agent {
   /**

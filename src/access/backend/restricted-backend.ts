@@ -182,6 +182,15 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
         ]),
       );
     },
+    async scaling(reference, isLocal) {
+      const scaling = await services.scaling(find(reference).id, isLocal);
+      if (scaling === null || !isViewer) return scaling;
+      // The problem of a queue is a node's error, which can quote the address.
+      const Metrics = scaling.Metrics.map((item) =>
+        item.Metric === "queue" ? { ...item, Problem: item.Problem && hiddenErrorText } : item,
+      );
+      return { ...scaling, Metrics };
+    },
     async explain(reference) {
       const explanations = await services.explain(find(reference).id);
       return (function* () {

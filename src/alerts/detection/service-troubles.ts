@@ -1,4 +1,5 @@
 /** Derives the troubles of a service from its verdict. */
+
 import { getStack } from "../../access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
@@ -11,6 +12,7 @@ import { isBlocked, waitsForBlockedNode } from "../../model/node-conditions.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { HealthState, ServiceHealth } from "../../model/service-health.ts";
 import { isTerminal } from "../../model/task-state.ts";
+import { findActivePolicy } from "../../scaling/control/autoscaler.ts";
 import type { View } from "../../store/types.ts";
 import { serviceVolumes } from "../../volumes/control/lookup.ts";
 import { isClosed } from "../../volumes/model/managed-volume.ts";
@@ -64,7 +66,8 @@ export function* findServiceTroubles(
   const rules = selectRules(service, health);
   // Only its end shows whether a run or an update has corrected the trouble.
   if (health.state === "running" || health.state === "updating") findings.undecided.add(key);
-  if (rules.length === 0 && failure === null) return;
+  const missingMetric = (findActivePolicy(service) && service.scaling?.missingMetric) ?? null;
+  if (rules.length === 0 && failure === null && missingMetric === null) return;
   const subject: Subject = {
     kind: "service",
     id,
@@ -72,6 +75,10 @@ export function* findServiceTroubles(
     stack: getStack(spec.labels) ?? "",
   };
   const hide = (text: string) => scrub(text, listValues(service, view));
+  if (missingMetric !== null) {
+    const describe = () => ({ cause: `the metric ${missingMetric} is missing` });
+    findings.add(key, [{ rule: "SwarmScaleMetricMissing", subject, specVersion, describe }]);
+  }
   if (failure !== null) {
     const describe = () => ({ cause: hide(failure) });
     findings.add(key, [{ rule: "SwarmUpdateRolledBack", subject, specVersion, describe }]);

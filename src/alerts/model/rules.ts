@@ -48,6 +48,7 @@ const host = {
 };
 
 export type RuleName =
+  | "SwarmScaleMetricMissing"
   | "SwarmUpdateHeld"
   | "SwarmJobSkipsRuns"
   | "SwarmServiceUnreachable"
@@ -77,6 +78,14 @@ export type RuleName =
   | "AlertDeliveryFails";
 
 export const alertRules: Readonly<Record<RuleName, AlertRule & { readonly recovery: string }>> = {
+  SwarmScaleMetricMissing: {
+    ...service,
+    ...repeated("SwarmScaleMetricMissing"),
+    severity: "warning",
+    delayMs: 10 * minuteMs,
+    summary: "Service $name lacks a metric for autoscaling",
+    recovery: "Service $name has its metrics for autoscaling again",
+  },
   SwarmUpdateHeld: {
     ...service,
     severity: "warning",

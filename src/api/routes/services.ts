@@ -149,8 +149,20 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
       const tasks = await backend.services.explain(pathParameter(request, "id"));
       const [health] = (await backend.services.health(pathParameter(request, "id"))).values();
       const verdict = JSON.stringify(health === undefined ? null : writeServiceHealth(health));
-      return sendJsonList(reply, tasks, writeExplanation, [`{"Health":${verdict},"Tasks":[`, "]}"]);
+      const scaling = await backend.services.scaling(pathParameter(request, "id"), false);
+      const head = `"Health":${verdict}${scaling ? `,"Scaling":${JSON.stringify(scaling)}` : ""}`;
+      return sendJsonList(reply, tasks, writeExplanation, [`{${head},"Tasks":[`, "]}"]);
     },
+  );
+
+  routes.get(
+    "/shoal/v1/services/:id/scaling",
+    { action: "inspect", resource: "service", role: "admin" },
+    async (request, reply) =>
+      sendJson(
+        reply,
+        await getBackend(request).services.scaling(pathParameter(request, "id"), true),
+      ),
   );
 
   routes.get(

@@ -70,6 +70,7 @@ export function fakeCluster(
         service(reference);
         return logs(query);
       },
+      scaling: async () => null,
       explain: async (reference) => [
         {
           taskId: ids.pending,

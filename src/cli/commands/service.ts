@@ -4,7 +4,9 @@
  */
 
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { scalingText } from "../../scaling/cli/explain.ts";
 import { describeFixedCount } from "../../scaling/model/count.ts";
+import type { ScalingJson } from "../../scaling/model/status.ts";
 import type {
   ExplanationJson,
   NetworkJson,
@@ -380,12 +382,15 @@ const explain: CommandSpec = {
   run: async ({ cli, args, flags }) => {
     const path = `/shoal/v1/services/${encodeURIComponent(args[0] ?? "")}/explain`;
     // A manager of an earlier release sends no verdict.
-    const { Tasks, Health = null } = await cli
-      .engine()
-      .unversionedJson<{ Tasks: ExplanationJson[]; Health?: ServiceHealthJson | null }>(
-        "GET",
-        path,
-      );
+    const {
+      Tasks,
+      Health = null,
+      Scaling,
+    } = await cli.engine().unversionedJson<{
+      Tasks: ExplanationJson[];
+      Health?: ServiceHealthJson | null;
+      Scaling?: ScalingJson;
+    }>("GET", path);
     const format = flags.text("format");
     if (format === "json") printLine(cli, goJson(Tasks));
     else if (format !== null) {
@@ -393,6 +398,7 @@ const explain: CommandSpec = {
       for (const task of Tasks) printLines(cli, template(task));
     } else {
       if (Health !== null) cli.out.write(verdictText(args[0] ?? "", Health));
+      if (Scaling !== undefined) cli.out.write(scalingText(Scaling, cli.now()));
       cli.out.write(conditionsText(await cli.engine().json<NodeJson[]>("GET", "/nodes")));
       if (Health !== null && Tasks.length === 0) return 0;
       if (Health !== null) printLine(cli, "");

@@ -28,6 +28,7 @@ import type { ServiceSpec } from "../../model/service.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { policyWarnings } from "../../policy/control/refused-clients.ts";
+import { readScaling } from "../../scaling/backend/calculation.ts";
 import { ignoredCountWarnings } from "../../scaling/model/count.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
@@ -115,6 +116,8 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
       const service = lookUp(await getView(), "services", reference);
       yield* logs.serviceLogs(swarm.manager(), service.id, query);
     },
+    scaling: async (reference, isLocal) =>
+      readScaling(swarm, lookUp(await getView(), "services", reference), isLocal),
     async explain(reference) {
       const { store } = swarm.manager();
       const tasks = await read((view) =>

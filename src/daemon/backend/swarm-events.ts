@@ -141,6 +141,10 @@ function recordServiceChanges(
   if (oldMode.kind === "replicated" && newMode.kind === "replicated") {
     recordChange(attributes, "replicas", String(oldMode.replicas), String(newMode.replicas));
   }
+  const change = after.scaling?.lastChange ?? null;
+  if (change !== null && change.at !== before.scaling?.lastChange?.at) {
+    attributes["scale.reason"] = change.reason;
+  }
   if (after.updateStatus !== null) {
     recordChange(
       attributes,

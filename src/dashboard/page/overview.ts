@@ -52,6 +52,8 @@ export interface ServiceRow {
   readonly mode: string;
   /** The desired number of tasks, or null for a global service. */
   readonly replicas: number | null;
+  /** Set if the leader decides the replica count. */
+  readonly scaleRange?: readonly [min: number, max: number];
   readonly image: string;
   readonly ports: readonly string[];
   /** The TCP ports that every node publishes through the routing mesh. */

@@ -15,10 +15,13 @@ import {
 } from "./service-proposals.ts";
 
 export function serviceControls({ service, tasks, propose }: ServicePageProps): ComponentChild {
-  const { replicas, image, canRollBack } = service;
+  const { replicas, scaleRange, image, canRollBack } = service;
   const isDeployer = hasRole("deployer");
   return h("div", { class: "controls" }, [
+    scaleRange !== undefined &&
+      h("span", null, `Scales automatically from ${scaleRange[0]} to ${scaleRange[1]} tasks`),
     service.mode === "replicated" &&
+      scaleRange === undefined &&
       inlineForm(
         "Tasks",
         { name: "replicas", type: "number", min: 0, defaultValue: String(replicas) },

@@ -15,6 +15,7 @@ import { isEncrypted } from "../../model/encryption.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { createEnforcingNodeFinder } from "../../policy/control/tasks.ts";
+import type { Calculation } from "../../scaling/model/status.ts";
 import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
 import type { MeshReport } from "../../wire/mesh.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
@@ -91,6 +92,8 @@ export interface Dispatcher {
   sessions(): readonly SessionInfo[];
   /** Returns the responses that the HTTP proxies have reported in about the last minute. */
   httpTraffic(): RecentTraffic;
+  /** Returns the last calculation of a service's count, or null if there is none. */
+  getCalculation(serviceId: string): Calculation | null;
   /** Asks a node for its paths. Resolves with null if it does not answer. */
   queryMesh(nodeId: string): Promise<MeshReport | null>;
 }
@@ -128,6 +131,7 @@ class LeaderDispatcher implements Dispatcher {
   readonly #logs = new LogSessions(this.#sessions);
   readonly #mesh: MeshSessions;
   readonly #scaling: ScaleSessions;
+  readonly getCalculation = (id: string): Calculation | null => this.#scaling.getCalculation(id);
   readonly queryMesh = (nodeId: string): Promise<MeshReport | null> => this.#mesh.query(nodeId);
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
@@ -148,7 +152,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#writer = createRowWriter(options);
     this.#clockOffsets = new ClockOffsets(options.clock, () => this.#sessions.values());
     this.#mesh = new MeshSessions(this.#sessions, options.clock);
-    this.#scaling = new ScaleSessions(options);
+    this.#scaling = new ScaleSessions({ ...input, writer: this.#writer, sessions: this.#sessions });
     this.#leases = new Leases({ ...input, writer: this.#writer });
     this.#httpTraffic = new HttpTraffic({ ...options, writer: this.#writer });
     this.#volumes = new VolumeSessions({
@@ -188,6 +192,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#states.start();
     this.#http.start(view);
     this.#mesh.start(view);
+    this.#scaling.start(view);
     this.#leases.observe();
     // Hold the pending stop requests again. The previous leader may have been delaying them, or may
     // not have told the other nodes to stop routing to these tasks.
@@ -207,6 +212,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#states.stop();
     this.#volumes.stop();
     this.#leases.stop();
+    this.#scaling.stop();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
     for (const channel of this.#arrivals.removeAll()) this.#closeChannel(channel, "not-leader");
   }

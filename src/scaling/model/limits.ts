@@ -20,3 +20,10 @@ export const queueAgeMsMax = 25_000;
 export const queueProblemLengthMax = 300;
 /** The queues that one node reads at a time. Further ones wait. */
 export const queueReadsMax = 8;
+
+/** The time after a change of the count in which no other follows. */
+export const changeIntervalMs = 15_000;
+/** After this time, a missing metric is recorded in the service's row, where the alerts find it. */
+export const missingMetricMs = 60_000;
+/** The leader lets other work run after it has decided on services with this many replicas. */
+export const replicasPerSliceMax = 2_000;

@@ -10,6 +10,7 @@ import { parseConstraints } from "../../model/constraint.ts";
 import { labelWarnings } from "../../model/label-warnings.ts";
 import { isJob, type Service, type ServiceSpec } from "../../model/service.ts";
 import { isEquivalentSpec, normalizeSpec } from "../../model/spec-comparison.ts";
+import { ignoredCountWarnings } from "../../scaling/model/count.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
 import type { View } from "../../store/types.ts";
 import { labelChangeWarnings } from "../../volumes/control/protection-warnings.ts";
@@ -117,6 +118,9 @@ export function* collectWarnings(
       warnings.push(...texts.map((text) => `${step.kind} ${step.name}: ${text}`));
     if (step.kind === "service") {
       add(serviceLabelWarnings(view, step.spec));
+      // In a stack file, the count is known to apply only to a new service.
+      const current = step.origin === "update" ? view.table("services").get(id) : undefined;
+      if (current !== undefined) add(ignoredCountWarnings(step.spec, current));
       add(findTrafficWarnings(view, written, id));
       add(constraintWarnings(parseConstraints(step.spec.task.placement?.constraints ?? [])));
     } else if (step.kind !== "remove-service") add(labelWarnings(step.kind, step.spec.labels));

@@ -1,0 +1,26 @@
+/** Only the leader has the calculation of a count, so the other managers request it from there. */
+import { getFromLeader } from "../../daemon/common/leader-request.ts";
+import { errorMessage, failure } from "../../lib/errors.ts";
+import type { SwarmNode } from "../../membership/swarm-node.ts";
+import type { Service } from "../../model/service.ts";
+import { findActivePolicy } from "../control/autoscaler.ts";
+import { describeScaling } from "../control/describe.ts";
+import type { ScalingJson } from "../model/status.ts";
+
+/** With `isLocal`, a follower refuses instead of asking, so that no request goes in a circle. */
+export async function readScaling(
+  swarm: Pick<SwarmNode, "manager" | "identity" | "state">,
+  service: Service,
+  isLocal: boolean,
+): Promise<ScalingJson | null> {
+  if (findActivePolicy(service) === null) return describeScaling(service, null);
+  const dispatcher = swarm.manager().dispatcher();
+  if (dispatcher !== null) return describeScaling(service, dispatcher.getCalculation(service.id));
+  if (isLocal) throw failure("unavailable", "only the leader has the calculation of a count");
+  const withoutAnswer = (reason: string) =>
+    describeScaling(service, { Metrics: [], Decision: `the calculation is unknown: ${reason}` });
+  return await getFromLeader<ScalingJson>(swarm, `/shoal/v1/services/${service.id}/scaling`).then(
+    (scaling) => scaling ?? withoutAnswer("the leader has changed"),
+    (error: unknown) => withoutAnswer(errorMessage(error)),
+  );
+}
