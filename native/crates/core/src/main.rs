@@ -13,6 +13,7 @@ mod logs;
 mod monitor;
 mod probe;
 mod process_limit;
+mod read_queue;
 mod records;
 mod seccomp;
 mod serve;
@@ -39,6 +40,7 @@ const USAGE: &str = "usage:
   shoal-core check-paths resolve|nofollow PATH...
   shoal-core check-storage DIR
   shoal-core probe tcp|http|https PORT PATH TIMEOUT_MS [PID INTERVAL_MS]
+  shoal-core read-queue PID HOST PORT PATH
   shoal-core volume measure|flush|send|receive DIR [MODE]
   shoal-core --help";
 /// The name and version that `--version` and `hello` report.
@@ -60,6 +62,7 @@ enum Mode {
     CheckPaths(check_paths::Options),
     CheckStorage(PathBuf),
     Probe(probe::Options),
+    ReadQueue(read_queue::Options),
 }
 
 fn main() -> ExitCode {
@@ -80,6 +83,7 @@ fn main() -> ExitCode {
             "check-paths",
             "check-storage",
             "probe",
+            "read-queue",
         ]
         .iter()
         .any(|name| command == *name)
@@ -104,13 +108,8 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(Mode::CheckStorage(directory)) => exit_code(check_storage(&directory)),
-        Ok(Mode::Probe(options)) => match probe::run(&options) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(reason) => {
-                eprintln!("{reason}");
-                ExitCode::FAILURE
-            }
-        },
+        Ok(Mode::Probe(options)) => print_reason(probe::run(&options)),
+        Ok(Mode::ReadQueue(options)) => print_reason(read_queue::run(&options)),
         Ok(Mode::Init(options)) => {
             ExitCode::from(u8::try_from(init_command::run(&options)).unwrap_or(255))
         }
@@ -138,6 +137,17 @@ fn run_relay() -> Result<(), Failure> {
     let channel = std::io::stdin().as_fd().try_clone_to_owned();
     let outcome = channel.and_then(relay::run);
     outcome.map_err(|error| Failure::io("relaying IPv6 connections to published ports", &error))
+}
+
+/// The reason has no prefix, because the daemon shows it to users.
+fn print_reason(outcome: Result<(), String>) -> ExitCode {
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(reason) => {
+            eprintln!("{reason}");
+            ExitCode::FAILURE
+        }
+    }
 }
 
 fn exit_code(outcome: Result<(), Failure>) -> ExitCode {
@@ -173,6 +183,9 @@ fn parse(args: &[String]) -> Result<Mode, String> {
         "probe" => probe::parse(rest)
             .map(Mode::Probe)
             .ok_or("invalid arguments for probe".into()),
+        "read-queue" => read_queue::parse(rest)
+            .map(Mode::ReadQueue)
+            .ok_or("invalid arguments for read-queue".into()),
         other => Err(format!("unknown command {other:?}")),
     }
 }

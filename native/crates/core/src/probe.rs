@@ -169,7 +169,7 @@ fn exchange(mut stream: impl Read + Write, options: &Options, deadline: Instant)
     }
 }
 
-fn parse_status(response: &[u8]) -> Option<u16> {
+pub fn parse_status(response: &[u8]) -> Option<u16> {
     let digits = response.strip_prefix(b"HTTP/1.")?.get(2..5)?;
     std::str::from_utf8(digits).ok()?.parse().ok()
 }

@@ -241,7 +241,8 @@ pub fn is_valid_name(name: &str) -> bool {
     name.len() <= NAME_BYTES_MAX - 2 && name.split('.').all(|label| (1..=63).contains(&label.len()))
 }
 
-fn wire_name(name: &str) -> Vec<u8> {
+/// Encodes a name for which `is_valid_name` holds.
+pub fn wire_name(name: &str) -> Vec<u8> {
     let mut wire = Vec::with_capacity(name.len() + 2);
     for label in name.split('.').filter(|label| !label.is_empty()) {
         wire.push(u8::try_from(label.len()).expect("names are validated on input"));
