@@ -1,7 +1,9 @@
 /** Verifies on three nodes that real requests, CPU use and a queue make services grow and shrink. */
+
 import { expect, test } from "vitest";
 import { isLong, until } from "../lib/command.ts";
 import { HttpSites } from "../lib/http-site.ts";
+import { isRunning, type Look } from "../lib/services.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
 const swarm = testSwarm("scale", 3, 0);
@@ -48,8 +50,10 @@ test.runIf(isLong)(
     const startedAt = performance.now();
     const crowd = Promise.all(Array.from({ length: 15 }, (_, index) => visit(index + 1)));
     try {
+      const hasGrown = (rows: Look) => (rows.filter(isRunning).length > 1 ? true : null);
+      await services.until("web", "a further task", hasGrown, growthMsMax);
+      await annotate(`a further task ran after ${Math.round(performance.now() - startedAt)} ms`);
       await services.settled("web", 3, growthMsMax);
-      await annotate(`3 tasks ran after ${Math.round(performance.now() - startedAt)} ms`);
       await explained(
         "web",
         /3 in the range 1-3.*\n {2}requests: [\d.]+ per task, with a target of 4/,

@@ -141,6 +141,7 @@ async function authorizeManager(
   if (operation?.resource === "node" && ["stats", "diagnose"].includes(operation.action)) return;
   if (operation?.resource === "dashboard" && operation.action === "stats") return;
   if (operation?.resource === "http" && operation.action === "stats") return;
+  if (operation?.resource === "service" && operation.action === "stats") return;
   if (operation?.resource === "audit") return;
   if (operation?.forwarded !== true) {
     throw failure(

@@ -157,7 +157,7 @@ export function serviceRoutes(routes: RouteTable, { closing }: ApiContext): void
 
   routes.get(
     "/shoal/v1/services/:id/scaling",
-    { action: "inspect", resource: "service", role: "admin" },
+    { action: "stats", resource: "service", role: "admin" },
     async (request, reply) =>
       sendJson(
         reply,

@@ -20,7 +20,7 @@ export async function readScaling(
   const withoutAnswer = (reason: string) =>
     describeScaling(service, { Metrics: [], Decision: `the calculation is unknown: ${reason}` });
   return await getFromLeader<ScalingJson>(swarm, `/shoal/v1/services/${service.id}/scaling`).then(
-    (scaling) => scaling ?? withoutAnswer("the leader has changed"),
+    (scaling) => scaling ?? withoutAnswer("the leader did not send it"),
     (error: unknown) => withoutAnswer(errorMessage(error)),
   );
 }
