@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { connect } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { must } from "../lib/command.ts";
 import { LoneNode } from "../lib/lone-node.ts";
 
 let node: LoneNode;
@@ -25,6 +26,19 @@ test("an exec with empty input exits", async () => {
   for (let round = 0; round < 5; round++) {
     expect(await node.docker("exec", "-i", "box", "sh", "-c", "cat; echo end")).toBe("end");
   }
+});
+
+test("large streams arrive complete in both directions, with the exit code", async () => {
+  const file = `${node.socket}.data`;
+  const docker = `docker -H unix://${node.socket}`;
+  const script = `
+    head -c 20M /dev/urandom >${file}
+    ${docker} exec -i box cat <${file} | cmp - ${file} && echo exec
+    ${docker} run -i --rm --network none --log-driver none busybox sh -c 'cat; exit 7' <${file} | cmp - ${file} && echo run \${PIPESTATUS[0]}
+    yes | ${docker} exec -i box head -c 20000000 2>/dev/null | wc -c
+    ${docker} exec -t box head -c 5000000 /dev/zero | wc -c
+    rm ${file}`;
+  expect(await must("bash", ["-c", script])).toBe("exec\nrun 7\n20000000\n5000000");
 });
 
 test("the exit code is recorded when an attached stream ends", async () => {

@@ -1,6 +1,7 @@
 /** The dependencies of every route. The backend is not one of them: each request brings its caller's. */
 
 import type { Backend } from "../backend/backend.ts";
+import type { OffloadCopy } from "../backend/containers.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -12,6 +13,7 @@ export interface ApiContext {
   /** Aborted when the server closes, which ends streaming responses. */
   readonly closing: AbortSignal;
   readonly acceptWebSocket: AcceptWebSocket;
+  readonly offloadCopy?: OffloadCopy | undefined;
 }
 
 /** The context of one request or connection. */

@@ -61,7 +61,7 @@ export function withoutFrames(output: Writable): Writable {
  */
 export async function connectStreams(
   { terminal, stream, waitUntilExitRecorded }: ProcessStream,
-  { input, output }: ClientStream,
+  { input, output, offloadCopy }: ClientStream,
   detachKeys: Uint8Array,
   framed = false,
 ): Promise<boolean> {
@@ -70,7 +70,9 @@ export async function connectStreams(
   output.on("close", disconnect);
   if (input !== null) {
     const filter = terminal ? detachFilter(detachKeys) : null;
+    let isStdinClosed = false;
     input.on("data", (chunk: Buffer) => {
+      if (isStdinClosed) return;
       const { passed, detached } = filter?.(chunk) ?? { passed: chunk, detached: false };
       if (passed.byteLength > 0 && !stream.write(passed)) {
         input.pause();
@@ -81,6 +83,13 @@ export async function connectStreams(
         disconnect();
       }
     });
+    // The input of a terminal stays here, where the detach keys are detected.
+    if (filter === null) {
+      // A write would destroy the stream, and with it the output that the client has yet to read.
+      offloadCopy?.(input, stream, () => {
+        isStdinClosed = true;
+      });
+    }
     // Empty input can end while the process is still starting.
     if (input.readableEnded) stream.end();
     else input.on("end", () => stream.end());
@@ -88,6 +97,7 @@ export async function connectStreams(
   if (output.destroyed) disconnect();
   const source = framed ? pipeline(stream, createFramingStream(), () => {}) : stream;
   source.pipe(output, { end: false });
+  offloadCopy?.(source, output, () => output.destroy());
   const isComplete = await finished(source, { writable: false }).then(
     () => true,
     // The client disconnected or detached.

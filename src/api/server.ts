@@ -10,6 +10,7 @@ import { type FastifyInstance, fastify } from "fastify";
 import { auditRoutes, quotaRoutes, userAuthorityRoutes, userRoutes } from "../access/api/users.ts";
 import { alertRoutes } from "../alerts/api/alerts.ts";
 import type { ServerBackend } from "../backend/backend.ts";
+import type { OffloadCopy } from "../backend/containers.ts";
 import type { Caller } from "../backend/requests.ts";
 import { httpRoutes } from "../http/api/http.ts";
 import type { Clock, InstantMs } from "../lib/clock.ts";
@@ -147,6 +148,7 @@ export function createApiServer(options: {
   readonly backend: ServerBackend;
   readonly log: Log;
   readonly acceptWebSocket: AcceptWebSocket;
+  readonly offloadCopy?: OffloadCopy;
   readonly clock?: Pick<Clock, "now">;
   /** Called for each request after its response has been sent. */
   readonly onResponse?: OnResponse | null;
@@ -154,12 +156,12 @@ export function createApiServer(options: {
   const closing = new AbortController();
   // Every streaming request adds a listener, so disable the leak warning.
   setMaxListeners(0, closing.signal);
-  const { backend, log, acceptWebSocket } = options;
+  const { backend, log, acceptWebSocket, offloadCopy } = options;
   const clock = options.clock ?? { now: () => Date.now() as InstantMs };
   const app = createApplication(log);
   const routes = new RouteTable(app);
   for (const register of routeGroups) {
-    register(routes, { log, clock, closing: closing.signal, acceptWebSocket });
+    register(routes, { log, clock, closing: closing.signal, acceptWebSocket, offloadCopy });
   }
   const { onResponse = null } = options;
   if (onResponse !== null) {

@@ -7,6 +7,7 @@
 import type { IncomingMessage } from "node:http";
 import { type Duplex, PassThrough, type Readable, type Writable } from "node:stream";
 import type { Backend } from "../backend/backend.ts";
+import type { OffloadCopy } from "../backend/containers.ts";
 import { httpStatusForCode, ShoalError } from "../lib/errors.ts";
 import { clientMessage } from "../lib/go-errors.ts";
 import type { Log } from "../lib/log.ts";
@@ -23,6 +24,7 @@ export interface ClientStream {
   /** Null if the client sends no input. */
   readonly input: Readable | null;
   readonly output: Writable;
+  readonly offloadCopy?: OffloadCopy | undefined;
 }
 export interface StreamRequest {
   /** The backend as the caller sees it. */
@@ -57,11 +59,12 @@ export interface UpgradeOptions {
   readonly backend: Backend;
   readonly log: Log;
   readonly acceptWebSocket: AcceptWebSocket;
+  readonly offloadCopy?: OffloadCopy | undefined;
 }
 
 /** Runs `handler` on the upgraded connection. A GET request becomes a WebSocket. Never rejects. */
 export async function serveUpgrade(
-  { backend, log, acceptWebSocket }: UpgradeOptions,
+  { backend, log, acceptWebSocket, offloadCopy }: UpgradeOptions,
   handler: StreamHandler,
   request: IncomingMessage,
   socket: Duplex,
@@ -99,6 +102,7 @@ export async function serveUpgrade(
         return {
           input: openInput(request, socket),
           output: needsDelay ? delayOutput(socket) : socket,
+          offloadCopy,
         };
       },
       sendEmpty(status) {

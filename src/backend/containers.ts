@@ -1,5 +1,5 @@
 /** The backend interface for this node's containers. It is implemented in src/engine. */
-import type { Duplex } from "node:stream";
+import type { Duplex, Readable, Writable } from "node:stream";
 import type { Container } from "../model/container.ts";
 import type { ContainerRestart, EndpointConfig, HostConfig } from "../model/host-config.ts";
 import type { ImageConfig } from "../model/image.ts";
@@ -25,6 +25,16 @@ export interface ProcessStream {
    */
   readonly waitUntilExitRecorded?: () => Promise<void>;
 }
+/** A stream that passes all bytes unchanged to and from `wrapped`, and completes a write only after it. */
+export interface WrappedStream {
+  readonly wrapped?: Duplex | null;
+}
+/**
+ * Lets a copy from `source` to `target` continue outside the event loop if it is large and both are
+ * plain sockets. The caller must already write each chunk to `target` unchanged. After
+ * `onTargetClosed`, some bytes of the source have been dropped.
+ */
+export type OffloadCopy = (source: Readable, target: Writable, onTargetClosed: () => void) => void;
 export interface AttachRequest {
   readonly stdin: boolean;
   readonly stdout: boolean;

@@ -30,6 +30,7 @@ import { keepSpareFiles } from "../io/files/spare-files.ts";
 import { type HostInfo, hostInfo } from "../io/host/info.ts";
 import { systemClock } from "../io/host/system-clock.ts";
 import { systemRandom } from "../io/host/system-random.ts";
+import { createCopyOffload } from "../io/native/splice.ts";
 import type { Clock } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import { getHost } from "../lib/host-port.ts";
@@ -118,7 +119,8 @@ export async function startDaemon(
   const { nodeEngine, swarm, registries, metrics, autoJoin, shutdown, dashboard } = node;
   const backend = await createBackend(environment, node);
   const onResponse = metrics?.onResponse ?? null;
-  const api = createApiServer({ backend, log, clock, acceptWebSocket, onResponse });
+  const offloadCopy = createCopyOffload(config.coreBinary, log);
+  const api = createApiServer({ backend, log, clock, acceptWebSocket, offloadCopy, onResponse });
 
   await node.taskSockets.start(api);
   await swarm.resume();

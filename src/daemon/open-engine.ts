@@ -263,11 +263,12 @@ async function openImages(
 ): Promise<ImageStore> {
   return await openImageStore({
     dataRoot: config.dataRoot,
-    unpack: async (archive, diffId, destination, digest) =>
+    unpack: async (archive, diffId, destination, digest, knownDigest) =>
       await native.call("unpack", {
         archive,
         digest,
         diffId,
+        ...(knownDigest !== undefined && { knownDigest }),
         destination,
         // Create device nodes, as Docker does. The container's device rules control which ones it
         // may open.

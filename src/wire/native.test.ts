@@ -230,6 +230,7 @@ const requests: { readonly [Call in NativeCall]: Extract<NativeRequest, { call: 
   state: { id: 6, call: "state", containerId },
   list: { id: 7, call: "list" },
   pids: { id: 8, call: "pids", containerId },
+  "directory-size": { id: 70, call: "directory-size", path: "/var/lib/shoal/upper" },
   network: { id: 9, call: "network", ops: Object.values(ops) },
   "network-dump": { id: 10, call: "network-dump" },
   "network-features": { id: 29, call: "network-features" },
@@ -400,6 +401,7 @@ const results: NativeResults = {
   },
   list: { containers: [running] },
   pids: { pids: [4711, 4712] },
+  "directory-size": { bytes: 4096 },
   network: { failures: [null, busy] },
   "network-dump": {
     sandboxes: [

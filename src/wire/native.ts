@@ -302,6 +302,7 @@ export type NativeRequest = {
   | { readonly call: "state"; readonly containerId: string }
   | { readonly call: "list" }
   | { readonly call: "pids"; readonly containerId: string }
+  | { readonly call: "directory-size"; readonly path: string }
   /**
    * A detached exec uses a connection that sent `hello`. An exec with streams must be the only
    * request on its connection.
@@ -393,6 +394,8 @@ export type NativeRequest = {
       readonly archive: string | null;
       readonly digest: string | null;
       readonly diffId: string | null;
+      /** The digest that the daemon computed of `archive`. A plain tar is then not hashed again. */
+      readonly knownDigest?: string;
       readonly destination: string;
       /** How device nodes in the layer are handled. */
       readonly devices: "refuse" | "skip" | "make";
@@ -465,6 +468,7 @@ export interface NativeResults extends NativeFirewallResults, NativeMeshResults 
   readonly state: NativeContainer;
   readonly list: { readonly containers: readonly NativeContainer[] };
   readonly pids: { readonly pids: readonly number[] };
+  readonly "directory-size": { readonly bytes: number };
   readonly exec: { readonly pid: number };
   readonly execs: { readonly execs: readonly NativeExecState[] };
   readonly attach: { readonly terminal: boolean };

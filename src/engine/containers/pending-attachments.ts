@@ -3,7 +3,7 @@
  * process exists.
  */
 import { Duplex } from "node:stream";
-import type { AttachRequest, ProcessStream } from "../../backend/containers.ts";
+import type { AttachRequest, ProcessStream, WrappedStream } from "../../backend/containers.ts";
 
 interface Attachment {
   readonly request: AttachRequest;
@@ -58,10 +58,14 @@ export class PendingAttachments {
 }
 
 /** A stream that is connected to its target later. Writes are held until then. */
-class WaitingStream extends Duplex {
+class WaitingStream extends Duplex implements WrappedStream {
   #target: Duplex | null = null;
   /** The write or end call that is waiting for the target. */
   #pendingOperation: ((target: Duplex) => void) | null = null;
+
+  get wrapped(): Duplex | null {
+    return this.#target;
+  }
 
   connect(target: Duplex): void {
     if (this.destroyed) return void target.destroy();

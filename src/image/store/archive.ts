@@ -29,6 +29,8 @@ import { layerBlob, type SpooledArchive, type SpooledFile } from "./content/arch
 /** A layer of an archive. */
 export interface ArchivedLayer {
   readonly path: string;
+  /** The digest that was computed when the file was spooled. */
+  readonly digest: Digest;
   /** The descriptor, or null if the layer uses a compression that registries do not support. */
   readonly blob: Descriptor | null;
 }
@@ -109,7 +111,7 @@ async function readDockerArchive(archive: SpooledArchive): Promise<readonly Arch
       if (blob !== undefined && blob !== digestHex(file.digest)) {
         throw digestMismatch(path, `sha256:${blob}`, file.digest);
       }
-      return { path: file.path, blob: layerBlob(file) };
+      return { path: file.path, digest: file.digest, blob: layerBlob(file) };
     });
     candidates.push({ configBytes, config, layers, tags: item.tags, manifests: [] });
   }
@@ -221,7 +223,7 @@ async function readOciManifest(
   }
   const layers = manifest.layers.map(({ mediaType, digest, size }) => {
     const { path } = checkedBlob(archive, { digest, size });
-    return { path, blob: { mediaType, digest, size } };
+    return { path, digest, blob: { mediaType, digest, size } };
   });
   const { os, architecture, variant } = config;
   const image = {

@@ -96,7 +96,7 @@ async function prepareTopLayer(
 ): Promise<TopLayer> {
   const file = await spoolFile(join(directory, "layer.tar"), orEmptyTar(archive));
   const unpacked = join(directory, "layer");
-  const layer = await unpack(file.path, null, unpacked, null);
+  const layer = await unpack(file.path, null, unpacked, null, file.digest);
   if (layerBlob(file) !== null) return { file, unpacked, ...layer };
   // The archive is not stored, so use the digest of the tar that `pack` can reproduce.
   const { digest, size } = await measureStream(await pack(unpacked, true));

@@ -46,7 +46,12 @@ import {
 } from "../format/reference.ts";
 import type { BlobSource, ImageTarget, PullProgress } from "../format/registry.ts";
 import { planRemoval, prunedReferences } from "../format/removal.ts";
-import { type ArchivedCandidate, readArchive, readArchiveFor } from "./archive.ts";
+import {
+  type ArchivedCandidate,
+  type ArchivedLayer,
+  readArchive,
+  readArchiveFor,
+} from "./archive.ts";
 import { type CatalogOptions, type ImageCatalog, openImageCatalog } from "./catalog.ts";
 import { CatalogCollection } from "./collectable-images.ts";
 import { spoolArchive } from "./content/archive-spool.ts";
@@ -580,11 +585,12 @@ class DiskImageStore implements ImageStore {
     const loaded: { id: Digest; tags: readonly string[] }[] = [];
     const hold = holds.begin();
     try {
-      const archives = new Map<Digest, string>();
+      const archives = new Map<Digest, ArchivedLayer>();
       for (const candidate of candidates) {
         for (const [index, diffId] of candidate.config.diffIds.entries()) {
           hold.add(diffId);
-          archives.set(diffId, candidate.layers[index]?.path ?? "");
+          const layer = candidate.layers[index];
+          if (layer !== undefined) archives.set(diffId, layer);
         }
       }
       await layers.ensureAll(archives);

@@ -5,6 +5,7 @@ mod bundle;
 mod check_paths;
 mod cleanup;
 mod containers;
+mod directory_size;
 mod event_bus;
 mod external;
 mod init_command;
@@ -17,6 +18,7 @@ mod read_queue;
 mod records;
 mod seccomp;
 mod serve;
+mod splice;
 mod stats;
 mod store;
 mod streaming;
@@ -57,6 +59,7 @@ enum Mode {
     Init(init_command::Options),
     Zygote(Option<u64>),
     Relay,
+    Splice,
     BackupFiles(backup_files::Command),
     HoldLookups(Vec<PathBuf>),
     CheckPaths(check_paths::Options),
@@ -78,6 +81,7 @@ fn main() -> ExitCode {
             "init",
             "zygote",
             "relay",
+            "splice",
             "backup-files",
             "hold-lookups",
             "check-paths",
@@ -98,6 +102,7 @@ fn main() -> ExitCode {
     match parse(&args) {
         Ok(Mode::Zygote(open_files)) => zygote::run(open_files),
         Ok(Mode::Relay) => exit_code(run_relay()),
+        Ok(Mode::Splice) => splice::run(),
         Ok(Mode::BackupFiles(command)) => backup_files::run(&command),
         Ok(Mode::Serve(options)) => exit_code(serve::run(&options)),
         Ok(Mode::HoldLookups(paths)) => {
@@ -173,6 +178,7 @@ fn parse(args: &[String]) -> Result<Mode, String> {
             rest.first().and_then(|text| text.parse().ok()),
         )),
         "relay" => Ok(Mode::Relay),
+        "splice" => Ok(Mode::Splice),
         "check-paths" => check_paths::parse(rest)
             .map(Mode::CheckPaths)
             .ok_or("check-paths needs the mode resolve or nofollow".into()),

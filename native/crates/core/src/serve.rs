@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use shoal_net::mesh::Mesh;
 use shoal_net::{NetConfig, NetHandler};
 use shoal_protocol::calls::{
-    self, CallName, ContainerRef, Delete, Exec, Hello, Kill, RequestHeader, parse,
+    self, CallName, ContainerRef, Delete, DirectorySize, Exec, Hello, Kill, RequestHeader, parse,
 };
 use shoal_protocol::{Failure, FailureCode, VERSION, WithContext, read_frame};
 use shoal_runtime::cgroup::{self, detect};
@@ -38,6 +38,8 @@ const NETWORK_CALLS_MAX: usize = 4096;
 /// per CPU would only cost memory.
 const UNPACK_THREADS_MAX: usize = 16;
 const UNPACK_CALLS_MAX: usize = 1024;
+/// The maximum number of directories that are measured concurrently.
+const MEASURE_THREADS_MAX: usize = 4;
 
 /// The options of `shoal-core serve`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +91,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         exec_threads: container_pool("exec"),
         network_threads: ThreadPool::new("network", 1, NETWORK_CALLS_MAX).with_first_thread(),
         unpack_threads: ThreadPool::new("unpack", unpack_threads(), UNPACK_CALLS_MAX),
+        measure_threads: ThreadPool::new("measure", MEASURE_THREADS_MAX, CONTAINER_CALLS_MAX),
         connection_threads: ThreadPool::new("connection", CONNECTIONS_MAX, CONNECTIONS_MAX)
             .with_spare_thread(),
         connections: AtomicUsize::new(0),
@@ -177,6 +180,7 @@ struct Server {
     exec_threads: ThreadPool,
     network_threads: ThreadPool,
     unpack_threads: ThreadPool,
+    measure_threads: ThreadPool,
     /// A thread for each connection.
     connection_threads: ThreadPool,
     connections: AtomicUsize,
@@ -297,6 +301,7 @@ impl Server {
                 &[&self.network_threads]
             }
             CallName::Unpack => &[&self.unpack_threads],
+            CallName::DirectorySize => &[&self.measure_threads],
             CallName::Create | CallName::Run | CallName::Start => &[&self.start_threads, shared],
             CallName::Delete => &[&self.delete_threads, shared],
             CallName::Exec => &[&self.exec_threads, shared],
@@ -366,6 +371,10 @@ impl Server {
             CallName::State => Ok(json!(containers.state(&id("state")?)?)),
             CallName::List => Ok(json!({"containers": containers.list()})),
             CallName::Pids => Ok(json!({"pids": containers.pids(&id("pids")?)?})),
+            CallName::DirectorySize => {
+                let DirectorySize { path } = parse("directory-size", body)?;
+                Ok(json!({"bytes": crate::directory_size::measure(Path::new(&path))}))
+            }
             CallName::Exec => {
                 let exec: Exec = parse("exec", body)?;
                 if exec.attached() {

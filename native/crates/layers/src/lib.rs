@@ -28,7 +28,7 @@ pub use limits::{ENTRIES_MAX, TAR_BYTES_MAX};
 
 use digest::is_digest;
 use extract::{Devices, Merge, Tree};
-use pipeline::LayerDigests;
+use pipeline::{Hashing, LayerDigests};
 use serde::Deserialize;
 use serde_json::Value;
 use shoal_protocol::{Failure, FailureCode};
@@ -50,6 +50,10 @@ struct Request {
     digest: Option<String>,
     /// The expected digest of the uncompressed tar.
     diff_id: Option<String>,
+    /// The digest that the caller computed when it wrote the archive. An uncompressed archive is
+    /// then not hashed again.
+    #[serde(default)]
+    known_digest: Option<String>,
     destination: PathBuf,
     #[serde(default)]
     devices: Devices,
@@ -98,7 +102,7 @@ pub fn unpack_stream(
         ready();
         return pipeline::run(
             source,
-            false,
+            Hashing::None,
             |stream| extract::extract(tree(), stream, true, request.devices),
             abort,
         )
@@ -125,7 +129,11 @@ fn read_request(body: &Value) -> Result<(Request, String), Failure> {
         None => "a stream".to_owned(),
     };
     let operation = format!("unpacking {archive} into {}", request.destination.display());
-    for (field, digest) in [("digest", &request.digest), ("diffId", &request.diff_id)] {
+    for (field, digest) in [
+        ("digest", &request.digest),
+        ("diffId", &request.diff_id),
+        ("knownDigest", &request.known_digest),
+    ] {
         if let Some(digest) = digest
             && !is_digest(digest)
         {
@@ -154,7 +162,7 @@ fn unpack_into(
     let allow_missing_trailer = request.diff_id.is_some();
     let (files, digests) = pipeline::run(
         source,
-        true,
+        Hashing::Needed(request.known_digest.as_deref()),
         |stream| {
             extract::extract(
                 Tree::new(root)?,

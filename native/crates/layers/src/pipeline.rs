@@ -41,6 +41,15 @@ impl LayerDigests {
     }
 }
 
+/// Whether the digests are computed. Hashing is the slowest stage.
+#[derive(Clone, Copy)]
+pub enum Hashing<'a> {
+    /// The archive does not become a layer.
+    None,
+    /// Holds the digest of the archive, if it is already known.
+    Needed(Option<&'a str>),
+}
+
 /// A buffer whose first `length` bytes are uncompressed data.
 struct Block {
     buffer: Vec<u8>,
@@ -50,16 +59,20 @@ struct Block {
 /// Decompresses `source` and passes it to `write`, which runs on its own thread. Anything that
 /// `write` leaves unread still counts toward the digests and the size.
 ///
-/// Hashing is the slowest stage, so `with_digests` is false for archives that do not become layers.
 /// `abort` is called if `write` fails, so that the caller can unblock a pending read of `source`.
 pub fn run<R: Read + Send, T: Send>(
     source: R,
-    with_digests: bool,
+    hashing: Hashing<'_>,
     write: impl FnOnce(&mut Stream) -> Result<T, LayerError> + Send,
     abort: &(dyn Fn() + Sync),
 ) -> Result<(T, LayerDigests), LayerError> {
     let mut archive = Archive::new(HashingStream::new(source))?;
     let compressed = archive.is_compressed();
+    let (with_digests, known_diff_id) = match hashing {
+        Hashing::None => (false, None),
+        Hashing::Needed(Some(known)) if !compressed => (false, Some(known)),
+        Hashing::Needed(_) => (true, None),
+    };
     if !with_digests || !compressed {
         // Skip hashing the input. Either no digests were requested, or the input is an uncompressed
         // tar, which the next stage hashes anyway.
@@ -104,6 +117,7 @@ pub fn run<R: Read + Send, T: Send>(
         let written = join_stage(writing);
         let digest = join_stage(reading);
         let (diff_id, bytes) = join_stage(hashing);
+        let diff_id = known_diff_id.map_or(diff_id, str::to_owned);
         let value = written?;
         let digest = if compressed && with_digests {
             digest

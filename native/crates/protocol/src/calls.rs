@@ -25,6 +25,7 @@ pub enum CallName {
     State,
     List,
     Pids,
+    DirectorySize,
     Exec,
     Execs,
     Attach,
@@ -222,6 +223,12 @@ fn buffer_bytes_default() -> u64 {
 #[serde(rename_all = "camelCase")]
 pub struct ContainerRef {
     pub container_id: String,
+}
+
+/// The body of `directory-size`.
+#[derive(Debug, Deserialize)]
+pub struct DirectorySize {
+    pub path: String,
 }
 
 /// The body of `pause`.

@@ -152,7 +152,12 @@ export function createContainerFiles(options: ContainerFilesOptions): ContainerF
       (await listLogFiles(logPath)).reduce((sum, { bytes }) => sum + bytes, 0),
     async sizes(reference) {
       const container = await get(reference);
-      const writableLayerBytes = await directorySize(`${getLayout(container).root}/upper`);
+      const path = `${getLayout(container).root}/upper`;
+      // The slower walk in this process also works while the core is restarting.
+      const writableLayerBytes = await native.call("directory-size", { path }).then(
+        ({ bytes }) => bytes,
+        () => directorySize(path),
+      );
       return {
         writableLayerBytes,
         rootFilesystemBytes:

@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { createReadStream, type Dirent } from "node:fs";
-import { open, opendir, readFile, readlink } from "node:fs/promises";
+import { type FileHandle, open, opendir, readFile, readlink } from "node:fs/promises";
 import { join, posix, relative } from "node:path";
 import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
@@ -25,6 +25,8 @@ const entriesMax = 20_000;
 
 /** The size of the write buffer. Archives arrive in small chunks. */
 const writeBufferBytes: number = 1024 * 1024;
+/** A large file is synced at this interval while it arrives, so that its last sync is short. */
+const syncIntervalBytes: number = 32 * 1024 * 1024;
 
 export interface SpooledFile {
   readonly path: string;
@@ -165,25 +167,32 @@ function toSpooledArchive({ files, links }: Contents): SpooledArchive {
 }
 
 /**
- * Streams bytes to `path` and returns their size and digest. The file is not synced, because it is
- * only needed during one load.
+ * Streams bytes to `path` and returns their size and digest. The next bytes are hashed while the
+ * previous ones are written. The caller must sync a file that it keeps.
  */
 export async function spoolFile(
   path: string,
   source: AsyncIterable<Uint8Array>,
 ): Promise<SpooledFile> {
   const file = await open(path, "wx", 0o600);
+  let writing = Promise.resolve();
+  let syncing = Promise.resolve();
   try {
     let buffered: Uint8Array[] = [];
     let bufferedBytes = 0;
+    let unsyncedBytes = 0;
     const flush = async () => {
-      const bytes = Buffer.concat(buffered);
+      await writing;
+      writing = writeAll(file, buffered);
+      unsyncedBytes += bufferedBytes;
       buffered = [];
       bufferedBytes = 0;
-      // Loop, because a nearly full disk causes a short write before it causes an error.
-      for (let offset = 0; offset < bytes.byteLength; ) {
-        offset += (await file.write(bytes, offset)).bytesWritten;
+      if (unsyncedBytes >= syncIntervalBytes) {
+        unsyncedBytes = 0;
+        syncing = syncing.then(() => file.datasync());
       }
+      // Both are awaited later, which reports their errors.
+      for (const pending of [writing, syncing]) pending.catch(() => {});
     };
     const measurements = await measureStream(source, async (chunk) => {
       buffered.push(chunk);
@@ -191,10 +200,19 @@ export async function spoolFile(
       if (bufferedBytes >= writeBufferBytes) await flush();
     });
     await flush();
+    await Promise.all([writing, syncing]);
     return { path, ...measurements };
   } finally {
+    await Promise.allSettled([writing, syncing]);
     await file.close();
   }
+}
+
+async function writeAll(file: FileHandle, chunks: Uint8Array[]): Promise<void> {
+  const length = chunks.reduce((sum, { byteLength }) => sum + byteLength, 0);
+  let { bytesWritten: offset } = await file.writev(chunks);
+  // A nearly full disk causes a short write before it causes an error.
+  while (offset < length) offset += (await file.write(Buffer.concat(chunks), offset)).bytesWritten;
 }
 
 /** Returns the size, digest and first bytes of a stream, passing each chunk to `onChunk`. */

@@ -15,16 +15,19 @@ import type { Log } from "../../../lib/log.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import { type Digest, digestHex } from "../../format/content-store.ts";
 import type { LayerSize } from "../../format/image-store.ts";
+import type { SpooledFile } from "../content/archive-spool.ts";
 
 /**
  * Unpacks a layer into `destination` with the core's `unpack`. Verifies `diffId` against the
- * uncompressed tar and `digest` against the archive, unless they are null.
+ * uncompressed tar and `digest` against the archive, unless they are null. `knownDigest` is
+ * the digest that this process computed when it wrote the archive.
  */
 export type Unpack = (
   archive: string,
   diffId: Digest | null,
   destination: string,
   digest: Digest | null,
+  knownDigest?: Digest,
 ) => Promise<LayerSize & { readonly diffId: string }>;
 
 export class LayerCache {
@@ -75,7 +78,12 @@ export class LayerCache {
    * Unpacks the layer unless it already exists. Returns true if this call read the whole archive
    * and therefore verified `digest`.
    */
-  async ensureUnpacked(diffId: Digest, archive: string, digest: Digest | null): Promise<boolean> {
+  async ensureUnpacked(
+    diffId: Digest,
+    archive: string,
+    digest: Digest | null,
+    knownDigest?: Digest,
+  ): Promise<boolean> {
     for (;;) {
       if (this.#sizes.has(diffId)) return false;
       const current = this.#busy.get(diffId);
@@ -83,7 +91,7 @@ export class LayerCache {
       // If the other caller's archive is corrupt, try again with this one.
       await current.catch(() => {});
     }
-    await this.#whileBusy(diffId, () => this.#unpackLayer(diffId, archive, digest));
+    await this.#whileBusy(diffId, () => this.#unpackLayer(diffId, archive, digest, knownDigest));
     return true;
   }
 
@@ -111,13 +119,15 @@ export class LayerCache {
    * Unpacks all `archives`. After a failure, starts no more, waits for those in progress, and
    * throws the first error.
    */
-  async ensureAll(archives: ReadonlyMap<Digest, string>): Promise<void> {
+  async ensureAll(
+    archives: ReadonlyMap<Digest, Pick<SpooledFile, "path" | "digest">>,
+  ): Promise<void> {
     const remainingArchives = archives.entries();
     const errors: unknown[] = [];
     const work = async () => {
-      for (const [diffId, archive] of remainingArchives) {
+      for (const [diffId, { path, digest }] of remainingArchives) {
         if (errors.length > 0) return;
-        await this.ensureUnpacked(diffId, archive, null).catch((error: unknown) =>
+        await this.ensureUnpacked(diffId, path, null, digest).catch((error: unknown) =>
           errors.push(error),
         );
       }
@@ -160,7 +170,12 @@ export class LayerCache {
     return operation;
   }
 
-  async #unpackLayer(diffId: Digest, archive: string, digest: Digest | null): Promise<void> {
+  async #unpackLayer(
+    diffId: Digest,
+    archive: string,
+    digest: Digest | null,
+    knownDigest?: Digest,
+  ): Promise<void> {
     const release = await this.#slots.acquire();
     try {
       const destination = this.directory(diffId);
@@ -171,7 +186,7 @@ export class LayerCache {
         () => false,
       );
       if (hasLeftover) await removeTree(destination);
-      const size = await this.#unpack(archive, diffId, destination, digest);
+      const size = await this.#unpack(archive, diffId, destination, digest, knownDigest);
       await syncDirectory(this.#root);
       this.#sizes.set(diffId, size);
     } finally {
