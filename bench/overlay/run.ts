@@ -64,7 +64,11 @@ async function speed(): Promise<void> {
       `node.hostname==${machine}`,
     ];
     await loaded.service("client", on(manager), "sleep", "1d");
-    await loaded.service("one", on(worker), "traffic", "serve", String(port));
+    // The task behind the virtual IP gets no direct connections. The client's TCP timestamps differ
+    // for each destination, so the task would reject SYNs that reuse a port in TIME_WAIT.
+    for (const name of ["direct", "one"]) {
+      await loaded.service(name, on(worker), "traffic", "serve", String(port));
+    }
     await loaded.service(
       "two",
       [...on(worker), "--replicas", "2"],
@@ -79,7 +83,8 @@ async function speed(): Promise<void> {
       "serve",
       String(port),
     );
-    const [task] = await swarm.converged(manager, "one", 1);
+    const [task] = await swarm.converged(manager, "direct", 1);
+    await swarm.converged(manager, "one", 1);
     await swarm.converged(manager, "client", 1);
     await swarm.converged(manager, "two", 2);
     await swarm.converged(manager, "many", 200, { timeoutMs: 120_000 });
@@ -135,7 +140,7 @@ async function speed(): Promise<void> {
     say("");
     ratio("container to container, of the kernel's VXLAN", 1, 7, 0.95);
     ratio("virtual address, of direct throughput", 2, 1, 0.95);
-    ratio("virtual address, of direct new connections", 4, 3, 0.7);
+    ratio("virtual address, of direct new connections", 4, 3, 0.9);
     ratio("200 backends, of 2", 6, 5, 0.93);
   } finally {
     await swarm.destroy();

@@ -126,6 +126,9 @@ fn stream(to: SocketAddr, time: Duration) -> Result<(), String> {
 #[derive(Default)]
 struct Counts {
     answered: u64,
+    /// The requests that were answered within the duration. The rate counts only these, because one
+    /// retransmitted SYN would otherwise add a second to the time of all threads.
+    answered_in_time: u64,
     failed: u64,
     first_failure: Option<String>,
     slowest: Duration,
@@ -164,7 +167,10 @@ fn connect_all(seconds: &str, threads: &str, rate: &str, targets: &[&str]) -> Re
                     next += pause;
                     let sent_at = Instant::now();
                     match request(*target) {
-                        Ok(()) => local.answered += 1,
+                        Ok(()) => {
+                            local.answered += 1;
+                            local.answered_in_time += u64::from(started.elapsed() <= time);
+                        }
                         Err(error) => {
                             local.failed += 1;
                             local.first_failure.get_or_insert_with(|| {
@@ -180,6 +186,7 @@ fn connect_all(seconds: &str, threads: &str, rate: &str, targets: &[&str]) -> Re
                 }
                 let mut totals = counts.lock().expect("no thread panics while it counts");
                 totals.answered += local.answered;
+                totals.answered_in_time += local.answered_in_time;
                 totals.failed += local.failed;
                 totals.slowest = totals.slowest.max(local.slowest);
                 if totals.first_failure.is_none() {
@@ -199,7 +206,7 @@ fn connect_all(seconds: &str, threads: &str, rate: &str, targets: &[&str]) -> Re
             "failed": totals.failed,
             "firstFailure": totals.first_failure,
             "slowestMs": totals.slowest.as_millis() as u64,
-            "perSecond": totals.answered as f64 / started.elapsed().as_secs_f64(),
+            "perSecond": totals.answered_in_time as f64 / time.as_secs_f64(),
         })
     );
     Ok(())

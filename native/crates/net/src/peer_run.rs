@@ -82,5 +82,12 @@ fn send(
             })
             .map(|error| SandboxError::from(error).failure(""));
     }
+    let applied = operations_in_batch.iter().zip(&failures);
+    let bridge_messages: Vec<_> = applied
+        .filter(|(_, failure)| failure.is_none())
+        .filter_map(|(operation, _)| peers::bridge_message(operation, vxlan.index))
+        .collect();
+    // A rejected entry only makes the bridge slower.
+    sandbox.socket.batch(&bridge_messages)?;
     Ok(failures)
 }

@@ -42,6 +42,20 @@ pub fn message(operation: &Operation, vxlan: u32) -> Result<Message, String> {
     })
 }
 
+/// Builds the request that tells the bridge that a peer is behind the VXLAN device. Without that
+/// entry, the bridge visits all of its ports for each frame before it reaches the same device. An
+/// existing entry is kept, because it may belong to a local container.
+pub fn bridge_message(operation: &Operation, vxlan: u32) -> Option<Message> {
+    let (kind, flags, entry) = match operation {
+        Operation::FdbPut(entry) => (nl::RTM_NEWNEIGH, nl::NLM_F_CREATE | nl::NLM_F_EXCL, entry),
+        Operation::FdbRemove(entry) => (nl::RTM_DELNEIGH, 0, entry),
+        _ => return None,
+    };
+    let header = neighbour_header(nl::AF_BRIDGE, vxlan, nl::NUD_NOARP, nl::NTF_MASTER);
+    let mac = entry.mac.parse::<Mac>().ok()?;
+    Some(Message::new(kind, flags, &header).attribute(nl::NDA_LLADDR, &mac.0))
+}
+
 /// Returns the sorted static forwarding entries of the VXLAN device.
 pub fn fdb_entries(
     socket: &mut NetlinkSocket,

@@ -132,7 +132,16 @@ pub fn define_ipv6_table(transaction: &mut Transaction) {
 /// each reply uses it as its destination MAC address.
 fn add_reply_rules(transaction: &mut Transaction) {
     const CHAIN: &str = "answers";
+    const STATE_ESTABLISHED: u32 = 2;
     transaction.base_chain(CHAIN, INBOUND_AFTER_CONNTRACK);
+    // Most packets belong to established connections within the network, and need no route lookup.
+    transaction.rule(CHAIN, |rule| {
+        rule.connection(0, Connection::Mark)
+            .equals(0, &[0; 4])
+            .connection(0, Connection::State)
+            .equals(0, &STATE_ESTABLISHED.to_ne_bytes())
+            .verdict(NF_ACCEPT)
+    });
     transaction.rule(CHAIN, |rule| {
         match_interface(rule, Meta::InputName, BRIDGE)
             .direction(Direction::FromClient)
