@@ -124,3 +124,6 @@ export interface SystemBackend {
   }): AsyncIterable<EngineEvent>;
   diskUsage(): Promise<{ readonly layersBytes: number }>;
 }
+
+/** The name under which Shoal reports its only storage driver. */
+export const storageDriver = "overlay2";

@@ -9,6 +9,8 @@ export const retryMsMin = 50;
 export const retryMsMax = 2_000;
 /** How long statuses are batched before they are sent. */
 export const statusBatchMs = 1;
+/** How long a running task's status waits for those of other tasks that are starting. */
+export const startBatchMs = 25;
 /** The maximum delay before a transient startup status is sent. Most tasks are running by then. */
 export const transientStatusMs = 1_000;
 /**

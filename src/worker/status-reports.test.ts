@@ -3,6 +3,7 @@ import { after, type Clock, type InstantMs } from "../lib/clock.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore } from "../model/task-state.ts";
 import type { StatusReport } from "../wire/session.ts";
+import { startBatchMs, statusBatchMs } from "./limits.ts";
 import { StatusReports } from "./status-reports.ts";
 import { FakeClock } from "./testing/fake-clock.ts";
 
@@ -83,4 +84,21 @@ test.each<[string, readonly (readonly [number, TaskStatus["state"]])[], readonly
   }
   await clock.advance(1_500);
   expect(sent).toEqual(expected);
+});
+
+test("running tasks share a message while others start, and the last one does not wait", async () => {
+  const clock = new FakeClock();
+  const messages: string[] = [];
+  const reports = new StatusReports(clock, (updates) =>
+    messages.push(updates.map(({ taskId }) => taskId).join()),
+  );
+  for (const id of ["a", "b", "c"]) reports.put(id, status("starting"), true);
+  reports.put("a", status("running"));
+  await clock.advance(startBatchMs - 1);
+  reports.put("b", status("running"));
+  await clock.advance(1);
+  expect(messages).toEqual(["a,b"]);
+  reports.put("c", status("running"));
+  await clock.advance(statusBatchMs);
+  expect(messages).toEqual(["a,b", "c"]);
 });

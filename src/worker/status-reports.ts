@@ -6,6 +6,7 @@ import { after, type Clock } from "../lib/clock.ts";
 import type { TaskStatus } from "../model/task.ts";
 import type { StatusReport } from "../wire/session.ts";
 import {
+  startBatchMs,
   statusBatchMs,
   statusesPerMessageMax,
   statusResendMs,
@@ -30,6 +31,7 @@ export class StatusReports {
   /** The tasks whose latest status will probably be replaced before it is sent. */
   readonly #transientTaskIds = new Set<string>();
   #cancelFlush: (() => void) | null = null;
+  #cancelStartFlush: (() => void) | null = null;
   #cancelTransientFlush: (() => void) | null = null;
   #cancelResend: (() => void) | null = null;
   #resendMs = statusResendMs;
@@ -78,6 +80,13 @@ export class StatusReports {
     }
     this.#transientTaskIds.delete(taskId);
     this.#dueTaskIds.add(taskId);
+    // Each message causes a write on every manager, which competes with the remaining starts.
+    if (status.state === "running" && status.error === null && this.#transientTaskIds.size > 0) {
+      this.#cancelStartFlush ??= this.#clock.wakeAt(after(this.#clock.now(), startBatchMs), () =>
+        this.#flush(),
+      );
+      return;
+    }
     this.#cancelFlush ??= this.#clock.wakeAt(after(this.#clock.now(), statusBatchMs), () => {
       this.#cancelFlush = null;
       this.#flush();
@@ -127,6 +136,7 @@ export class StatusReports {
 
   stop(): void {
     this.#cancelFlush?.();
+    this.#cancelStartFlush?.();
     this.#cancelTransientFlush?.();
     this.#cancelResend?.();
   }
@@ -143,6 +153,8 @@ export class StatusReports {
   }
 
   #flush(): void {
+    this.#cancelStartFlush?.();
+    this.#cancelStartFlush = null;
     const updates: StatusReport[] = [];
     for (const taskId of this.#dueTaskIds) {
       const entry = this.#entries.get(taskId);

@@ -5,6 +5,7 @@
 
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Backend } from "../../backend/backend.ts";
+import { storageDriver } from "../../backend/system.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import { TimeSlices } from "../../lib/time-slices.ts";
@@ -104,7 +105,6 @@ export function containerRoutes(routes: RouteTable, context: ApiContext): void {
   const inspect = async (request: FastifyRequest, reply: FastifyReply, reference: string) => {
     const backend = getBackend(request);
     const container = await backend.containers.get(await followLink(backend, reference));
-    const { storageDriver } = await backend.system.info();
     const execIds = backend.containers.execs.activeIds(container.id);
     const inspected = writeContainer(
       container,

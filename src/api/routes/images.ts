@@ -3,6 +3,7 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Backend } from "../../backend/backend.ts";
 import type { ImageBackend, RemovedImage } from "../../backend/images.ts";
+import { storageDriver } from "../../backend/system.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
@@ -130,7 +131,7 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
       const platform = getPlatform(getQuery(request));
       if (verb === "json") {
         const image = await backend.images.get(name, platform);
-        const inspected = writeImage(image, (await backend.system.info()).storageDriver);
+        const inspected = writeImage(image, storageDriver);
         return sendJson(reply, imageForVersion(inspected, clientVersion(request.originalUrl)));
       }
       if (verb === "history") {

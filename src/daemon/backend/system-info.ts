@@ -1,7 +1,7 @@
 /** Collects the host and daemon information for `docker info` and `docker version`. */
 
 import { hostname } from "node:os";
-import type { SystemInfo } from "../../backend/system.ts";
+import { type SystemInfo, storageDriver } from "../../backend/system.ts";
 import { forwardsIpv4, type HostInfo } from "../../io/host/info.ts";
 import type { NativeClient } from "../../io/native/client.ts";
 import { joinAddress } from "../../lib/host-port.ts";
@@ -59,7 +59,7 @@ export function systemInfo({
     ipv4Forwarding: forwardsIpv4(),
     appArmor,
     supportsDType: host.storage.supportsDType,
-    storageDriver: "overlay2",
+    storageDriver,
     labels: config.labels,
     genericResources: config.genericResources,
     cdiDevices,

@@ -167,8 +167,9 @@ export class TaskContainers {
           startedAt,
           health: hasHealthcheck ? { status: "starting", failingStreak: 0, results: [] } : null,
         });
-        // The process runs even if the disk is full, and the core knows that after a restart.
-        await records.save(entry.container, false).catch((error: unknown) => {
+        // The process runs even if the disk is full, and the core knows that after a restart. The
+        // task therefore need not wait for the record, and later writes are queued behind it.
+        records.save(entry.container, false).catch((error: unknown) => {
           log.error({ id, error: errorMessage(error) }, "recording a start failed");
         });
       }

@@ -3,10 +3,11 @@
  * detected.
  */
 import { createHash } from "node:crypto";
-import { rename, rm, writeFile } from "node:fs/promises";
+import { rename, rm } from "node:fs/promises";
 import { failure } from "../../lib/errors.ts";
 import { readJson, writeFileAtomic } from "./atomic-files.ts";
 import { isDiskFull } from "./disk-full.ts";
+import { writeSmallFile } from "./small-files.ts";
 import { replaceUsingSpareFile } from "./spare-files.ts";
 
 /** Writes `value` to `path`, durably and atomically. Replacing a record needs no free space. */
@@ -27,7 +28,7 @@ export async function writeChecked(path: string, value: unknown): Promise<void> 
 export async function writeCheckedUnsynced(path: string, value: unknown): Promise<void> {
   const temporary = `${path}.tmp-${process.pid}`;
   try {
-    await writeFile(temporary, serializeRecord(value), { mode: 0o600 });
+    await writeSmallFile(temporary, serializeRecord(value), { mode: 0o600 });
     await rename(temporary, path);
   } catch (error) {
     await rm(temporary, { force: true });

@@ -1,22 +1,13 @@
 /** The directory of one task in the archive: `task.json` and the numbered files of its log. */
 import { createReadStream, createWriteStream } from "node:fs";
-import {
-  appendFile,
-  copyFile,
-  link,
-  lstat,
-  open,
-  rename,
-  rm,
-  utimes,
-  writeFile,
-} from "node:fs/promises";
+import { appendFile, copyFile, link, lstat, open, rename, rm, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
 import { makeDirectories } from "../../io/files/make-directories.ts";
 import { listDirectory } from "../../io/files/own-files.ts";
 import { removeIfEmpty } from "../../io/files/remove-tree.ts";
+import { writeSmallFile } from "../../io/files/small-files.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import {
   isCompressed,
@@ -59,7 +50,7 @@ export class StoredLog {
   create(): Promise<void> {
     return this.#changes.run(async () => {
       await makeDirectories(this.directory, 0o700);
-      await writeFile(this.path(recordName), JSON.stringify(this.task), { mode: 0o600 });
+      await writeSmallFile(this.path(recordName), JSON.stringify(this.task), { mode: 0o600 });
     });
   }
 

@@ -59,7 +59,7 @@ export const duplicateCheckMs = 1_500;
  * The batching window for assignment changes. Changes within this time of the first change are sent
  * together.
  */
-export const assignWindowMs = 2;
+export const assignWindowMs = 1;
 /** The maximum delay of a task's stop while unresponsive nodes may still route clients to it. */
 export const leavingMsMax = 2_000;
 /**

@@ -106,6 +106,15 @@ fn containers_reach_each_other_over_vxlan() {
     assert!(pings(&c4, "10.0.9.2", "56"), "adopted and working");
     apply_all(&one, first_host_ops);
 
+    let sandbox = fixture.directory("h1-netns").join("ov-1");
+    let is_known_to_bridge = || {
+        let entries = inside(&sandbox, || {
+            Ok(run("bridge", &["fdb", "show", "dev", "vxlan0"]))
+        });
+        entries.contains(&format!("{} master br0 static", mac(4)))
+    };
+    assert!(is_known_to_bridge(), "the bridge need not flood");
+
     // Move a container: a single operation points its address to another node.
     apply_all(
         &one,
@@ -133,6 +142,7 @@ fn containers_reach_each_other_over_vxlan() {
     for _ in 0..2 {
         apply_all(&one, removal.clone());
     }
+    assert!(!is_known_to_bridge());
     let left = one.network_dump().unwrap();
     assert_eq!(
         (

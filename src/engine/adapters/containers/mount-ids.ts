@@ -1,7 +1,8 @@
 /** cAdvisor ignores a container unless it finds DATA_ROOT/image/overlay2/layerdb/mounts/ID/mount-id, which dockerd writes. */
-import { symlink, writeFile } from "node:fs/promises";
+import { symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
+import { writeSmallFile } from "../../../io/files/small-files.ts";
 
 export const mountIdFile = "mount-id";
 
@@ -20,5 +21,5 @@ export async function linkMountIds(dataRoot: string): Promise<void> {
 
 /** Writes the mount-id file. Errors are ignored, because the container does not need it. */
 export async function writeMountId(containerDirectory: string, containerId: string): Promise<void> {
-  await writeFile(join(containerDirectory, mountIdFile), containerId).catch(() => {});
+  await writeSmallFile(join(containerDirectory, mountIdFile), containerId).catch(() => {});
 }

@@ -3,7 +3,7 @@
  * files.
  */
 
-import { lstat, open, rename, statfs, writeFile } from "node:fs/promises";
+import { lstat, open, rename, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { withDirectory } from "../../../io/files/atomic-files.ts";
 import {
@@ -16,6 +16,7 @@ import { isDiskFull } from "../../../io/files/disk-full.ts";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listDirectory, listManagedEntries } from "../../../io/files/own-files.ts";
 import { refuseIfMounted, removeRecursively, removeTree } from "../../../io/files/remove-tree.ts";
+import { writeSmallFile } from "../../../io/files/small-files.ts";
 import { failure } from "../../../lib/errors.ts";
 import { completeContainer } from "../../../model/complete.ts";
 import type { Container } from "../../../model/container.ts";
@@ -31,6 +32,8 @@ import { SharedMemory } from "./shared-memory.ts";
  * data, so it is kept.
  */
 const generatedFile = /^(?:config\.json\.tmp-\d+|hosts|hostname|mount-id|resolv\.conf)$/;
+/** How long the size of the disk is cached. */
+const diskSizeValidMs = 60_000;
 
 /**
  * Creates the record store in `dataRoot`. Files that must stay in memory are kept below `execRoot`.
@@ -44,6 +47,7 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
   const sharedMemory = new SharedMemory(join(execRoot, "shm"));
   const imageMounts = (id: string) => join(execRoot, "image-mounts", id);
   const queues = new Map<string, Promise<unknown>>();
+  let diskSize = { bytes: 0, validUntil: 0 };
 
   /** Runs the changes to one container's files in the order in which they were requested. */
   function runSerially<T>(id: string, work: () => Promise<T>): Promise<T> {
@@ -90,15 +94,17 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
     async writeFiles(containerId, files) {
       const directory = containerDirectory(containerId);
       const paths: Record<string, string> = {};
-      for (const [name, text] of Object.entries<string>(files)) {
+      const writes = Object.entries<string>(files).map(async ([name, text]) => {
         const path = join(directory, name);
-        const write = () => writeFile(path, text, { mode: 0o644 });
+        const write = () => writeSmallFile(path, text, { mode: 0o644 });
         await withDirectory(directory, write, 0o710).catch((error: unknown) => {
           throw toWriteError(error, path);
         });
         paths[name] = path;
-      }
-      await writeMountId(directory, containerId);
+      });
+      // No write may still be running when a failure makes the caller remove the directory.
+      await Promise.allSettled([...writes, writeMountId(directory, containerId)]);
+      await Promise.all(writes);
       return paths as typeof files;
     },
     async editFile(containerId, name, edit) {
@@ -122,8 +128,11 @@ export function createContainerRecords(dataRoot: string, execRoot: string): Cont
       return bavail * bsize;
     },
     async diskBytes() {
-      const { blocks, bsize } = await statfs(dataRoot);
-      return blocks * bsize;
+      if (performance.now() >= diskSize.validUntil) {
+        const { blocks, bsize } = await statfs(dataRoot);
+        diskSize = { bytes: blocks * bsize, validUntil: performance.now() + diskSizeValidMs };
+      }
+      return diskSize.bytes;
     },
     async remove(containerId) {
       const directory = containerDirectory(containerId);
