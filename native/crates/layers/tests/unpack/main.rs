@@ -396,3 +396,29 @@ fn the_digest_of_the_archive_itself_is_checked() {
     let result = call(&digest(&archive)).unwrap();
     assert_eq!(result["digest"], digest(&archive));
 }
+
+#[test]
+fn a_known_digest_stands_only_for_an_uncompressed_tar() {
+    let fixture = Fixture::new();
+    let tar = Builder::default().file("a", b"1").end();
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(&tar).unwrap();
+    let zipped = encoder.finish().unwrap();
+    let path = fixture.directory.join("archive");
+    let call = |archive: &[u8], diff_id: &str, name: &str| {
+        fs::write(&path, archive).unwrap();
+        let (known, destination) = (digest(archive), fixture.layer(name));
+        unpack(
+            &json!({"archive": path, "knownDigest": known, "diffId": diff_id, "destination": destination}),
+        )
+    };
+    for archive in [&tar, &zipped] {
+        let failure = call(archive, &digest(&zipped), "wrong").unwrap_err();
+        assert!(failure.message.contains("the tar has digest"), "{failure}");
+    }
+    for (archive, name) in [(&tar, "plain"), (&zipped, "zipped")] {
+        let result = call(archive, &digest(&tar), name).unwrap();
+        assert_eq!(result["diffId"], digest(&tar));
+        assert_eq!(result["digest"], digest(archive));
+    }
+}
