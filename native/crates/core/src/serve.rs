@@ -69,7 +69,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
     )?;
     containers.recover()?;
     let net_containers = Arc::clone(&containers);
-    containers.set_net(NetHandler::new(NetConfig {
+    let net = NetHandler::new(NetConfig {
         netns_dir: options
             .root
             .parent()
@@ -77,7 +77,12 @@ pub fn run(options: &Options) -> Result<(), Failure> {
             .join("netns"),
         state_dir: options.root.join(".net"),
         container_netns: Box::new(move |id| net_containers.network_namespace(id)),
-    })?);
+    })?;
+    let publisher = Arc::clone(&containers);
+    containers.set_net(net.with_hold_listener(Arc::new(move |held| {
+        let (id, client) = (held.id, held.client.to_string());
+        publisher.events.send(&calls::Event::Held { id, client });
+    })));
     let listener = listen(&options.socket)?;
     spawn_watcher(&containers)?;
     let container_pool = |name| ThreadPool::new(name, CONTAINER_THREADS_MAX, CONTAINER_CALLS_MAX);
@@ -297,7 +302,7 @@ impl Server {
         let shared = &self.container_threads;
         // The shared pool is the fallback for a pool that cannot start its first thread.
         let pools: &[&ThreadPool] = match header.call {
-            CallName::Network | CallName::NetworkDump | CallName::Resolver => {
+            CallName::Network | CallName::NetworkDump | CallName::Resolver | CallName::HoldPut => {
                 &[&self.network_threads]
             }
             CallName::Unpack => &[&self.unpack_threads],
@@ -399,6 +404,11 @@ impl Server {
             CallName::NetworkProbe => containers
                 .net()
                 .network_probe(&parse("network-probe", body)?),
+            CallName::HoldPut => containers.net().hold_put(parse("hold-put", body)?),
+            CallName::HoldList => Ok(containers.net().hold_list()),
+            CallName::ConnectionsCount => containers
+                .net()
+                .connections_count(&parse("connections-count", body)?),
             CallName::MeshPut => {
                 let settings = parse("mesh-put", body)?;
                 containers

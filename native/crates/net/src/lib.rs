@@ -1,8 +1,10 @@
 //! Node networking: bridges on the host, sandboxes with a bridge, a VXLAN device and veth pairs,
 //! and the DNS resolver that containers reach at 127.0.0.11.
 
+mod connection_counts;
 pub mod encryption;
 mod error;
+pub mod hold;
 pub mod host_bridge;
 pub mod host_filter;
 mod host_firewall;
@@ -38,13 +40,16 @@ pub mod services;
 pub mod settings;
 pub mod snapshot;
 pub mod stale;
+mod subnet;
 pub mod types;
 pub mod uplink;
 pub mod userland_proxy;
 pub mod veth;
 pub mod vni;
 
+use connection_counts::{CountRequest, Counts, Seen};
 use error::SandboxError;
+use hold::{HoldPut, Holds, OnHeld};
 use host_firewall::HostFirewall;
 use mesh::Mesh;
 use networks::{Networks, OPERATIONS_MAX};
@@ -76,6 +81,8 @@ pub struct NetHandler {
     firewall: Mutex<HostFirewall>,
     /// Opened on first use.
     mesh: Mutex<Option<Mesh>>,
+    holds: Mutex<Holds>,
+    seen_connections: Mutex<Seen>,
     resolver: Resolver,
     container_netns: Arc<ContainerNetns>,
 }
@@ -94,9 +101,53 @@ impl NetHandler {
             networks: Mutex::new(networks),
             firewall: Mutex::new(firewall),
             mesh: Mutex::new(None),
+            holds: Mutex::new(Holds::new(Arc::new(|_| {}))),
+            seen_connections: Mutex::default(),
             resolver,
             container_netns,
         })
+    }
+
+    /// Sets the function that is told of held packets.
+    pub fn with_hold_listener(mut self, on_held: OnHeld) -> Self {
+        self.holds = Mutex::new(Holds::new(on_held));
+        self
+    }
+
+    /// Applies `{holds, keepsOthers}`.
+    pub fn hold_put(&self, put: HoldPut) -> Result<Value, Failure> {
+        let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut holds = self.holds.lock().unwrap_or_else(PoisonError::into_inner);
+        let outcome = holds.put(networks.sandboxes(), put);
+        outcome.map_err(|error| error.failure("holding the connections to sleeping services"))?;
+        Ok(json!({}))
+    }
+
+    /// Returns `{waiting}`, the holds that have packets.
+    pub fn hold_list(&self) -> Value {
+        let holds = self.holds.lock().unwrap_or_else(PoisonError::into_inner);
+        json!({ "waiting": holds.waiting() })
+    }
+
+    /// Returns `{counts}`, the connections by service. The networks are not locked while the flows are
+    /// read.
+    pub fn connections_count(&self, request: &CountRequest) -> Result<Value, Failure> {
+        let seen = &self.seen_connections;
+        let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = Counts::default();
+        for sandbox in &request.sandboxes {
+            let mut networks = self.networks.lock().unwrap_or_else(PoisonError::into_inner);
+            let namespace = match networks.sandbox_namespace(&sandbox.sandbox) {
+                Err(failure) if failure.code == FailureCode::NotFound => continue,
+                other => other?,
+            };
+            drop(networks);
+            let flows = connection_counts::list_flows(&namespace)
+                .map_err(|error| error.failure("counting the connections to services"))?;
+            counts.add(sandbox, &flows, &seen);
+        }
+        *seen = counts.seen;
+        Ok(json!({ "counts": counts.by_service }))
     }
 
     /// Applies `{ops}` in order, continuing after failures. Returns `{failures}`, with one entry

@@ -179,6 +179,10 @@ impl Networks {
         self.host.filter.socket().ok()?.port().ok()
     }
 
+    pub fn sandboxes(&mut self) -> &mut Sandboxes {
+        &mut self.sandboxes
+    }
+
     /// Returns a descriptor for the network namespace of a sandbox.
     pub fn sandbox_namespace(&mut self, name: &str) -> Result<OwnedFd, Failure> {
         let opened = match self.sandboxes.require(name) {

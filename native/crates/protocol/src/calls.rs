@@ -43,6 +43,9 @@ pub enum CallName {
     FirewallChanges,
     FirewallState,
     NetworkProbe,
+    HoldPut,
+    HoldList,
+    ConnectionsCount,
     MeshPut,
     MeshRead,
     MeshUpdate,
@@ -452,6 +455,11 @@ pub enum Event {
     Health {
         container_id: String,
         status: HealthStatus,
+    },
+    /// A hold that had no packet got one. A client that missed the event can use `hold-list`.
+    Held {
+        id: String,
+        client: String,
     },
 }
 

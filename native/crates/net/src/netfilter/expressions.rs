@@ -304,6 +304,29 @@ impl Expressions {
         self.meta(0, Meta::Protocol).equals(0, &[protocol.number()])
     }
 
+    /// Matches the first packet of a TCP connection.
+    pub fn tcp_syn(self) -> Self {
+        const SYN: u8 = 0x02;
+        const SYN_AND_ACK: u8 = 0x12;
+        self.protocol(Protocol::Tcp)
+            .load(0, TCP_FLAGS)
+            .mask(0, &[SYN_AND_ACK])
+            .equals(0, &[SYN])
+    }
+
+    /// Passes the packet to a queue, or drops it if no process reads the queue.
+    pub fn queue(self, number: u16) -> Self {
+        self.add("queue", |data| data.attribute(1, &number.to_be_bytes()))
+    }
+
+    /// Like `queue`, with the NFQUEUE target of iptables.
+    pub fn queue_target(self, number: u16) -> Self {
+        let settings = [&number.to_ne_bytes()[..], &[0; 6]].concat();
+        self.add("target", |data| {
+            data.string(1, "NFQUEUE").be32(2, 0).attribute(3, &settings)
+        })
+    }
+
     /// Writes a register to the Ethernet header, which has no checksum to update.
     pub fn set_frame(self, field: Field, register: u32) -> Self {
         self.add("payload", |data| {

@@ -9,6 +9,8 @@ use crate::netlink::socket::{NetlinkError, NetlinkSocket};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const ALL_FAMILIES: u8 = 0;
+/// From TCP_CONNTRACK_SYN_SENT to TCP_CONNTRACK_CLOSE_WAIT.
+const OPEN_TCP_STATES: std::ops::RangeInclusive<u8> = 1..=5;
 
 /// A conntrack entry. The port is 0 for protocols without ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +21,10 @@ pub struct Flow {
     pub to: SocketAddr,
     /// The address that replies, which is the destination after NAT.
     pub reply_source: SocketAddr,
+    /// Distinguishes the entry from an earlier one with the same addresses.
+    pub id: u32,
+    /// True for a TCP connection that is being opened, or is open in at least one direction.
+    pub is_open: bool,
     /// The raw reply tuple, which identifies the entry for deletion. The original tuple is not
     /// used, because a client may soon reuse its port for a new connection that must be kept.
     reply: Vec<u8>,
@@ -38,7 +44,12 @@ pub fn all(socket: &mut NetlinkSocket) -> Result<Vec<Flow>, NetlinkError> {
         let reply = attributes.get(nf::CTA_TUPLE_REPLY)?;
         let (protocol, from, to) = parse_tuple(attributes.nest(nf::CTA_TUPLE_ORIG)?)?;
         let (_, reply_source, _) = parse_tuple(Attributes::new(reply))?;
+        let details = attributes.nest(nf::CTA_PROTOINFO);
+        let tcp = details.and_then(|details| details.nest(nf::CTA_PROTOINFO_TCP));
+        let state = tcp.and_then(|tcp| tcp.u8(nf::CTA_PROTOINFO_TCP_STATE));
         Some(Flow {
+            id: attributes.u32(nf::CTA_ID).unwrap_or(0),
+            is_open: state.is_some_and(|state| OPEN_TCP_STATES.contains(&state)),
             protocol,
             from,
             to,

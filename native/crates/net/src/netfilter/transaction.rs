@@ -45,6 +45,8 @@ pub const INTERFACE: DataType = DataType::new(41, 16);
 /// A MAC address, padded to two registers.
 pub const MAC: DataType = DataType::new(9, 8);
 pub const PORT: DataType = DataType::new(13, 4);
+/// A port that is not part of a concatenation, and therefore has no padding.
+pub const SINGLE_PORT: DataType = DataType::new(13, 2);
 pub const PROTOCOL_PORT: DataType = DataType::new(12, 4).and(PORT);
 pub const CHAIN: DataType = DataType::new(nf::NFT_DATA_VERDICT, 0);
 

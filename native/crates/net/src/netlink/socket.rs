@@ -12,7 +12,7 @@ use rustix::net::{
 };
 use shoal_protocol::describe;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 /// The maximum number of messages in one send.
@@ -160,6 +160,12 @@ impl NetlinkSocket {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Sends requests without waiting for replies.
+    pub fn send_all(&mut self, messages: &[Message]) -> io::Result<()> {
+        let mut chunks = messages.chunks(BATCH_MESSAGES_MAX);
+        chunks.try_for_each(|chunk| self.send(chunk, 0, 0).map(drop))
     }
 
     /// Sends one request and waits for its acknowledgement.
@@ -336,6 +342,12 @@ impl NetlinkSocket {
             rest = rest.get(aligned(length)..).unwrap_or(&[]);
         }
         Ok(())
+    }
+}
+
+impl AsFd for NetlinkSocket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.fd.as_fd()
     }
 }
 
