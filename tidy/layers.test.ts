@@ -4,7 +4,9 @@ import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
 const features =
-  "volumes access stacks policy http alerts logs distance maintenance mesh scaling".split(" ");
+  "volumes access stacks policy http alerts logs distance maintenance mesh scaling sleep".split(
+    " ",
+  );
 
 /**
  * Code that only decides, apart from its adapters. It uses no Node module, package, clock,

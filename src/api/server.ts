@@ -21,6 +21,7 @@ import { shoalVersion } from "../lib/version.ts";
 import { logRoutes } from "../logs/api/logs.ts";
 import { rebootRoutes } from "../maintenance/api/reboots.ts";
 import { meshRoutes } from "../mesh/api/mesh.ts";
+import { wakeRoutes } from "../sleep/api/wake.ts";
 import { serviceRevisionRoutes, stackRoutes } from "../stacks/api/stacks.ts";
 import { managedVolumeRoutes } from "../volumes/api/managed-volumes.ts";
 import { volumeBackupRoutes } from "../volumes/api/volume-backups.ts";
@@ -85,6 +86,7 @@ const routeGroups: readonly ((routes: RouteTable, context: ApiContext) => void)[
   stackRoutes,
   placementRoutes,
   rolloutRoutes,
+  wakeRoutes,
   managedVolumeRoutes,
   volumeBackupRoutes,
   meshRoutes,

@@ -61,6 +61,8 @@ export interface ServiceBackend {
   get(reference: string): Promise<Service>;
   /** Pauses or resumes an update, or promotes or aborts its canaries. */
   controlRollout(reference: string, operation: RolloutOperation): Promise<void>;
+  /** Ends the sleep of a service. It does nothing if the service is awake. */
+  wake(reference: string): Promise<void>;
   /** Returns the verdict on one service, or on all if `reference` is null. They are keyed by service ID. */
   health(reference: string | null): Promise<ReadonlyMap<string, ServiceHealth>>;
   /** Returns the task counts, keyed by service ID. */

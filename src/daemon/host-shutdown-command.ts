@@ -52,8 +52,8 @@ export async function shutDownHost(configured: DaemonPaths, log: Log): Promise<v
   });
 
   const exited = new Set<string>();
-  native.onEvent(({ event, containerId }) => {
-    if (event === "exit") exited.add(containerId);
+  native.onEvent((event) => {
+    if (event.event === "exit") exited.add(event.containerId);
   });
   const { containers } = await withTimeout(native.call("list", {}), replyTimeoutMs);
   const running = containers.filter(({ status }) => status === "running" || status === "paused");

@@ -23,6 +23,7 @@ import type { Network } from "../model/network.ts";
 import type { Proxies } from "../model/proxies.ts";
 import type { NodeNetworks } from "../overlay-net/node/node-networks.ts";
 import { createTaskSources } from "../scaling/node/adapters/task-sources.ts";
+import { createSleepHost } from "../sleep/node/adapters/core-host.ts";
 import { createResticStore } from "../volumes/backup/adapters/restic-store.ts";
 import { parseBackupRepository } from "../volumes/model/backup-repository.ts";
 import type { BackupSnapshot } from "../volumes/model/backup-snapshot.ts";
@@ -147,6 +148,7 @@ export function createWorkerOpener(dependencies: {
         networks: afterFirstPaths(networks, mesh, clock),
         mesh,
         httpProxy,
+        sleepHost: createSleepHost(dependencies.native, engine, dependencies.networks.holdProblem),
         loadSources: { ...createTaskSources(engine, dependencies.corePath), proxy: httpProxy },
         onLogAssignment: (assignment) => dependencies.logs.assign(assignment),
         onReboot: (order) => void dependencies.rebooter.obey(order),

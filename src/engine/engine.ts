@@ -104,6 +104,8 @@ export interface Engine {
   readonly volumes: Volumes;
   readonly freezer: Pick<VolumeFreezer, "freeze">;
   readonly execs: ExecBackend;
+  /** Returns true if an exec runs in the container. */
+  hasActiveExec(id: string): boolean;
   readonly control: ContainerControl;
   readonly deadlines: ContainerDeadlines;
   /**
@@ -173,6 +175,7 @@ class NativeEngine implements Engine {
   readonly volumes: Volumes;
   readonly freezer: VolumeFreezer;
   readonly execs: Execs;
+  readonly hasActiveExec = (id: string): boolean => this.execs.hasRunning(id);
   readonly deadlines: ContainerDeadlines;
   readonly control: ContainerControl;
   readonly #options: EngineOptions;
@@ -279,6 +282,7 @@ class NativeEngine implements Engine {
     const { native } = this.#options;
     this.#unsubscribers.push(
       native.onEvent((event) => {
+        if (event.event === "held") return;
         const { containerId } = event;
         switch (event.event) {
           case "oom":

@@ -2,8 +2,10 @@
  * Determines which ports and virtual IPs a service needs, and whether they are allocated, from the
  * service's row alone.
  */
+import { isRouted } from "./http-routes.ts";
 import type { PublishedPort } from "./port.ts";
 import type { Endpoint, Service, ServiceSpec } from "./service.ts";
+import { canSleep } from "./sleep.ts";
 import type { NetworkAttachmentSpec } from "./task.ts";
 
 /** Network targets that are local to each node: the host namespace and the default bridge. */
@@ -30,6 +32,11 @@ export function publishesIngress({ ports }: Pick<ServiceSpec, "ports">): boolean
 export function virtualNetworks(spec: Pick<ServiceSpec, "endpointMode" | "task">): string[] {
   if (spec.endpointMode === "dnsrr") return [];
   return spec.task.networks.filter(isClusterNetwork).map(({ target }) => target);
+}
+
+/** Returns whether the HTTP proxies need a virtual IP, at which their requests wait for a task. */
+export function needsHttpAddress({ labels }: Pick<ServiceSpec, "labels">): boolean {
+  return canSleep(labels) && isRouted(labels);
 }
 
 /**
@@ -73,10 +80,10 @@ export function needsEndpointAllocation({
   const onTaskNetworks = virtualAddresses.filter(({ networkId }) =>
     requiredNetworks.includes(networkId),
   );
-  // A virtual IP on any other network is the one on the ingress network.
+  // A virtual IP on any other network is that of the ingress network or of the HTTP proxies.
   const otherCount = virtualAddresses.length - onTaskNetworks.length;
   return (
     onTaskNetworks.length !== requiredNetworks.length ||
-    otherCount !== (publishesIngress(spec) ? 1 : 0)
+    otherCount !== Number(publishesIngress(spec)) + Number(needsHttpAddress(spec))
   );
 }

@@ -1,10 +1,12 @@
 /** Reads and validates the policy by which the leader decides the replica count of a service. */
+
 import { isClusterNetwork } from "./endpoint.ts";
 import { isExclusive } from "./exclusive.ts";
 import { isRouted } from "./http-routes.ts";
 import { invalidLabel, type LabelDefinition, labelText, readLabel, shoalLabels } from "./labels.ts";
 import type { QueueAddress, ScaleRange } from "./scale-labels.ts";
 import type { ServiceSpec } from "./service.ts";
+import { findSleepConflict } from "./sleep-conflicts.ts";
 import { isPerSlot, localVolumes } from "./task-volumes.ts";
 import { declaredWriters } from "./volume-declarations.ts";
 import { hasOneWriter, readOnlyAdvice, writtenMounts } from "./volume-writers.ts";
@@ -92,6 +94,7 @@ function findConflict(spec: ServiceSpec): Conflict | null {
   return (
     findMetricConflict(spec) ??
     findRangeConflict(spec, range) ??
+    (range.min === 0 ? findZeroConflict(spec) : null) ??
     (range.max > 1 ? findReplicaConflict(spec, range) : null)
   );
 }
@@ -136,6 +139,12 @@ function findRangeConflict(spec: ServiceSpec, { min, max }: ScaleRange): Conflic
   }
   const reason = `it has no effect while the maximum of ${scale.key} is 1`;
   return max === 1 ? refuse(spec, [...metricLabels, scaleDownAfter], reason) : null;
+}
+
+function findZeroConflict(spec: ServiceSpec): Conflict | null {
+  const reason = findSleepConflict(spec);
+  if (reason === null) return null;
+  return [scale, `the service cannot sleep, because ${reason}, or set the minimum to 1`];
 }
 
 function findReplicaConflict({ labels, task }: ServiceSpec, { min }: ScaleRange): Conflict | null {

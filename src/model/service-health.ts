@@ -7,6 +7,8 @@ export type HealthState =
   | "healthy"
   /** The service has no replicas, or its tasks have finished and are not restarted. */
   | "stopped"
+  /** The service was idle, and its next client wakes it. */
+  | "sleeping"
   | "starting"
   | "updating"
   /** An operator or a canary holds the update. */
@@ -35,6 +37,7 @@ export type HealthState =
 export const healthStates: Readonly<Record<HealthState, HealthSeverity>> = {
   healthy: "ok",
   stopped: "ok",
+  sleeping: "ok",
   starting: "notice",
   updating: "notice",
   held: "notice",

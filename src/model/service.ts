@@ -143,6 +143,16 @@ export interface ScalingStatus {
   readonly missingMetric: string | null;
 }
 
+/** A sleep does not change the replica count to 0, so the service keeps its quota and its volumes. */
+export interface SleepState {
+  readonly id: string;
+  /** While it is `closing`, the tasks still run, and the nodes confirm that they have no client. */
+  readonly phase: "closing" | "asleep";
+  readonly since: InstantMs;
+  /** The state applies only while the service has this spec version. */
+  readonly specVersion: number;
+}
+
 /** The current run of a job. */
 export interface JobStatus {
   /** The number of the run, starting at 0. Each task records the iteration that it belongs to. */
@@ -237,4 +247,8 @@ export interface Service extends Stored {
   readonly updatedBy?: string | null;
   /** True while a rebalance that a user requested still has tasks to move. */
   readonly isRebalancing?: boolean;
+  /** Use `readSleep` to read this field, because it can remain set after an update. */
+  readonly sleep?: SleepState | null;
+  /** `cause` completes the sentence "It was woken by ...". */
+  readonly lastWake?: { readonly at: InstantMs; readonly cause: string };
 }

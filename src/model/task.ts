@@ -338,7 +338,8 @@ export interface Task extends Stored {
   readonly suspension?: Suspension | null;
   /**
    * Set if the task stopped because its node went silent, was shut down or could not start it, to
-   * release a managed volume, or at the timeout of its job. Such a stop is no restart attempt.
+   * release a managed volume, at the timeout of its job, or because its service went to sleep. Such a
+   * stop is no restart attempt.
    */
   readonly stopReason?:
     | "node-silent"
@@ -347,7 +348,10 @@ export interface Task extends Stored {
     | "job-timeout"
     | "original-returned"
     | "volume-switch"
+    | "sleep"
     | null;
+  /** The node of the task that ran before the service slept. It has the image, so it is preferred. */
+  readonly lastNodeId?: string;
   /** The nodes from which the preceding tasks of the slot were withdrawn before they started. */
   readonly withdrawnFrom?: readonly string[];
   /** When the task was placed, if it had waited for a blocked node. That wait fails no update. */

@@ -29,7 +29,7 @@ export interface ScheduleResult {
 /**
  * Places tasks in three phases:
  * 1. Tasks that already have a node (global services) are checked against that node.
- * 2. Tasks return to the node that has their data, if it passes the filters.
+ * 2. Tasks return to the node that has their data, or on which they slept, if it passes the filters.
  * 3. The rest are placed by group (service and spec version), in order of first appearance. Each
  *    group sees the resources that earlier groups took.
  */
@@ -50,7 +50,7 @@ export function* scheduleInSteps(
   });
   const rest = yield* filterInSteps(
     tasks,
-    (task) => task.nodeId === null && !plan.placeOnDataNode(task),
+    (task) => task.nodeId === null && !plan.placeOnFormerNode(task),
   );
   for (const group of orderByAffinity(yield* groupTasks(rest))) {
     yield* plan.spread(group);
@@ -151,12 +151,13 @@ class Plan implements ScheduleResult {
   }
 
   /**
-   * Places a task on the node that has its data. Returns false if there is no such node or a filter
-   * rejects it.
+   * Places a task on the node that has its data, or else on its node before a sleep. Returns false
+   * if there is no such node or a filter rejects it.
    */
-  placeOnDataNode(task: Task): boolean {
-    const view = task.data === undefined ? undefined : this.#nodes.get(task.data.nodeId);
-    if (view === undefined) return false;
+  placeOnFormerNode(task: Task): boolean {
+    const nodeId = task.data?.nodeId ?? task.lastNodeId;
+    const view = nodeId === undefined ? undefined : this.#nodes.get(nodeId);
+    if (view === undefined || (task.data === undefined && isAvoided(view.node))) return false;
     const requirements = taskRequirements(task);
     const candidate = this.#toCandidate(view, requirements);
     if (findRejectingFilter(requirements, candidate) !== null) return false;

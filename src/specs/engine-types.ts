@@ -147,6 +147,11 @@ export interface ServiceJson {
     readonly Message?: string;
   } | null;
   readonly JobStatus?: { readonly JobIteration: { readonly Index?: number } };
+  /** A Shoal extension for services that can sleep. */
+  readonly SleepStatus?: {
+    readonly State: "awake" | "closing" | "asleep";
+    readonly Since?: string;
+  };
   readonly ServiceStatus?: {
     readonly RunningTasks: number;
     readonly DesiredTasks: number;

@@ -266,6 +266,9 @@ const requests: { readonly [Call in NativeCall]: Extract<NativeRequest, { call: 
     pings: [{ address: "247.0.0.2", bytes: 44 }],
   },
   "mesh-remove": { id: 45, call: "mesh-remove" },
+  "hold-put": { id: 60, call: "hold-put", holds: [], keepsOthers: false },
+  "hold-list": { id: 61, call: "hold-list" },
+  "connections-count": { id: 62, call: "connections-count", sandboxes: [] },
   "network-probe": {
     id: 28,
     call: "network-probe",
@@ -457,6 +460,9 @@ const results: NativeResults = {
   "mesh-read": { state: null },
   "mesh-update": { state: null },
   "mesh-remove": { state: null },
+  "hold-put": {},
+  "hold-list": { waiting: [{ id: "s1", client: "10.0.1.6" }] },
+  "connections-count": { counts: { s1: { open: 2, opened: 1 } } },
   "network-probe": { answered: [true] },
   resolver: {},
   unpack: { digest: gzipDigest, ...tar },
@@ -547,6 +553,7 @@ const events: readonly NativeEvent[] = [
   { event: "exec-exit", containerId, execId: "e1", ...execExit },
   { event: "health", containerId, status: "unhealthy" },
   { event: "pause-expired", containerId },
+  { event: "held", id: "s1", client: "10.0.1.6" },
 ];
 
 function byId(frames: readonly unknown[]): readonly unknown[] {

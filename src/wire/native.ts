@@ -18,6 +18,7 @@ import type {
 } from "./native-network.ts";
 import type { PolicyOp } from "./native-policy.ts";
 import type { OciProcess, OciSpec } from "./oci.ts";
+import type { HeldClient, NativeSleepCall, NativeSleepResults } from "./sleep.ts";
 
 export type * from "./native-network.ts";
 
@@ -363,6 +364,7 @@ export type NativeRequest = {
   | { readonly call: "network-features" }
   | NativeFirewallCall
   | NativeMeshCall
+  | NativeSleepCall
   /** Sends pings from a sandbox, or from the host if `sandbox` is null. */
   | {
       readonly call: "network-probe";
@@ -452,7 +454,10 @@ export type NativeCall = NativeRequest["call"];
  * The result of each call. Calls that stream an archive reply with `{}` before the archive and with
  * this result after it.
  */
-export interface NativeResults extends NativeFirewallResults, NativeMeshResults {
+export interface NativeResults
+  extends NativeFirewallResults,
+    NativeMeshResults,
+    NativeSleepResults {
   readonly hello: {
     readonly version: number;
     readonly pid: number;
@@ -493,6 +498,8 @@ export interface NativeResults extends NativeFirewallResults, NativeMeshResults 
     readonly encryption?: NativeEncryption;
     /** True while the node has filters of a network policy. */
     readonly hasPolicy?: true;
+    /** True while the kernel may hold the connections to sleeping services. */
+    readonly hasHolds?: true;
   };
   /**
    * `encryption` is the reason why the kernel cannot encrypt overlay traffic, or null if it can.
@@ -522,6 +529,8 @@ export type NativeEvent =
    * `delete`.
    */
   | ({ readonly event: "exit"; readonly containerId: string } & NativeExit)
+  /** A hold that had no packet got one. */
+  | ({ readonly event: "held" } & HeldClient)
   | { readonly event: "oom"; readonly containerId: string }
   /** The monitor resumed the container because the time limit of its pause had passed. */
   | { readonly event: "pause-expired"; readonly containerId: string }

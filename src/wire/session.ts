@@ -14,6 +14,7 @@ import type { LogAssignment } from "./logs.ts";
 import type { MeshAssignment, MeshToAgent, MeshToManager } from "./mesh.ts";
 import type { RightsSummary } from "./node-rights.ts";
 import type { ScalingToAgent, ScalingToManager } from "./scaling.ts";
+import type { EndpointSleep, SleepToManager } from "./sleep.ts";
 import type { VolumeAssignment, VolumeReport } from "./volumes.ts";
 
 export const sessionVersion = 1;
@@ -21,6 +22,7 @@ export const sessionVersion = 1;
 export type ToManager =
   | MeshToManager
   | ScalingToManager
+  | SleepToManager
   | {
       readonly kind: "hello";
       readonly version: number;
@@ -269,6 +271,8 @@ export interface ServiceEndpoint {
   readonly prefersNearest?: true;
   /** True if the node must report the connections that it routes to the service. */
   readonly countsConnections?: true;
+  /** Set if the service can sleep. */
+  readonly sleep?: EndpointSleep;
 }
 export interface IngressPort extends PublishedPort {
   /**

@@ -1,4 +1,5 @@
 /** What a node's agent needs from its daemon. */
+
 import type { Clock } from "../lib/clock.ts";
 import type { Log } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
@@ -7,6 +8,7 @@ import type { AgentMesh } from "../mesh/node/node-mesh.ts";
 import type { NodeDescription, NodeLoad } from "../model/node.ts";
 import type { Networks } from "../overlay-net/node/networks.ts";
 import type { LoadSources } from "../scaling/node/reporter.ts";
+import type { SleepHost } from "../sleep/node/sleep-agent.ts";
 import type { VolumeHost } from "../volumes/node/volume-host.ts";
 import type { HttpAssignment, TrafficSample } from "../wire/http.ts";
 import type { LogAssignment } from "../wire/logs.ts";
@@ -46,6 +48,8 @@ export interface AgentOptions {
   readonly mesh?: AgentMesh;
   /** If absent, the node reports nothing about services with `shoal.scale`. */
   readonly loadSources?: LoadSources;
+  /** If absent, the node confirms no sleep and wakes no service. */
+  readonly sleepHost?: SleepHost;
   readonly onLogAssignment?: (assignment: LogAssignment) => void;
   readonly onReboot?: (order: RebootOrder) => void;
   readonly db: WorkerDb;

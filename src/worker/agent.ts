@@ -11,8 +11,10 @@ import type { NetworkSecrets } from "../model/encryption.ts";
 import type { NodeDescription } from "../model/node.ts";
 import type { TaskStatus } from "../model/task.ts";
 import { isBefore, isTerminal } from "../model/task-state.ts";
+import type { NetworkAssignment } from "../overlay-net/node/networks.ts";
 import { markSuspects } from "../overlay-net/plan/backends.ts";
 import { ScaleReporter } from "../scaling/node/reporter.ts";
+import { SleepAgent } from "../sleep/node/sleep-agent.ts";
 import { VolumeReconciler } from "../volumes/node/reconciler.ts";
 import { defaultLogAssignment } from "../wire/logs.ts";
 import {
@@ -102,6 +104,7 @@ class WorkerAgent implements Agent {
   readonly #session: Session;
   readonly #reports: StatusReports;
   readonly #leases: TaskLeases;
+  readonly #sleep: SleepAgent | undefined;
   readonly #scaling: ScaleReporter | undefined;
   readonly #semaphore = new Semaphore(concurrentStartsMax);
   readonly #runners = new Map<string, TaskRunner>();
@@ -165,13 +168,20 @@ class WorkerAgent implements Agent {
       this.#session.send({ kind: "status", updates }),
     );
     this.#leases = new TaskLeases(options, this.#runners, (message) => this.#session.send(message));
+    const send = (message: ToManager) => this.#session.send(message);
+    const sleep =
+      options.sleepHost && new SleepAgent({ host: options.sleepHost, send, clock: options.clock });
+    this.#sleep = sleep;
     this.#scaling =
       options.loadSources &&
       new ScaleReporter({
-        sources: options.loadSources,
+        sources: {
+          ...options.loadSources,
+          ...(sleep && { countConnections: () => sleep.countConnections() }),
+        },
         assignments: () => this.#assignments,
         isRunning: (taskId) => this.#reports.get(taskId)?.state === "running",
-        send: (message) => this.#session.send(message),
+        send,
         clock: options.clock,
         log: options.log,
       });
@@ -216,6 +226,7 @@ class WorkerAgent implements Agent {
         if (connected) this.hostShutdown.repeatNotice();
         if (connected) this.#leases.request();
         if (connected) this.volumes.sessionStarted();
+        if (connected) this.#sleep?.sessionStarted();
       },
       onGoodbye: (reason) => options.onGoodbye?.(reason),
       load: options.load ?? (() => null),
@@ -291,7 +302,9 @@ class WorkerAgent implements Agent {
     networks.onApplied((applied) => {
       const revision = applied - this.#revisionBase;
       if (this.#isAssigned && revision > 0) this.#session.send({ kind: "applied", revision });
+      this.#sleep?.applied(applied);
     });
+    this.#sleep?.start();
     this.#options.httpProxy?.onTraffic((samples) =>
       this.#session.send({ kind: "http-traffic", samples }),
     );
@@ -321,6 +334,7 @@ class WorkerAgent implements Agent {
     this.#options.conditions?.setClockOffset(0);
     this.#leases.stop();
     this.#scaling?.stop();
+    this.#sleep?.stop();
     this.#cancelDescribe();
     this.#session.stop();
     this.#reports.stop();
@@ -514,6 +528,8 @@ class WorkerAgent implements Agent {
         getWaitReason: (assignedTask, step) =>
           (this.#adoptedTasks.has(task.id) ? null : blockedReason(conditions)) ??
           findHandoverReason(assignedTask, step, this.#runners.values()),
+        listPublishedPorts: () =>
+          this.#assignments.endpoints.get(task.serviceId)?.ingressPorts.map((p) => p.target) ?? [],
         findNodeFault: (error) => findNodeFault(conditions, task, error),
         report,
         onRemoved: (taskId) => this.#onRemoved(taskId),
@@ -574,7 +590,7 @@ class WorkerAgent implements Agent {
     this.#networkAssignments = state;
     const mesh = this.#options.mesh?.tunnels ?? null;
     const suspects = new Set([...this.#suspects, ...(mesh?.unreachable ?? [])]);
-    this.#options.networks.assign({
+    const assignment: NetworkAssignment = {
       revision: state.revision,
       nodeId: this.#options.nodeId,
       localAddress: this.#requireDescription().dataPathAddress,
@@ -588,7 +604,9 @@ class WorkerAgent implements Agent {
       ...(this.#networkSecrets !== undefined && { secrets: this.#networkSecrets }),
       ...(state.isSynced && { places: heldAttachments(state.tasks.values()) }),
       ...findProxyAttachment(state.tasks.values()),
-    });
+    };
+    this.#sleep?.assign(assignment);
+    this.#options.networks.assign(assignment);
   }
 
   #peerAddresses(): readonly string[] {

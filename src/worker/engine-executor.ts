@@ -13,7 +13,13 @@ import { genericResourceEnvironment } from "../model/generic-resources.ts";
 import { readRouting } from "../model/http-routes.ts";
 import { listImagePulls } from "../model/image-mounts.ts";
 import { readLabel, shoalLabels } from "../model/labels.ts";
-import { isHealthProbe, readinessArguments, withHealthProbe } from "../model/probes.ts";
+import {
+  isHealthProbe,
+  readinessArguments,
+  readReadinessProbe,
+  withHealthProbe,
+} from "../model/probes.ts";
+import { canSleep } from "../model/sleep.ts";
 import { type ContainerSpec, type Mount, taskName } from "../model/task.ts";
 import { readTaskApiAccess, type TaskApiAccess, taskSocketTarget } from "../model/task-api.ts";
 import { resolveTaskDevices } from "../model/task-devices.ts";
@@ -22,7 +28,7 @@ import type { AssignedTask } from "../wire/session.ts";
 import type { Executor } from "./executor.ts";
 import { drainMsMax, listenNoticeMs, listenPollMsMax, listenPollMsMin } from "./limits.ts";
 import { oomScore } from "./out-of-memory.ts";
-import { findListenProblem, type Listener } from "./routed-ports.ts";
+import { findListenProblem, findWakeProblem, type Listener } from "./routed-ports.ts";
 
 const taskIdLabel = "com.docker.swarm.task.id";
 
@@ -108,7 +114,7 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const { health } = await engine.waitUntilHealthKnown(taskContainerId(taskId), signal);
       return health === null || health.status === "healthy";
     },
-    async waitUntilListening({ id, spec, serviceLabels, attachments }, onWait, signal) {
+    async waitUntilListening({ id, spec, serviceLabels, attachments }, onWait, signal, published) {
       const { ports } = readRouting(serviceLabels);
       const address = attachments.at(-1)?.address;
       const { readListeners } = options;
@@ -116,14 +122,18 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
       const canRedirect = spec.container.capabilityAdd.some((name) =>
         /NET_ADMIN|^ALL$/i.test(name),
       );
-      if (ports.length === 0 || address === undefined || !readListeners || canRedirect) return true;
+      const isWoken = canSleep(serviceLabels) && readReadinessProbe(serviceLabels) === null;
+      const hasCheck = ports.length > 0 || isWoken;
+      if (!hasCheck || address === undefined || !readListeners || canRedirect) return true;
       for (let waitedMs = 0; ; ) {
-        const { state, pid, sandboxed } = await engine.get(taskContainerId(id));
+        const { state, pid, sandboxed, health } = await engine.get(taskContainerId(id));
         if (state !== "running") return false;
         // The host does not see the sockets of a sandbox.
-        const reason = sandboxed
-          ? null
-          : findListenProblem(await readListeners(pid), ports, address);
+        if (sandboxed) return true;
+        const listeners = await readListeners(pid);
+        const reason =
+          findListenProblem(listeners, ports, address) ??
+          (isWoken && health === null ? findWakeProblem(listeners, published ?? []) : null);
         if (reason === null) return true;
         if (waitedMs >= listenNoticeMs) onWait(reason);
         const delayMs = Math.min(listenPollMsMax, listenPollMsMin + waitedMs / 10);

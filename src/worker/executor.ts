@@ -75,13 +75,14 @@ export interface Executor {
    */
   waitUntilHealthy(taskId: string, signal: AbortSignal): Promise<boolean>;
   /**
-   * Waits until a started task listens on the ports of its routes. `onWait` receives the reason if
-   * that takes a while. Resolves to false if the task has exited.
+   * Waits until a started task listens on the ports of its routes, and on `publishedPorts` if its
+   * service can sleep. `onWait` receives the reason if that takes a while. Resolves to false if the task has exited.
    */
   waitUntilListening?(
     task: AssignedTask,
     onWait: (reason: string) => void,
     signal: AbortSignal,
+    publishedPorts?: readonly number[],
   ): Promise<boolean>;
   /**
    * Resolves when the container has exited. An unhealthy container is stopped. Rejects with

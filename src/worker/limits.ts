@@ -86,8 +86,8 @@ export const leaveNetworksMs = 3_000;
 export const drainMsMax = 2_000;
 /** The same limit for a task whose volume moves. No other task takes new connections meanwhile. */
 export const moveDrainMsMax = 200;
-/** How often a new task with a route is examined until it listens. The interval grows between these. */
-export const listenPollMsMin = 20;
+/** How often a new task that has a route or can sleep is examined until it listens. The interval grows between these. */
+export const listenPollMsMin = 5;
 export const listenPollMsMax = 500;
 /** After this time, the task's status says what it waits for. */
 export const listenNoticeMs = 1_000;

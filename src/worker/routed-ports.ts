@@ -1,4 +1,4 @@
-/** Decides whether a task listens where the HTTP proxies will connect. */
+/** Decides whether a task listens where the HTTP proxies, or the clients that have woken it, will connect. */
 
 /** A listening socket. `host` is its address as the kernel prints it in /proc/PID/net/tcp. */
 export interface Listener {
@@ -30,4 +30,21 @@ export function findListenProblem(
   const others = [...new Set(reachable.map((listener) => listener.port))].sort((a, b) => a - b);
   const hint = others.length > 0 ? `, but on ${others.slice(0, listedPortsMax).join(", ")}` : "";
   return `it does not listen on port ${port} of the label shoal.http${hint}`;
+}
+
+/** Returns why the clients that wait for a task would be refused, or null. */
+export function findWakeProblem(
+  listeners: readonly Listener[],
+  publishedPorts: readonly number[],
+): string | null {
+  const reachable = listeners.filter(({ host }) => !isLoopback(host));
+  const port = publishedPorts.find((number) => !reachable.some((one) => one.port === number));
+  if (port === undefined && reachable.length > 0) return null;
+  const subject = port === undefined ? "any TCP port" : `its published port ${port}`;
+  return `it does not listen on ${subject}, which a service that sleeps must do unless it has a health check`;
+}
+
+/** Matches 127.0.0.0/8, also mapped to IPv6, and ::1. */
+function isLoopback(host: string): boolean {
+  return /^(0{16}FFFF0000)?\w{6}7F$|^0{24}01000000$/.test(host);
 }

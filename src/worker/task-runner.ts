@@ -41,6 +41,8 @@ export interface RunnerOptions {
   readonly getWaitReason?: (task: AssignedTask, step: "prepare" | "start") => string | null;
   /** Returns the condition of the node that explains why a task did not start, or null. */
   readonly findNodeFault?: (error: unknown) => Promise<string | null>;
+  /** Returns the task's ports that its service publishes on every node. */
+  readonly listPublishedPorts?: () => readonly number[];
   readonly report: (taskId: string, status: TaskStatus) => void;
   /** Called when the task is no longer assigned and its container has been removed. */
   readonly onRemoved: (taskId: string) => void;
@@ -242,7 +244,8 @@ export class TaskRunner {
     if (!(await executor.waitUntilHealthy(this.#task.id, signal))) return false;
     const onWait = (reason: string) =>
       this.#report("starting", "starting", { error: notReadyPrefix + reason });
-    return (await executor.waitUntilListening?.(this.#task, onWait, signal)) ?? true;
+    const published = this.#options.listPublishedPorts?.();
+    return (await executor.waitUntilListening?.(this.#task, onWait, signal, published)) ?? true;
   }
 
   /** Returns null when the task is ready, or its exit if it ends first. */

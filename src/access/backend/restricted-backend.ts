@@ -171,6 +171,7 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
     remove: async (reference) => redactErrors(scope, services.remove(find(reference).id)),
     controlRollout: async (reference, operation) =>
       redactErrors(scope, services.controlRollout(find(reference).id, operation)),
+    wake: async (reference) => redactErrors(scope, services.wake(find(reference).id)),
     async health(reference) {
       const verdicts = await services.health(reference === null ? null : find(reference).id);
       const redact = (error: string) =>
@@ -189,7 +190,9 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
       const Metrics = scaling.Metrics.map((item) =>
         item.Metric === "queue" ? { ...item, Problem: item.Problem && hiddenErrorText } : item,
       );
-      return { ...scaling, Metrics };
+      // Viewers see the addresses of clients neither here nor in the access log.
+      const Sleep = scaling.Sleep && { ...scaling.Sleep, LastWake: null };
+      return { ...scaling, Metrics, ...(Sleep && { Sleep }) };
     },
     async explain(reference) {
       const explanations = await services.explain(find(reference).id);

@@ -2,6 +2,7 @@
 
 import type { ServiceCounts } from "../../backend/services.ts";
 import type { JobStatus, Service, UpdateStatus } from "../../model/service.ts";
+import { canSleep, readSleep } from "../../model/sleep.ts";
 import { omitEmpty, omitNull } from "./omit-empty.ts";
 import { writeEndpointSpec, writePort, writeServiceSpec } from "./service-spec.ts";
 import { writeMeta } from "./stored.ts";
@@ -26,6 +27,7 @@ export function writeService(
     Endpoint: writeEndpoint(service, defaults),
     UpdateStatus: service.updateStatus === null ? null : writeUpdateStatus(service.updateStatus),
     JobStatus: service.job === undefined ? null : writeJobStatus(service.job),
+    SleepStatus: writeSleepStatus(service),
     ServiceStatus: options.counts
       ? {
           RunningTasks: options.counts.running,
@@ -49,6 +51,13 @@ function writeEndpoint({ spec, endpoint }: Service, defaults: boolean): object {
       })),
     }),
   };
+}
+
+/** This field is a Shoal extension. */
+function writeSleepStatus(service: Service): object | null {
+  if (!canSleep(service.spec.labels)) return null;
+  const sleep = readSleep(service);
+  return omitNull({ State: sleep?.phase ?? "awake", Since: sleep && formatTime(sleep.since) });
 }
 
 function writeJobStatus({ iteration, startedAt }: JobStatus): object {

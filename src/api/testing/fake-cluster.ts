@@ -53,6 +53,7 @@ export function fakeCluster(
       list: async () => state.services,
       get: async (reference) => service(reference),
       controlRollout: async () => {},
+      wake: async () => {},
       health: async () => new Map(),
       counts: async () => new Map([[ids.service, { running: 1, desired: 2, completed: 0 }]]),
       create: async (spec) => {

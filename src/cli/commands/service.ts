@@ -7,6 +7,7 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import { scalingText } from "../../scaling/cli/explain.ts";
 import { describeFixedCount } from "../../scaling/model/count.ts";
 import type { ScalingJson } from "../../scaling/model/status.ts";
+import { wake } from "../../sleep/cli/wake.ts";
 import type {
   ExplanationJson,
   NetworkJson,
@@ -425,6 +426,7 @@ export const serviceGroup: GroupSpec = {
     scale,
     update,
     ...rolloutCommands,
+    wake,
   ].sort((a, b) => (a.name < b.name ? -1 : 1)),
 };
 

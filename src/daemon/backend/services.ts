@@ -25,12 +25,14 @@ import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import { contextLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ServiceSpec } from "../../model/service.ts";
+import { sleepWarnings } from "../../model/sleep-conflicts.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { policyWarnings } from "../../policy/control/refused-clients.ts";
 import { readScaling } from "../../scaling/backend/calculation.ts";
 import { ignoredCountWarnings } from "../../scaling/model/count.ts";
 import { constraintWarnings } from "../../scheduler/constraint-warnings.ts";
+import { requestWake } from "../../sleep/control/wake.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import {
   labelChangeWarnings,
@@ -108,6 +110,11 @@ export function createServiceBackend(options: ServiceBackendOptions): ServiceBac
         const acceptsUpdates = swarm.manager().raft.diskStatus().mode === "open";
         return controlRollout(view, reference, operation, clock.now(), acceptsUpdates);
       });
+    },
+    async wake(reference) {
+      await change(reference, (view) => ({
+        group: requestWake(lookUp(view, "services", reference), clock.now()),
+      }));
     },
     async remove(reference) {
       await change(reference, (view) => removeService(view, reference));
@@ -192,5 +199,6 @@ function collectWarnings(view: View, spec: ServiceSpec, group: ActionGroup): str
     ...missingSecretWarnings(spec, view),
     ...blockedNodeWarnings(spec, view),
     ...trafficWarnings(view, group),
+    ...sleepWarnings(spec),
   ];
 }

@@ -1,10 +1,12 @@
 /** Publishes a manager's store changes as swarm-scoped events for `docker events`. */
+
 import type { EventLog } from "../../engine/event-log.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { EngineEvent } from "../../model/event.ts";
 import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
+import { isAsleep } from "../../model/sleep.ts";
 import type { Labels } from "../../model/stored.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { dataNotice } from "../../model/task-notice.ts";
@@ -141,6 +143,7 @@ function recordServiceChanges(
   if (oldMode.kind === "replicated" && newMode.kind === "replicated") {
     recordChange(attributes, "replicas", String(oldMode.replicas), String(newMode.replicas));
   }
+  recordChange(attributes, "asleep", String(isAsleep(before)), String(isAsleep(after)));
   const change = after.scaling?.lastChange ?? null;
   if (change !== null && change.at !== before.scaling?.lastChange?.at) {
     attributes["scale.reason"] = change.reason;

@@ -149,6 +149,10 @@ export class Execs implements ExecBackend {
       .map(({ id }) => id);
   }
 
+  hasRunning(containerId: string): boolean {
+    return this.activeIds(containerId).some((id) => this.#execs.get(id)?.state !== "created");
+  }
+
   /** Marks the running execs of a container as killed after the container has exited. */
   markAllKilled(containerId: string): void {
     for (const id of this.activeIds(containerId)) {

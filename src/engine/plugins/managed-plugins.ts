@@ -62,8 +62,9 @@ export class ManagedPlugins {
         for (const name of this.#plugins.keys()) this.#reconcile(name);
       }),
       native.onEvent((event) => {
+        if (event.event !== "exit") return;
         const plugin = this.list().find(({ id }) => id === event.containerId);
-        if (event.event !== "exit" || plugin === undefined) return;
+        if (plugin === undefined) return;
         this.#scheduleRestart(plugin.name, `has exited with code ${event.exitCode}`);
       }),
     ];

@@ -1,11 +1,12 @@
 /** Writes HAProxy's configuration. It is valid for HAProxy 2.6 and later. */
 
+import { holdMsMax } from "../../sleep/model/limits.ts";
 import { builtInTargets } from "../model/settings.ts";
 import { unreachedIndex } from "./counters.ts";
 import * as limits from "./limits.ts";
 import type { ProxyPlan, RouteTable } from "./plan.ts";
 import { buildRules } from "./rules.ts";
-import { backendName, grpcSuffix } from "./slots.ts";
+import { backendName, grpcSuffix, wakingBackend } from "./slots.ts";
 
 /** All paths are relative to the proxy's working directory. */
 export const configFile = "haproxy.cfg";
@@ -133,6 +134,17 @@ export function renderFixedPart(
       "http-request disable-l7-retry unless { method GET HEAD OPTIONS }",
       "http-request set-timeout server var(txn.timeout)",
     ]),
+    ...["", grpcSuffix].map((suffix) =>
+      section(`backend ${wakingBackend}${suffix} from tasks`, [
+        // The node resets the connection before this time.
+        `timeout connect ${holdMsMax + limits.connectTimeoutMs}`,
+        "retries 0",
+        "http-request set-dst var(txn.wake),field(1,:)",
+        "http-request set-dst-port var(txn.wake),field(2,:)",
+        // A connection that is kept would let a request pass the hold.
+        `server ${wakingBackend} 0.0.0.0:0 pool-max-conn 0${suffix ? " proto h2" : ""}`,
+      ]),
+    ),
   ].join("");
 }
 

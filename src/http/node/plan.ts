@@ -37,6 +37,7 @@ export const routeFields = [
   "auth",
   "allow",
   "plain",
+  "wake",
 ] as const;
 export type RouteField = (typeof routeFields)[number];
 type RouteValue = { readonly [F in RouteField]?: string | number | null };
@@ -59,6 +60,10 @@ export interface PlanInput extends RouteTable {
   readonly nodeId: string;
   /** The endpoints on the proxies' network. */
   readonly peers: readonly NetworkPeer[];
+  /** The services that can sleep, by ID, each with its virtual IP on that network. */
+  readonly sleepers?:
+    | ReadonlyMap<string, { readonly address: string; readonly isAwake: boolean }>
+    | undefined;
   readonly slots: Slots;
   /** Returns true if the requests for a service without tasks should wait for one. */
   readonly awaitsTask: (serviceId: string) => boolean;
@@ -72,6 +77,8 @@ interface Group {
   readonly service: ProxyService;
   readonly stable: readonly Server[];
   readonly canaries: readonly Server[];
+  /** The `ADDRESS:PORT` at which the node holds new connections, while requests must wait there. */
+  readonly wakeAddress: string | null;
 }
 
 export function planProxy(input: PlanInput): ProxyPlan {
@@ -127,7 +134,7 @@ export function planProxy(input: PlanInput): ProxyPlan {
 const groupKey = (serviceId: string, port: number) => `${serviceId}:${port}`;
 const canaryKey = (key: string) => `${key}:canary`;
 
-function planGroups({ services, peers, nodeId, awaitsTask }: PlanInput) {
+function planGroups({ services, peers, nodeId, sleepers, awaitsTask }: PlanInput) {
   const backends = backendsByService(peers);
   const origin = findOrigin(peers, nodeId);
   const groups = new Map<string, Group>();
@@ -154,10 +161,13 @@ function planGroups({ services, peers, nodeId, awaitsTask }: PlanInput) {
       const isServed = stable.length > 0 || (canaries.length > 0 && service.canaryShare !== 0);
       if (isServed) servedIds.add(service.id);
       const waits = !isServed && awaitsTask(service.id);
+      const sleeper = sleepers?.get(service.id);
       groups.set(groupKey(service.id, port), {
         service,
         stable: waits ? [waitingServer] : stable,
         canaries,
+        wakeAddress:
+          sleeper && !(sleeper.isAwake && isServed) ? `${sleeper.address}:${port}` : null,
       });
     }
   }
@@ -194,6 +204,7 @@ function planRoute(
     name: service.name,
     service: service.id,
     stable: backendName(assigned[key] ?? 0),
+    wake: group.wakeAddress,
     canary: canarySlot === undefined ? null : backendName(canarySlot),
     share: chooseShare(group),
     header: service.canaryHeader,

@@ -22,7 +22,7 @@ import type { ProxyFiles } from "./adapters/proxy-files.ts";
 import { type ProcessOptions, renderFixedPart } from "./config.ts";
 import { IsolationDetector, isolationProblem } from "./isolation.ts";
 import { pollMs, stopTimeoutMs, taskWaitMs, unresponsiveMsMax } from "./limits.ts";
-import { type ProxyPlan, planProxy, type RouteTable } from "./plan.ts";
+import { type PlanInput, type ProxyPlan, planProxy, type RouteTable } from "./plan.ts";
 import { RouteStore } from "./route-store.ts";
 import { noSlots, type Slots } from "./slots.ts";
 
@@ -51,6 +51,7 @@ export interface HttpProxyOptions {
 export interface ProxyPlace {
   readonly attachment: Attachment;
   readonly peers: readonly NetworkPeer[];
+  readonly sleepers?: PlanInput["sleepers"];
 }
 
 /** A container that was started. It is saved, so that the next daemon can take it over. */
@@ -329,10 +330,10 @@ export class HttpProxy {
     return new Set(this.#run?.hostPorts.map(({ target }) => target)).size > 1;
   }
 
-  #plan(table: RouteTable, { attachment, peers }: ProxyPlace): ProxyPlan {
+  #plan(table: RouteTable, { attachment, peers, sleepers }: ProxyPlace): ProxyPlan {
     const nodeId = peers.find(({ address }) => address === attachment.address)?.nodeId ?? "";
     const awaitsTask = (id: string) => this.#servedIds.has(id) || this.#lostTaskAt.has(id);
-    const plan = planProxy({ ...table, nodeId, peers, slots: this.#slots, awaitsTask });
+    const plan = planProxy({ ...table, nodeId, peers, sleepers, slots: this.#slots, awaitsTask });
     for (const id of this.#servedIds) {
       if (!plan.servedIds.has(id)) this.#lostTaskAt.set(id, this.#clock.now());
     }

@@ -8,7 +8,7 @@ import { latencyBoundsMs, statusClasses } from "../model/traffic.ts";
 import { unreachedIndex } from "./counters.ts";
 import { wrongPasswordsMax } from "./limits.ts";
 import { portSuffix, type RouteField, routeFields } from "./plan.ts";
-import { grpcSuffix } from "./slots.ts";
+import { grpcSuffix, wakingBackend } from "./slots.ts";
 
 const stickyCookie = "shoal_task";
 /** These headers describe the client, so only the proxy may set them. */
@@ -235,6 +235,8 @@ function forward({ httpPort, httpsPort }: ProxySettings): string[] {
     when(`http-request add-header X-Forwarded-Port ${httpsPort}`, is("scheme", "https")),
     when(`http-request add-header X-Forwarded-Port ${httpPort}`, is("scheme", "http")),
     set("timeout", field("timeout"), has("counted")),
+    set("wake", field("wake"), has("counted"), `{ ${field("wake")} -m sub : }`),
+    set("backend", `str(${wakingBackend})`, has("wake")),
     // gRPC-Web has another content type, and works over HTTP/1.1.
     set(
       "backend",

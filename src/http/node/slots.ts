@@ -37,3 +37,6 @@ export function backendName(slot: number, isGrpc = false): string {
 }
 
 export const grpcSuffix = "g";
+
+/** The backend for the requests that wake a service, and wait for its task. */
+export const wakingBackend = "waking";

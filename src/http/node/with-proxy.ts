@@ -33,9 +33,14 @@ export function withProxy(
       const { proxyAttachment: attachment } = assignment;
       const isNeighbor = ({ networkId }: { networkId: string }) =>
         networkId === attachment?.networkId;
-      proxy.setPlace(
-        attachment ? { attachment, peers: assignment.peers.filter(isNeighbor) } : null,
+      const peers = assignment.peers.filter(isNeighbor);
+      const sleepers = new Map(
+        assignment.endpoints.flatMap(({ key, sleep, virtualAddresses }) => {
+          const { address } = virtualAddresses.find(isNeighbor) ?? {};
+          return sleep && address ? [[key, { address, isAwake: sleep.phase === "awake" }]] : [];
+        }),
       );
+      proxy.setPlace(attachment ? { attachment, peers, sleepers } : null);
       networks.assign(assignment);
       // A failure on another network must not freeze the routes.
       cancelWait ??= clock.wakeAt(after(clock.now(), networksWaitMs), () => void apply());

@@ -14,7 +14,7 @@ import { updateRow } from "../../store/actions.ts";
 import type { Action, ActionGroup, Change, View } from "../../store/types.ts";
 import type { Controller, Decision } from "../common/controller.ts";
 import { ingressNetwork } from "../common/ingress.ts";
-import { allocateEndpoint } from "./endpoints.ts";
+import { allocateEndpoint, noHttpNetworkMessage } from "./endpoints.ts";
 import { type AttachResult, NetworkAddresses } from "./network-addresses.ts";
 import { PublishedPorts } from "./published-ports.ts";
 
@@ -31,8 +31,6 @@ const decisionJsonLengthMax: number = 512 * 1024;
  * be handled together.
  */
 const controllerKey = "addresses";
-const noHttpNetworkMessage =
-  "the network of the HTTP proxy does not exist yet; if the address pools are exhausted, create it with `docker network create --driver overlay --internal --label shoal.policy=http --subnet SUBNET shoal-http`";
 
 export const allocatorController: Controller = {
   name: "allocator",

@@ -2,8 +2,14 @@
  * Allocates a service's endpoint, which consists of its published ports and a virtual IP on each
  * network.
  */
+import { findHttpNetwork } from "../../http/control/lookup.ts";
 import { formatIpv4 } from "../../lib/ipv4.ts";
-import { noEndpoint, publishesIngress, virtualNetworks } from "../../model/endpoint.ts";
+import {
+  needsHttpAddress,
+  noEndpoint,
+  publishesIngress,
+  virtualNetworks,
+} from "../../model/endpoint.ts";
 import type { Endpoint, Service, VirtualAddress } from "../../model/service.ts";
 import type { View } from "../../store/types.ts";
 import { ingressNetwork } from "../common/ingress.ts";
@@ -27,6 +33,9 @@ export type EndpointResult =
 export const noIngressNetworkMessage =
   "service needs ingress network, but no ingress network is present";
 
+export const noHttpNetworkMessage =
+  "the network of the HTTP proxy does not exist yet; if the address pools are exhausted, create it with `docker network create --driver overlay --internal --label shoal.policy=http --subnet SUBNET shoal-http`";
+
 /**
  * Allocates the endpoint that the service's spec requires. Existing allocations that are still
  * needed are kept.
@@ -42,6 +51,11 @@ export function allocateEndpoint(
     const ingress = ingressNetwork(view);
     if (ingress === null) return { kind: "waits", reason: noIngressNetworkMessage };
     requiredNetworkIds.unshift(ingress.id);
+  }
+  if (needsHttpAddress(service.spec)) {
+    const http = findHttpNetwork(view);
+    if (http === undefined) return { kind: "waits", reason: noHttpNetworkMessage };
+    requiredNetworkIds.push(http.id);
   }
   const existing = (service.endpoint ?? noEndpoint).virtualAddresses;
   const isNew = (networkId: string): boolean =>

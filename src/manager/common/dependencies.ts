@@ -4,6 +4,7 @@ import { type Dependency, parseDependencies } from "../../model/depends-on.ts";
 import { labelText, shoalLabels } from "../../model/labels.ts";
 import { scheduleLabel } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
+import { isAsleep } from "../../model/sleep.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { Change, View } from "../../store/types.ts";
 import { isDirty } from "./dirty.ts";
@@ -33,11 +34,18 @@ function findWaitReason(service: Service, view: View): string | null {
     if (dependency.condition === "completed") {
       if (!hasCompleted(dependencyService, view)) return `waits for service ${name} to complete`;
     } else if (!hasRunning(dependencyService, view)) {
+      // A sleeping service wakes for the first connection of its dependent.
+      if (isAsleep(dependencyService)) continue;
       if (dependency.condition === "started" && isIdle(dependencyService, view)) continue;
       return `waits for service ${name} to run`;
     }
   }
   return null;
+}
+
+/** Returns the existing services that the label `shoal.depends_on` names. */
+export function listDependencies({ spec }: Service, view: View): readonly Service[] {
+  return parseDependencies(spec.labels).flatMap((item) => resolveDependency(item, view) ?? []);
 }
 
 /** Returns the IDs of the services whose dependencies this change may satisfy. */

@@ -42,6 +42,7 @@ export interface NewTask {
   readonly replaces?: string;
   readonly withdrawnFrom?: readonly string[];
   readonly data?: DataLocation | null;
+  readonly lastNodeId?: string | null;
   readonly isCanary?: true | undefined;
 }
 
@@ -68,6 +69,7 @@ export function createTask(
     replaces,
     withdrawnFrom,
     data,
+    lastNodeId,
     isCanary,
   }: NewTask,
   now: InstantMs,
@@ -91,6 +93,7 @@ export function createTask(
     ...(pastFailures.length === 0 ? {} : { pastFailures }),
     ...(failingSince === undefined ? {} : { failingSince }),
     ...(data == null ? {} : { data }),
+    ...(lastNodeId == null ? {} : { lastNodeId }),
     ...(isCanary && { isCanary }),
     status: {
       ...(needsAllocator(service)

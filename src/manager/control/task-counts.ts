@@ -6,6 +6,7 @@
 import type { ServiceCounts } from "../../backend/services.ts";
 import { eachInSteps, type Steps } from "../../lib/steps.ts";
 import type { ServiceMode } from "../../model/service.ts";
+import { isAsleep } from "../../model/sleep.ts";
 import { slotKey } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
 
@@ -40,7 +41,8 @@ function* countOneService(view: View, serviceId: string): Steps<ServiceCounts> {
   });
   return {
     running,
-    desired: desiredCount(service?.spec.mode) ?? desiredTaskCount,
+    desired:
+      (service && isAsleep(service) ? 0 : desiredCount(service?.spec.mode)) ?? desiredTaskCount,
     completed: completed.size,
   };
 }

@@ -18,6 +18,7 @@ import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
 import { readPolicyLabels } from "../../policy/model/network-policy.ts";
+import { toScalingFields } from "../../sleep/control/endpoint.ts";
 import type { View } from "../../store/types.ts";
 import type { IngressPort, NetworkPeer, ServiceEndpoint } from "../../wire/session.ts";
 import { getTaskLabels } from "../common/lookup.ts";
@@ -179,6 +180,7 @@ export function serviceEndpoint(
     ingressPorts: getIngressPorts(service),
     ...(share !== null && { canaryShare: share }),
     ...(prefersNearest(spec.labels) && { prefersNearest: true }),
+    ...toScalingFields(service),
   };
 }
 

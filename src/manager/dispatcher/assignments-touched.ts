@@ -11,6 +11,7 @@ import type { Service } from "../../model/service.ts";
 import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { readPolicyLabels } from "../../policy/model/network-policy.ts";
+import { toScalingFields } from "../../sleep/control/endpoint.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../common/ingress.ts";
 import { isJsonEqual, isSameNetwork, type StaleParts } from "./assignments.ts";
@@ -125,6 +126,7 @@ function endpointFields(service: Service | null): readonly unknown[] {
         getIngressPorts(service),
         canaryShare(service),
         prefersNearest(service.spec.labels),
+        toScalingFields(service),
       ];
 }
 

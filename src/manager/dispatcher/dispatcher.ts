@@ -16,6 +16,8 @@ import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { createEnforcingNodeFinder } from "../../policy/control/tasks.ts";
 import type { Calculation } from "../../scaling/model/status.ts";
+import type { Sleeper } from "../../sleep/control/sleeper.ts";
+import type { Wakefulness } from "../../sleep/model/status.ts";
 import type { Change, Committed, Proposer, Store, View } from "../../store/types.ts";
 import type { MeshReport } from "../../wire/mesh.ts";
 import { sessionVersion, type ToAgent, type ToManager } from "../../wire/session.ts";
@@ -61,6 +63,7 @@ import {
   type SessionPeer,
   syncHeartbeatScale,
 } from "./session.ts";
+import { createSleeper } from "./sleep-sessions.ts";
 import type { ProbeHost } from "./stopped-daemons.ts";
 import { StoredNotices } from "./stored-notices.ts";
 import { VolumeSessions } from "./volume-sessions.ts";
@@ -94,6 +97,8 @@ export interface Dispatcher {
   httpTraffic(): RecentTraffic;
   /** Returns the last calculation of a service's count, or null if there is none. */
   getCalculation(serviceId: string): Calculation | null;
+  /** Returns null unless the service can sleep and is awake. */
+  getWakefulness(serviceId: string): Wakefulness | null;
   /** Asks a node for its paths. Resolves with null if it does not answer. */
   queryMesh(nodeId: string): Promise<MeshReport | null>;
 }
@@ -132,6 +137,8 @@ class LeaderDispatcher implements Dispatcher {
   readonly #mesh: MeshSessions;
   readonly #scaling: ScaleSessions;
   readonly getCalculation = (id: string): Calculation | null => this.#scaling.getCalculation(id);
+  readonly #sleeper: Sleeper;
+  readonly getWakefulness = (id: string): Wakefulness | null => this.#sleeper.describe(id);
   readonly queryMesh = (nodeId: string): Promise<MeshReport | null> => this.#mesh.query(nodeId);
   readonly #leases: Leases;
   readonly #staleSessions = new Set<Session>();
@@ -153,6 +160,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#clockOffsets = new ClockOffsets(options.clock, () => this.#sessions.values());
     this.#mesh = new MeshSessions(this.#sessions, options.clock);
     this.#scaling = new ScaleSessions({ ...input, writer: this.#writer, sessions: this.#sessions });
+    this.#sleeper = createSleeper(input, this.#writer, this.#scaling.samples, this.#sessions);
     this.#leases = new Leases({ ...input, writer: this.#writer });
     this.#httpTraffic = new HttpTraffic({ ...options, writer: this.#writer });
     this.#volumes = new VolumeSessions({
@@ -193,6 +201,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#http.start(view);
     this.#mesh.start(view);
     this.#scaling.start(view);
+    this.#sleeper.start();
     this.#leases.observe();
     // Hold the pending stop requests again. The previous leader may have been delaying them, or may
     // not have told the other nodes to stop routing to these tasks.
@@ -213,6 +222,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#volumes.stop();
     this.#leases.stop();
     this.#scaling.stop();
+    this.#sleeper.stop();
     for (const session of [...this.#sessions.values()]) this.#closeSession(session, "not-leader");
     for (const channel of this.#arrivals.removeAll()) this.#closeChannel(channel, "not-leader");
   }
@@ -364,6 +374,10 @@ class LeaderDispatcher implements Dispatcher {
       case "queue-reading":
         this.#scaling.receive(session.nodeId, message);
         return;
+      case "sleep-answer":
+      case "wake":
+        this.#sleeper.receive(session.nodeId, message);
+        return;
       case "mesh-seen":
       case "mesh-report":
         if (this.#mesh.receive(session, message)) this.#scheduleFlush();
@@ -456,6 +470,7 @@ class LeaderDispatcher implements Dispatcher {
         }
       }
       this.#volumes.observe(change);
+      this.#sleeper.observe(change, view);
       this.#scaling.observe(change);
       if (this.#http.observe(change, view)) this.#scheduleFlush();
       if (this.#logs.observe(change, view)) this.#scheduleFlush();

@@ -7,6 +7,7 @@ import { describeBlocked, waitsForBlockedNode } from "../../model/node-condition
 import { nextDueTime, parseSchedule } from "../../model/schedule.ts";
 import { isJob, type Service } from "../../model/service.ts";
 import type { ServiceHealth } from "../../model/service-health.ts";
+import { isAsleep, readSleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { nodeOomText, taskOomText } from "../../model/task-notice.ts";
 import {
@@ -59,7 +60,7 @@ export function* assessService(service: Service, view: View, now: InstantMs): St
   const wanted = isJob(service.spec)
     ? survey.live
     : mode.kind === "replicated"
-      ? Math.max(0, mode.replicas - survey.completed)
+      ? Math.max(0, (isAsleep(service) ? 0 : mode.replicas) - survey.completed)
       : survey.live + survey.abandonedSlots;
   const skippedRuns = survey.live > 0 ? yield* countSkippedRuns(service, now) : 0;
   const verdict = isJob(service.spec)
@@ -96,6 +97,11 @@ function judgeService(
   const { name } = service.spec;
   const { running, abandoned, abandonedSlots, lastFailure, nextStartAt } = survey;
   const count = `${running} of ${wanted} tasks running`;
+  const sleep = readSleep(service);
+  if (sleep?.phase === "asleep") {
+    const summary = `asleep since ${formatMinute(sleep.since)}; its next client wakes it`;
+    return { state: "sleeping", summary };
+  }
   const update = service.updateStatus;
   if (update?.state === "paused" || update?.state === "rollback_paused") {
     const subject = update.state === "paused" ? "update" : "rollback";

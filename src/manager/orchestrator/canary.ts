@@ -26,6 +26,7 @@ import { stepMove } from "./move.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
 import { restoreSpec } from "./restored-spec.ts";
 import { freeSlotNumbers } from "./scale.ts";
+import { hasSlept } from "./sleep.ts";
 import { stepSuspended } from "./suspension.ts";
 import { replaceSlotTasks, rollbackBlocker, updateInProgress } from "./update.ts";
 
@@ -78,13 +79,17 @@ export function stepCanaries(context: ReconcileContext, slots: CanarySlots): Oth
   return hold(context, state, policy, slots);
 }
 
-/** Starts the canaries if the update would replace a running task. */
+/** Starts the canaries if the update would replace a running task, or one that has slept. */
 function begin(context: ReconcileContext, others: readonly Slot[]): OtherSlots {
   const { service, now, isDirty } = context;
   const previous = service.previousSpec ?? service.spec;
   const running = others
-    .flatMap(({ live }) => live)
-    .filter((task) => task.status.state === "running" && isDirty(task));
+    .flatMap((slot) =>
+      hasSlept(slot)
+        ? (slot.newest ?? [])
+        : slot.live.filter(({ status }) => status.state === "running"),
+    )
+    .filter(isDirty);
   // An interrupted update or rollback has left tasks with different specs.
   const stable = running.find(({ spec }) => isSameTaskSpec(previous.task, spec)) ?? running[0];
   if (stable === undefined) return update;

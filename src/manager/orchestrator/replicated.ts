@@ -2,8 +2,10 @@
  * The controller for replicated services, which maintains the desired number of slots, each with
  * one up-to-date task.
  */
+
 import { eachInSteps, filterInSteps, type Steps, sortInSteps } from "../../lib/steps.ts";
 import { readCanaryPolicy } from "../../model/canary.ts";
+import { isAsleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { checkRow } from "../../store/actions.ts";
 import type { View } from "../../store/types.ts";
@@ -20,6 +22,7 @@ import { stepMove } from "./move.ts";
 import { createSuccessor, isFinished, stepSlot } from "./restart.ts";
 import { freeSlotNumbers, sortByKeepPriority } from "./scale.ts";
 import { serviceIdsByMode, serviceKeysForChange } from "./service-keys.ts";
+import { hasSlept, stopForSleep, wakeSlot } from "./sleep.ts";
 import { stepSuspended } from "./suspension.ts";
 import { planUpdate, replaceSlotTasks } from "./update.ts";
 
@@ -40,13 +43,17 @@ export const replicatedController: Controller = {
       isDirty: (task) => isDirty(task, service, view),
     };
     const slots = yield* groupBySlot(selectTasks(view, service.id, false));
+    if (isAsleep(service)) {
+      yield* stopForSleep(context, slots.values());
+      return context.builder.decision();
+    }
     const others = yield* planOtherSlots(context, slots);
     if (others.kind === "skip") return context.builder.decision();
     const homes = recordHomes(service, slots, view);
     if (homes !== null) return { groups: [[homes]], requeueAt: now };
     const existingSlots = yield* filterInSteps(
       slots.values(),
-      (slot) => slot.live.length > 0 || isFinished(slot),
+      (slot) => slot.live.length > 0 || isFinished(slot) || hasSlept(slot),
     );
     const { replicas } = service.spec.mode;
     const orderedSlots =
@@ -85,7 +92,7 @@ export function* stepSlots(
 }
 
 function stepWithoutUpdate(context: ReconcileContext, slot: Slot, mayReplace: boolean): void {
-  if (stepSuspended(context, slot) || stepMove(context, slot)) return;
+  if (wakeSlot(context, slot) || stepSuspended(context, slot) || stepMove(context, slot)) return;
   stepSlot(context, slot, mayReplace);
 }
 

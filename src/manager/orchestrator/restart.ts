@@ -34,7 +34,7 @@ import { isLostToShutdown, isOnDownNode, stopOrSuspend } from "./suspension.ts";
  */
 function shouldRestart(task: Task, slot: Slot, isLost = task.stopReason != null): boolean {
   if (task.madeRoomFor !== undefined || task.stopReason === "volume-switch") return true;
-  if (task.stopReason === "node-blocked") return true;
+  if (task.stopReason === "node-blocked" || task.stopReason === "sleep") return true;
   const policy = { ...defaultRestart, ...withoutNulls(task.spec.restart) };
   if (policy.condition === "none") return false;
   if (policy.condition === "on-failure" && task.status.state === "complete") return false;
@@ -108,6 +108,7 @@ export function createSuccessor(
     pastFailures: inheritedFailures(slot?.newest ?? null, context),
     failingSince: findFailingSince(slot?.newest ?? null, context),
     data: dataLocation(context.service, target.slot, view),
+    lastNodeId: slot?.newest?.stopReason === "sleep" ? slot.newest.nodeId : null,
     isCanary: context.isCanary,
   } as const;
   return createTask(context.service, task, now, context.random);

@@ -7,6 +7,7 @@ import { after, type Clock, sleep, waitAtMost } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { PolicyReconciler } from "../../policy/node/policy-reconciler.ts";
+import { HoldReconciler } from "../../sleep/node/hold-reconciler.ts";
 import type { NetworkOp } from "../../wire/native.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
 import type { NetworkCheckReply } from "../../wire/session.ts";
@@ -79,6 +80,7 @@ export class NetworkReconciler {
   readonly #options: NetworkReconcilerOptions;
   readonly #resolver: ResolverReconciler;
   readonly #policy: PolicyReconciler;
+  readonly holds: HoldReconciler;
   #assignment: NetworkAssignment = emptyAssignment;
   /** Called with each revision of the assignment once it has been fully applied. */
   #onApplied: (revision: number) => void = () => {};
@@ -108,6 +110,7 @@ export class NetworkReconciler {
     this.#options = options;
     this.#resolver = new ResolverReconciler(options.native);
     this.#policy = new PolicyReconciler(options.native);
+    this.holds = new HoldReconciler(options, () => this.requestPass());
   }
 
   /** The latest assignment from the managers. */
@@ -182,6 +185,7 @@ export class NetworkReconciler {
     this.#unsubscribe();
     this.#cancelRetry();
     this.#cancelReconcile();
+    this.holds.stop();
   }
 
   assign(assignment: NetworkAssignment, onApplied: (revision: number) => void): void {
@@ -340,7 +344,9 @@ export class NetworkReconciler {
       });
       this.#plannedState = desired;
       if (forwardsIpv6(desired)) await firewall?.requireIpv6();
-      const kernelFailures = await this.#applyNetworks(actual, desired);
+      const kernelFailures = await this.holds.around(assignment, desired.sandboxes, () =>
+        this.#applyNetworks(actual, desired),
+      );
       const policies = await this.#policy.apply({ ...assignment, users }, desired);
       await firewall?.allow(listHostInterfaces(desired, assignment.mesh));
       const bridgesInUse = [...desired.bridges.values()].filter(({ ports }) => ports.length > 0);
@@ -379,6 +385,7 @@ export class NetworkReconciler {
   async #readKernelState(): Promise<KernelState> {
     const state = await this.#options.native.call("network-dump", {});
     this.#policy.invalidate(state.hasPolicy === true);
+    this.holds.invalidate(state.hasHolds === true);
     return state;
   }
 

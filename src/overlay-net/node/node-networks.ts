@@ -34,6 +34,8 @@ export interface NodeNetworks {
   applyPending(): Promise<void>;
   /** Returns the address at which containers reach the host. */
   hostGateway(): string;
+  /** Returns why the connections to sleeping services cannot be held, or null. */
+  holdProblem(): string | null;
   /** Returns warnings for `docker info`. */
   warnings(): readonly string[];
   /**
@@ -104,7 +106,12 @@ export function createNodeNetworks(options: NodeNetworksOptions): NodeNetworks {
     applyLocal: (networkId) => reconciler.applyLocal(networkId),
     applyPending: () => reconciler.applyRelease(),
     hostGateway: () => hostGatewayAddress(options.locals(), reconciler.current),
-    warnings: () => [...layoutWarnings(options.locals(), reconciler), ...reconciler.policyWarnings],
+    holdProblem: () => reconciler.holds.problem,
+    warnings: () => [
+      ...layoutWarnings(options.locals(), reconciler),
+      ...reconciler.policyWarnings,
+      ...reconciler.holds.warnings,
+    ],
     createTaskNetworks() {
       tasks?.releaseAll();
       tasks = new TaskNetworks(reconciler, users, options.locals);

@@ -30,6 +30,7 @@ export function publishIngress(
 ): void {
   const backends = backendsByService(peers);
   const origin = findOrigin(peers, nodeId);
+  const networkId = peers[0]?.networkId;
   for (const endpoint of endpoints) {
     const serving = backends.get(endpoint.key) ?? [];
     const isLocal = (peer: NetworkPeer): boolean => peer.nodeId === nodeId;
@@ -39,7 +40,8 @@ export function publishIngress(
         port.clientAddress === "local"
           ? orderBackends(serving.filter(isLocal), endpoint.canaryShare)
           : planBackends(serving, endpoint, origin);
-      const targets = ordered.map(({ address }) => ({ address, port: port.target }));
+      const addresses = ordered.length > 0 ? ordered : listWaitingAddresses(endpoint, networkId);
+      const targets = addresses.map(({ address }) => ({ address, port: port.target }));
       const keepsClient = port.clientAddress !== undefined;
       published.set(
         portKey(port),
@@ -47,6 +49,17 @@ export function publishIngress(
       );
     }
   }
+}
+
+/**
+ * The port of a service that can sleep must lead into the sandbox, which holds its connections. There,
+ * the virtual IP refuses those that are not held.
+ */
+function listWaitingAddresses(
+  { sleep, virtualAddresses }: ServiceEndpoint,
+  networkId: string | undefined,
+): ServiceEndpoint["virtualAddresses"] {
+  return sleep === undefined ? [] : virtualAddresses.filter((item) => item.networkId === networkId);
 }
 
 /**

@@ -1,8 +1,10 @@
 /** Only the leader has the calculation of a count, so the other managers request it from there. */
+
 import { getFromLeader } from "../../daemon/common/leader-request.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { Service } from "../../model/service.ts";
+import { canSleep, isAsleep } from "../../model/sleep.ts";
 import { findActivePolicy } from "../control/autoscaler.ts";
 import { describeScaling } from "../control/describe.ts";
 import type { ScalingJson } from "../model/status.ts";
@@ -13,9 +15,13 @@ export async function readScaling(
   service: Service,
   isLocal: boolean,
 ): Promise<ScalingJson | null> {
-  if (findActivePolicy(service) === null) return describeScaling(service, null);
+  const maySleep = canSleep(service.spec.labels) && !isAsleep(service);
+  if (findActivePolicy(service) === null && !maySleep) return describeScaling(service, null);
   const dispatcher = swarm.manager().dispatcher();
-  if (dispatcher !== null) return describeScaling(service, dispatcher.getCalculation(service.id));
+  if (dispatcher !== null) {
+    const { id } = service;
+    return describeScaling(service, dispatcher.getCalculation(id), dispatcher.getWakefulness(id));
+  }
   if (isLocal) throw failure("unavailable", "only the leader has the calculation of a count");
   const withoutAnswer = (reason: string) =>
     describeScaling(service, { Metrics: [], Decision: `the calculation is unknown: ${reason}` });

@@ -1,6 +1,8 @@
 /** Formats the calculation of a service's count for `shoal service explain`. */
+
 import { escapeLine } from "../../cli/output/escape.ts";
 import { timeAgo } from "../../cli/output/units.ts";
+import { formatSleep } from "../../sleep/model/status.ts";
 import { formatLoad, type MetricJson, type ScalingJson } from "../model/status.ts";
 
 export function scalingText(scaling: ScalingJson, nowMs: number): string {
@@ -13,6 +15,9 @@ export function scalingText(scaling: ScalingJson, nowMs: number): string {
     const when = timeAgo(change.Time, nowMs).toLowerCase();
     lines.push(`  Last change: from ${change.From} to ${change.To}, ${when}: ${change.Reason}`);
   }
+  if (scaling.Sleep !== undefined) lines.push(`  Sleep: ${formatSleep(scaling.Sleep)}`);
+  const wake = scaling.Sleep?.LastWake;
+  if (wake) lines.push(`  Last woken ${timeAgo(wake.Time, nowMs).toLowerCase()} by ${wake.Cause}`);
   return lines.map((line) => `${escapeLine(line)}\n`).join("");
 }
 

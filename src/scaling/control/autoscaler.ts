@@ -2,11 +2,13 @@
  * Decides the replica counts of services with `shoal.scale`. Its state is in the leader's memory, so
  * a new leader observes a whole window before it removes a task.
  */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import { isDirty } from "../../manager/common/dirty.ts";
 import { isLive } from "../../manager/common/slots.ts";
 import { clampToRange, readScalePolicy, type ScalePolicy } from "../../model/scale-policy.ts";
 import type { Service } from "../../model/service.ts";
+import { isAsleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { Action, View } from "../../store/types.ts";
@@ -30,7 +32,7 @@ export interface ScaleDecision {
 export function findActivePolicy(service: Service): ScalePolicy | null {
   const policy = readScalePolicy(service.spec);
   if (policy === null || policy.targets.length === 0) return null;
-  const isAwake = getReplicas(service.spec) > 0 && !("sleep" in service && service.sleep != null);
+  const isAwake = getReplicas(service.spec) > 0 && !isAsleep(service);
   return isAwake && policy.max > Math.max(policy.min, 1) ? policy : null;
 }
 

@@ -1,6 +1,9 @@
 /** Describes how the count of a service is decided. */
+
 import { readScalePolicy } from "../../model/scale-policy.ts";
 import type { Service } from "../../model/service.ts";
+import { isAsleep } from "../../model/sleep.ts";
+import { describeSleep, type Wakefulness } from "../../sleep/model/status.ts";
 import { getReplicas } from "../model/count.ts";
 import type { Calculation, ScalingJson } from "../model/status.ts";
 import { findActivePolicy } from "./autoscaler.ts";
@@ -9,6 +12,7 @@ import { findActivePolicy } from "./autoscaler.ts";
 export function describeScaling(
   service: Service,
   calculation: Calculation | null,
+  wakefulness: Wakefulness | null = null,
 ): ScalingJson | null {
   const policy = readScalePolicy(service.spec);
   if (policy === null) return null;
@@ -22,7 +26,7 @@ export function describeScaling(
   return {
     Min: policy.min,
     Max: policy.max,
-    Replicas: getReplicas(service.spec),
+    Replicas: isAsleep(service) ? 0 : getReplicas(service.spec),
     Metrics: calculation?.Metrics ?? [],
     Decision: calculation?.Decision ?? withoutCalculation,
     LastChange: change && {
@@ -31,5 +35,6 @@ export function describeScaling(
       To: change.to,
       Reason: change.reason,
     },
+    ...(policy.min === 0 && { Sleep: describeSleep(service, policy.idleMs, wakefulness) }),
   };
 }

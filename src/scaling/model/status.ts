@@ -1,5 +1,7 @@
 /** The calculation of a service's replica count, as the API and `shoal service explain` show it. */
+
 import type { ScaleMetric } from "../../model/scale-policy.ts";
+import type { SleepJson } from "../../sleep/model/status.ts";
 
 export interface MetricJson {
   readonly Metric: ScaleMetric;
@@ -25,6 +27,8 @@ export interface ScalingJson {
     readonly To: number;
     readonly Reason: string;
   } | null;
+  /** Absent unless the range begins with 0. */
+  readonly Sleep?: SleepJson;
 }
 
 export type Calculation = Pick<ScalingJson, "Metrics" | "Decision">;

@@ -184,6 +184,10 @@ impl NetHandler {
         if networks.has_policy()? {
             response["hasPolicy"] = json!(true);
         }
+        let holds = self.holds.lock().unwrap_or_else(PoisonError::into_inner);
+        if !sandboxes.is_empty() && holds.may_exist() {
+            response["hasHolds"] = json!(true);
+        }
         Ok(response)
     }
 

@@ -105,6 +105,12 @@ impl Holds {
         outcome
     }
 
+    /// Returns whether the kernel may have holds, which includes those of the previous core.
+    pub fn may_exist(&self) -> bool {
+        let has_any = |shared: &Arc<Shared>| !shared.lock().is_empty();
+        !self.has_adopted || self.shared.as_ref().is_some_and(has_any)
+    }
+
     /// Lists the holds that have packets.
     pub fn waiting(&self) -> Vec<WaitingClient> {
         let list = |shared: &Arc<Shared>| {

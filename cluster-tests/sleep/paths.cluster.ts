@@ -1,0 +1,126 @@
+/** Wakes services on each path, and verifies what keeps them awake and what must not wake them. */
+import { once } from "node:events";
+import { connect } from "node:net";
+import { expect, test } from "vitest";
+import { isLong, must, until } from "../lib/command.ts";
+import { testSwarm } from "../lib/test-swarm.ts";
+import { type Path, type Sleeper, SleepSite, sleepFlags, webCommand } from "./site.ts";
+
+const swarm = testSwarm("sleep", 1, 1);
+const site = new SleepSite(swarm);
+const { sites } = site;
+const { services } = sites;
+const timeout = 150_000;
+const paths: readonly Path[] = ["virtual IP", "ingress", "route"];
+const explain = (name: string) => sites.shoal("service", "explain", name);
+const stateOf = async (name: string) => (await site.readStates()).get(name);
+
+test("idle services sleep, and a client on each path wakes one", { timeout }, async () => {
+  await site.open();
+  const webs: Sleeper[] = [];
+  for (const name of ["vip", "port", "route", "held"]) webs.push(await site.createWeb(name));
+  const connection = connect(webs[3]?.publishedPort ?? 0, sites.addresses[1] ?? "");
+  await once(connection, "connect");
+  await services.create(
+    "denied",
+    [...sleepFlags, "--network", "apps", "-l", "shoal.allow-from=vip"],
+    ...webCommand,
+  );
+  await swarm.explained(async () => {
+    for (const name of ["vip", "port", "route", "denied"]) await site.asleep(name);
+  });
+  expect(await stateOf("held")).toBe("awake");
+  connection.destroy();
+  expect(
+    await services.docker("service", "ls", "-f", "name=vip", "--format", "{{.Replicas}}"),
+  ).toBe("0/0");
+  expect(await explain("vip")).toContain("sleeping");
+
+  const denied = { name: "denied", kind: "web", publishedPort: 0 } as const;
+  const virtualIp = await site.findVirtualIp("denied");
+  await expect(site.visit({ ...denied, virtualIp }, "virtual IP", 0)).rejects.toThrow("refused");
+
+  for (const [index, path] of paths.entries()) {
+    const web = webs[index] as Sleeper;
+    const [before] = await services.rows(web.name);
+    await swarm.explained(() => Promise.all([0, 1, 1].map((at) => site.visit(web, path, at))));
+    const [task] = await services.rows(web.name);
+    expect(task).toMatchObject({ NodeID: before?.NodeID, Status: { State: "running" } });
+  }
+  expect(await explain("vip")).toMatch(/woken .*by 10\.0\.\d+\.\d+ through node/);
+  expect(await stateOf("denied")).toBe("asleep");
+  await sites.shoal("service", "wake", "denied");
+  expect(await swarm.running(services.manager, "denied")).toHaveLength(1);
+});
+
+test.skipIf(!isLong)("updates of sleeping services are verified", { timeout }, async () => {
+  const rollback = ["--update-failure-action", "rollback", "--update-monitor", "1s"];
+  const broken = await site.createWeb("broken", ...rollback, "--rollback-monitor", "1s");
+  const canary = await site.createWeb(
+    "canary",
+    "-l",
+    "shoal.canary=1",
+    "-l",
+    "shoal.canary.traffic=0%",
+  );
+  for (const { name } of [broken, canary]) await site.asleep(name);
+  await services.update("broken", "--args", "false");
+  await services.updated("broken", "rollback_completed");
+  expect(await site.visit(broken, "ingress", 0)).toBe("1");
+  await services.update("canary", "--env-add", "VERSION=2");
+  await services.settled("canary", 2);
+  expect(await site.visit(canary, "virtual IP", 1)).toBe("1");
+  await sites.shoal("service", "promote", "canary");
+  await site.asleep("canary");
+  expect(await site.visit(canary, "virtual IP", 1)).toBe("2");
+});
+
+test.skipIf(!isLong)(
+  "ignored clients, CPU usage, execs and dependencies",
+  { timeout },
+  async () => {
+    const route = await must("ip", ["route", "get", sites.addresses[0] ?? ""]);
+    const ignore = `shoal.scale.ignore=${/src (\S+)/.exec(route)?.[1]}`;
+    const monitored = await site.createWeb("monitored", "-l", ignore);
+    const app = await site.createWeb("app", "-l", "shoal.depends_on=monitored");
+    const busy = "httpd -p 80; while :; do timeout 1 yes >/dev/null; sleep 2; done";
+    await services.create("busy", [...sleepFlags, "--network", "apps"], "sh", "-c", busy);
+    await site.createWeb("shell", "--constraint", `node.hostname==${services.manager}`);
+    const shell = await services.docker("ps", "-q", "--filter", "name=shell");
+    await services.docker("exec", "-d", shell, "sleep", "1d");
+    const isRefused = () =>
+      site.visit(monitored, "ingress", 0).then(
+        () => null,
+        () => true,
+      );
+    await until("the monitor to be refused", isRefused, 90_000);
+    await site.asleep("app");
+    await expect(site.visit(monitored, "ingress", 1)).rejects.toThrow("refused");
+    expect(await stateOf("monitored")).toBe("asleep");
+    for (const [name, reason] of [
+      ["busy", "CPU cores"],
+      ["shell", "runs an exec"],
+    ] as const) {
+      await until(reason, async () => (await explain(name)).includes(reason) || null);
+    }
+    await services.remove("busy", "shell");
+    await site.visit(app, "ingress", 0);
+    expect(await explain("monitored")).toContain("by service app, which depends on it");
+  },
+);
+
+test.skipIf(!isLong)("a service that cannot wake resets its clients", { timeout }, async () => {
+  const [worker = ""] = swarm.workers;
+  const web = await site.createWeb("stuck", "--constraint", `node.hostname==${worker}`);
+  await site.asleep("stuck");
+  expect(await sites.shoal("alert", "ls")).not.toContain("stuck");
+  await services.docker("node", "update", "--availability", "pause", worker);
+  const startedAt = Date.now();
+  const outcomes = await Promise.all(paths.map((path) => site.visit(web, path, 0).catch(String)));
+  expect(outcomes.join("\n")).toMatch(/refused[\s\S]*refused[\s\S]*status is 503/);
+  expect(Date.now() - startedAt).toBeGreaterThan(59_000);
+  expect(Date.now() - startedAt).toBeLessThan(63_000);
+  await until("an alert", async () => (await sites.shoal("alert", "ls")).includes("stuck") || null);
+  await services.docker("node", "update", "--availability", "active", worker);
+  expect(await site.visit(web, "ingress", 0)).toBe("1");
+});
