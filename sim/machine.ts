@@ -47,7 +47,7 @@ export interface MachineOptions {
 /** The parts of a node that the agent acts through. */
 export type NodeParts = Pick<
   AgentOptions,
-  "executor" | "networks" | "volumeHost" | "httpProxy" | "onReboot" | "loadSources"
+  "executor" | "networks" | "volumeHost" | "httpProxy" | "onReboot" | "loadSources" | "sleepHost"
 >;
 
 /** The swarm membership that the daemon persists across restarts. */

@@ -18,6 +18,7 @@ export const promises = {
   logs: "The log of a removed task has each of its lines once, until it expires or is removed.",
   maintenance: "Maintenance takes at most one node at a time.",
   paths: "When a path of the mesh fails, traffic resumes within 5 seconds, and no task restarts.",
+  sleep: "An idle service that can sleep does so, and its next client is served.",
   isolation: "A user sees and changes nothing of another stack.",
   quotas: "A user stays within the stack's quota.",
   leftovers:

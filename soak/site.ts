@@ -75,7 +75,7 @@ export interface Site {
   /** Returns the path of a file with this content, for a stack file to name. */
   provideFile(content: string): string;
   /** Sends an HTTP request to a published port. Rejects unless it succeeds. */
-  request(node: string, port: number, path: string): Promise<string>;
+  request(node: string, port: number, path: string, timeoutMs?: number): Promise<string>;
   /** Rejects if no response arrives. */
   visit(node: string, visit: Visit): Promise<Page>;
   /** Makes all later visits use new connections. */

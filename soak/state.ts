@@ -20,6 +20,7 @@ interface TaskSpec {
 }
 export interface Service {
   readonly ID: string;
+  readonly SleepStatus?: { readonly State: string };
   readonly Spec: {
     readonly Name: string;
     readonly Labels?: Readonly<Record<string, string>>;

@@ -56,6 +56,7 @@ const constants: Readonly<Record<string, string>> = {
 
   "Stored size of one change": "manager/limits.ts#entryBytesMax",
   "Replicas or job completions": "model/validate.ts#replicasMax",
+  "Time that a client waits for a sleeping service": "sleep/model/limits.ts#holdMsMax",
   "Maximum of `shoal.scale`": "model/scale-labels.ts#scaleReplicasMax",
   "Time to read the queue of `shoal.scale.queue`": "scaling/model/limits.ts#queueTimeoutMs",
   "Queues that a node reads at a time": "scaling/model/limits.ts#queueReadsMax",

@@ -111,6 +111,7 @@ test.skipIf(!isLong)(
 
 test.skipIf(!isLong)("a service that cannot wake resets its clients", { timeout }, async () => {
   const [worker = ""] = swarm.workers;
+  await sites.shoal("swarm", "update", "--alert-delay", "5s");
   const web = await site.createWeb("stuck", "--constraint", `node.hostname==${worker}`);
   await site.asleep("stuck");
   expect(await sites.shoal("alert", "ls")).not.toContain("stuck");

@@ -142,6 +142,7 @@ export class StopChecker {
     tracked.row = row;
     tracked.mayBeStopped ||=
       row.madeRoomFor !== undefined ||
+      row.stopReason === "sleep" ||
       this.#nodes.get(row.nodeId ?? "")?.spec.availability === "drain";
     this.#tasks.set(row.id, tracked);
   }

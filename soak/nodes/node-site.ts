@@ -231,10 +231,15 @@ export class NodeSite implements Site {
     return path;
   };
 
-  request(node: string, port: number, path: string): Promise<string> {
+  request(
+    node: string,
+    port: number,
+    path: string,
+    timeoutMs: number = requestMsMax,
+  ): Promise<string> {
     const options = { host: this.#addresses.get(node) ?? "127.0.0.1", port, path, agent: false };
     return new Promise((resolve, reject) => {
-      get({ ...options, signal: AbortSignal.timeout(requestMsMax) }, (response) => {
+      get({ ...options, signal: AbortSignal.timeout(timeoutMs) }, (response) => {
         const refuse = () => Promise.reject(new Error(`status ${response.statusCode}`));
         text(response)
           .then(response.statusCode === 200 ? String : refuse)

@@ -16,6 +16,7 @@ import { routeVerbs } from "./routes.ts";
 import { scalingVerbs } from "./scaling.ts";
 import { scratchVolumeVerbs } from "./scratch-volumes.ts";
 import { serviceVerbs } from "./services.ts";
+import { sleepVerbs } from "./sleep.ts";
 import { swarmVerbs } from "./swarm.ts";
 import { teamVerbs } from "./teams.ts";
 import { updatePlanVerbs } from "./update-plans.ts";
@@ -28,6 +29,7 @@ export const verbs: readonly Verb[] = [
   ...rolloutVerbs,
   ...serviceVerbs,
   ...scalingVerbs,
+  ...sleepVerbs,
   ...volumeVerbs,
   ...backupVerbs,
   ...nodeVerbs,

@@ -54,7 +54,11 @@ test("clampToRange never returns 0", () => {
 });
 
 test.each([
-  scaled("0-1", { idle: "1h" }, { ...withVolume("db"), ...exclusive }),
+  scaled(
+    "0-1",
+    { idle: "1h" },
+    { ...withVolume("db"), labels: { ...exclusive.labels, "shoal.http": "a.test:80" } },
+  ),
   scaled("3-3", {}),
   scaled("3-3", cpu),
   scaled("1-4", { requests: "0.5" }, { labels: { "shoal.http": "example.com:80" } }),

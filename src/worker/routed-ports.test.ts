@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findListenProblem } from "./routed-ports.ts";
+import { findListenProblem, findWakeProblem } from "./routed-ports.ts";
 
 const at = (host: string, port = 80) => ({ host, port });
 const [any, any6, own, loopback] = ["00000000", "0".repeat(32), "0200000A", "0100007F"];
@@ -25,4 +25,18 @@ test.each([
 
 test("every routed port counts", () => {
   expect(findListenProblem([at(any)], [80, 81], "10.0.0.2")).toContain("port 81");
+});
+
+test.each<[string, number[], string | null]>([
+  ["00000000", [], null],
+  ["00000000", [80], null],
+  ["00000000", [81], "its published port 81"],
+  ["0B00007F", [], "any TCP port"],
+  ["00000000000000000000000001000000", [], "any TCP port"],
+  ["0000000000000000FFFF00000100007F", [80], "its published port 80"],
+  ["00000000000000000000000000000000", [80], null],
+])("findWakeProblem for port 80 of %s, with the published ports %j", (host, published, problem) => {
+  expect(findWakeProblem([{ host, port: 80 }], published)).toEqual(
+    problem && expect.stringContaining(problem),
+  );
 });

@@ -190,8 +190,12 @@ function restrictServices(services: ServiceBackend, scope: Scope): ServiceBacken
       const Metrics = scaling.Metrics.map((item) =>
         item.Metric === "queue" ? { ...item, Problem: item.Problem && hiddenErrorText } : item,
       );
-      // Viewers see the addresses of clients neither here nor in the access log.
-      const Sleep = scaling.Sleep && { ...scaling.Sleep, LastWake: null };
+      // The last wake names the address of a client, and an obstacle can quote a node's error.
+      const Sleep = scaling.Sleep && {
+        ...scaling.Sleep,
+        Obstacle: scaling.Sleep.Obstacle && hiddenErrorText,
+        LastWake: null,
+      };
       return { ...scaling, Metrics, ...(Sleep && { Sleep }) };
     },
     async explain(reference) {
