@@ -178,6 +178,7 @@ describe("the dashboard", () => {
       "POST /shoal/v1/services/:id/promote",
       "POST /shoal/v1/services/:id/resume",
       "POST /shoal/v1/services/:id/rollback",
+      "POST /shoal/v1/services/:id/wake",
       "POST /shoal/v1/stacks/:name/abort",
       "POST /shoal/v1/stacks/:name/deploy",
       "POST /shoal/v1/stacks/:name/plan",

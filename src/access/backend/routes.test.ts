@@ -135,6 +135,9 @@ describe.each(roles.filter((role) => role !== "admin"))("a %s", (role) => {
       } else if (needsUpdate.test(name)) {
         expect(text, name).toMatch(/cannot \w+ the (update of service shop_a|deployment)/);
         expect(results, name).toEqual([`${role} failed`]);
+      } else if (name.endsWith("/wake")) {
+        expect(text, name).toContain("it never sleeps");
+        expect(results, name).toEqual([`${role} failed`]);
       } else if (needsRestore.test(name)) {
         expect(text, name).toMatch(/none is in progress|is not a kept copy/);
         expect(results, name).toEqual([`${role} failed`]);

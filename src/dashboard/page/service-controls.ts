@@ -11,10 +11,16 @@ import {
   proposeRollback,
   proposeRolloutOperation,
   proposeScale,
+  proposeWake,
   rolloutLabels,
 } from "./service-proposals.ts";
 
-export function serviceControls({ service, tasks, propose }: ServicePageProps): ComponentChild {
+export function serviceControls({
+  service,
+  tasks,
+  overview,
+  propose,
+}: ServicePageProps): ComponentChild {
   const { replicas, scaleRange, image, canRollBack } = service;
   const isDeployer = hasRole("deployer");
   return h("div", { class: "controls" }, [
@@ -32,6 +38,8 @@ export function serviceControls({ service, tasks, propose }: ServicePageProps): 
       inlineForm("Image", { name: "image", defaultValue: image }, "Update", (value) =>
         propose(proposeImageUpdate(service, value)),
       ),
+    overview.health[service.id]?.state === "sleeping" &&
+      h("button", { onClick: () => propose(proposeWake(service)) }, "Wake"),
     h("button", { onClick: () => propose(proposeRestart(service)) }, "Restart"),
     h(
       "button",

@@ -132,6 +132,19 @@ const rolloutEffects: Readonly<Record<RolloutOperation, string>> = {
   abort: "The canaries are removed, and the service returns to its previous settings.",
 };
 
+export function proposeWake({ id, name }: ServiceRow): Proposal {
+  return {
+    title: `Wake ${name}`,
+    prepare: async () => ({
+      preview: "One task starts. The service sleeps again after its idle time.",
+      action: "Wake",
+      async run() {
+        await apiRequest("POST", `/shoal/v1/services/${id}/wake`);
+      },
+    }),
+  };
+}
+
 export function proposeRolloutOperation(
   service: ServiceRow,
   operation: RolloutOperation,

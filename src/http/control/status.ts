@@ -1,10 +1,12 @@
 /** Describes routes and entry nodes, with the reasons why they do not serve. */
+
 import { ownsStack, type UserSpec } from "../../access/model/user.ts";
 import type { InstantMs } from "../../lib/clock.ts";
 import type { Steps } from "../../lib/steps.ts";
 import { formatRoute, isPlainHttp, readRouting } from "../../model/http-routes.ts";
 import type { Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
+import { isAsleep } from "../../model/sleep.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import type { Certificate, HttpHost } from "../model/host.ts";
@@ -214,12 +216,13 @@ function describeConflict(conflict: string): Problem {
   return { isFatal: true, Summary: "conflict", Message };
 }
 
-function findServiceProblem(view: View, { spec }: Service, readyCount: number): Problem | null {
+function findServiceProblem(view: View, service: Service, readyCount: number): Problem | null {
+  const { spec } = service;
   const passwords = findPasswords(view, spec.labels);
   if (typeof passwords === "string") {
     return { isFatal: true, Summary: "no passwords", Message: `no user can sign in: ${passwords}` };
   }
-  if (readyCount > 0) return null;
+  if (readyCount > 0 || isAsleep(service)) return null;
   const Message = `service ${spec.name} has no ready task; see \`shoal service ps ${spec.name}\``;
   return { isFatal: true, isTransient: true, Summary: "no ready task", Message };
 }

@@ -1,11 +1,15 @@
 // Follows an idle service through the nodes' answers to the tasks that the orchestrator stops and starts.
+
 import { expect, test } from "vitest";
+import { writeService } from "../../api/convert/service.ts";
 import { RouteFixture, routedSpec } from "../../http/control/testing/route-fixture.ts";
 import { runToCompletion } from "../../lib/steps.ts";
 import { readSleep } from "../../model/sleep.ts";
 import type { Labels } from "../../model/stored.ts";
 import { aDescription } from "../../model/testing/rows.ts";
 import { requestWake } from "../../sleep/control/wake.ts";
+import type { ServiceJson } from "../../specs/engine-types.ts";
+import { computeProgress } from "../../stacks/cli/progress.ts";
 import type { SleepAnswer } from "../../wire/sleep.ts";
 import { assessService } from "../health/service-health.ts";
 import { startLeader } from "../testing/route-leader.ts";
@@ -70,6 +74,9 @@ test("an idle service sleeps, and wakes in its slot and on its node", async () =
   expect(running()).toEqual([]);
   const health = runToCompletion(assessService(web(), swarm.view, swarm.cluster.clock.now()));
   expect(health).toMatchObject({ state: "sleeping", running: 0, wanted: 0 });
+  const json = writeService(web()) as ServiceJson;
+  const goal = { acceptsRollback: false, acceptsHold: false };
+  expect(computeProgress(json, [], [], goal)).toMatchObject({ state: "done", text: "sleeping" });
   connect();
   await run(2);
   expect(running()).toMatchObject([{ slot: before?.slot, lastNodeId: before?.nodeId }]);

@@ -45,6 +45,7 @@ export function computeProgress(
   if (service.Spec.Labels?.[scheduleLabel] !== undefined) {
     return { name, state: "done", text: "scheduled" };
   }
+  if (service.SleepStatus?.State === "asleep") return { name, state: "done", text: "sleeping" };
   const { Mode: mode, TaskTemplate: template } = service.Spec;
   const isJob = service.JobStatus !== undefined;
   const mayComplete =
