@@ -1,0 +1,164 @@
+/** One real manager, with its encrypted Raft log on disk, and scripted agents in the same process. */
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
+import { systemClock as clock } from "../../src/io/host/system-clock.ts";
+import { systemRandom as random } from "../../src/io/host/system-random.ts";
+import { MemoryKeyFile } from "../../src/io/testing/memory-key-file.ts";
+import { present } from "../../src/lib/assert.ts";
+import { silentLog } from "../../src/lib/log.ts";
+import { Timeouts } from "../../src/lib/timeouts.ts";
+import { ingressNetwork } from "../../src/manager/common/ingress.ts";
+import { commit } from "../../src/manager/control/commit.ts";
+import { createNetwork } from "../../src/manager/control/networks.ts";
+import { createService } from "../../src/manager/control/services.ts";
+import { createCluster, joinNode } from "../../src/manager/control/swarm.ts";
+import type { Manager } from "../../src/manager/manager.ts";
+import { testServiceSpec, testTaskSpec } from "../../src/manager/testing/rows.ts";
+import { type OpenedManager, openManager } from "../../src/membership/open-manager.ts";
+import { defaultClusterSpec } from "../../src/model/defaults.ts";
+import type { ActionGroup, View } from "../../src/store/types.ts";
+import { ScriptedAgent, traffic } from "./agent.ts";
+
+const raftId = "manager";
+const waitMsMax = 20 * 60_000;
+const joinsAtOnce = 8;
+const image = `registry.example/empty@sha256:${"0".repeat(64)}`;
+
+export async function until(what: string, isDone: () => boolean): Promise<void> {
+  const deadline = performance.now() + waitMsMax;
+  while (!isDone()) {
+    if (performance.now() > deadline) throw new Error(`timed out waiting for ${what}`);
+    await sleep(5);
+  }
+}
+
+export class LargeSwarm {
+  readonly agents: ScriptedAgent[] = [];
+  /** The numbers of times that a task has reached the running state, and a node the down state. */
+  readonly counts = { starts: 0, downs: 0 };
+  readonly #directory: string;
+  readonly #keyFile = new MemoryKeyFile();
+  #opened: OpenedManager | null = null;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  get manager(): Manager {
+    return present(this.#opened, "an open manager").manager;
+  }
+
+  get view(): View {
+    return this.manager.store.view();
+  }
+
+  async init(): Promise<void> {
+    await this.open(true);
+    const cluster = {
+      id: random.id(),
+      spec: defaultClusterSpec,
+      root: { certificatePem: "", keyPem: "", digest: "0".repeat(64) },
+      addressPools: ["10.0.0.0/8"],
+      subnetSize: 21,
+      dataPathPort: 4789,
+      ingressSubnet: { subnet: "10.0.0.0/24", gateway: "10.0.0.1" },
+    };
+    const node = { ...this.#addAgent(), role: "manager", raftId } as const;
+    await this.write(createCluster(cluster, node, random));
+    await this.connect(this.agents);
+  }
+
+  /** Reads the log and the snapshot, and waits until the manager leads. */
+  async open(isNewCluster: boolean): Promise<void> {
+    const refuse = (): never => {
+      throw new Error("the benchmark has only one manager");
+    };
+    this.#opened = await openManager({
+      directory: this.#directory,
+      keyFile: this.#keyFile,
+      raftId,
+      isNewCluster,
+      hasExistingLog: !isNewCluster,
+      dial: refuse,
+      dialRelay: refuse,
+      identity: refuse,
+      clock,
+      random,
+      log: silentLog,
+      onFatal: (error) => {
+        throw error;
+      },
+      onOutdatedLog: refuse,
+      timeouts: new Timeouts(clock),
+    });
+    this.manager.start();
+    await until("the election", () => this.manager.dispatcher() !== null);
+    this.manager.store.watch(({ changes }) => {
+      for (const { table, before, after } of changes) {
+        if (table === "tasks" && after?.status.state === "running")
+          this.counts.starts += Number(before?.status.state !== "running");
+        if (table === "nodes" && after?.state === "down")
+          this.counts.downs += Number(before?.state !== "down");
+      }
+    });
+  }
+
+  async stop(): Promise<void> {
+    for (const agent of this.agents) agent.losePower();
+    await this.#opened?.stop();
+    this.#opened = null;
+  }
+
+  async write(group: ActionGroup): Promise<void> {
+    await commit(this.manager.raft, group, "benchmark");
+  }
+
+  async join(count: number): Promise<void> {
+    for (let joined = 0; joined < count; joined += joinsAtOnce) {
+      const batch = Math.min(joinsAtOnce, count - joined);
+      const nodes = Array.from({ length: batch }, () => this.#addAgent());
+      await Promise.all(nodes.map((node) => this.write(joinNode(node, this.view.index))));
+      await this.connect(this.agents.slice(-batch));
+    }
+  }
+
+  async connect(agents: readonly ScriptedAgent[]): Promise<void> {
+    const goal = traffic.registrations + agents.length;
+    for (const agent of agents) {
+      agent.connect(this.manager);
+      await setImmediate();
+    }
+    await until("the nodes to register", () => traffic.registrations >= goal);
+  }
+
+  async createService(name: string, replicas: number, hasNetwork: boolean): Promise<void> {
+    if (hasNetwork) {
+      const { spec } = present(ingressNetwork(this.view), "the ingress network");
+      await this.write(createNetwork(this.view, { ...spec, name, ingress: false }, random).group);
+    }
+    const task = testTaskSpec({
+      networks: hasNetwork ? [{ target: name, aliases: [] }] : [],
+      restart: { condition: "any", delayNs: 0, maxAttempts: null, windowNs: null },
+    });
+    const spec = testServiceSpec({
+      name,
+      mode: { kind: "replicated", replicas },
+      task: { ...task, container: { ...task.container, image } },
+    });
+    await this.write(createService(this.view, spec, random, clock.now()).group);
+  }
+
+  /** Runs `work` and waits until `count` more tasks have started. */
+  async startTasks(count: number, work: () => unknown): Promise<void> {
+    const goal = this.counts.starts + count;
+    await work();
+    await until(`${count} tasks to start`, () => this.counts.starts >= goal);
+  }
+
+  #addAgent(): Parameters<typeof joinNode>[0] {
+    const agent = new ScriptedAgent(random.id(), this.agents.length + 1);
+    this.agents.push(agent);
+    const { nodeId: id, address } = agent;
+    const clusterAddress = `${address}:2377`;
+    return { id, role: "worker", availability: "active", address, clusterAddress, raftId: null };
+  }
+}
