@@ -62,3 +62,7 @@ export const deferAppendsMs = 20;
 export const deferredCommitTimeoutMs = 2;
 /** A snapshot from the leader that is larger than this is decoded in time slices. */
 export const snapshotSyncDecodeBytesMax: number = 1024 * 1024;
+/** A snapshot is also taken when the entries since the last one are larger than it and than this. */
+export const snapshotLogBytesMin: number = 32 * 1024 * 1024;
+/** After such a snapshot, the entries that are kept for slow followers have at most this size. */
+export const keptLogBytesMax: number = 16 * 1024 * 1024;

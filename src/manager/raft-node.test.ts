@@ -131,7 +131,9 @@ test("encodes a large snapshot over several turns, with the rows as of the first
     groups: [[insertRow("nodes", testNode("z"))]],
   });
   await clock.advance(10);
-  expect(compacted.map(({ data }) => decodeStore(data))).toEqual([saved]);
+  const restored = createStore();
+  for (const { data } of compacted) restored.load(decodeStore(data));
+  expect([compacted.length, restored.save()]).toEqual([1, saved]);
   await node.stop();
 });
 

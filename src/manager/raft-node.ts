@@ -23,7 +23,7 @@ import type {
 } from "../raft/types.ts";
 import { snapshotInSteps } from "../store/pinned-reads.ts";
 import type { ActionGroup, Committed, Proposer, Store } from "../store/types.ts";
-import { decodeBody, decodeStore, decodeStoreInSteps, encodeStoreInSteps } from "../wire/codec.ts";
+import { decodeBody, decodeStore, encodeStoreInSteps } from "../wire/codec.ts";
 import { requireTables } from "./common/feature-levels.ts";
 import { diskCheckMs, snapshotSyncDecodeBytesMax, tickMs } from "./limits.ts";
 import { admitsRequest, admitsUpkeep } from "./raft-disk/admission.ts";
@@ -34,7 +34,7 @@ import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
 import { createReads, type Reads } from "./raft-reads.ts";
 import { RaftTiming } from "./raft-timing.ts";
-import { isSnapshotDue } from "./snapshot-due.ts";
+import { isSnapshotDue, LogSize } from "./snapshot-due.ts";
 
 export interface RaftNodeOptions {
   readonly core: RaftCore;
@@ -54,6 +54,11 @@ export interface RaftNodeOptions {
    * called before each check.
    */
   readonly snapshotPolicy: () => { readonly interval: number; readonly keep: number };
+  /**
+   * Returns a smaller stand-in for a snapshot, or null. The core keeps it instead of the snapshot, so
+   * the transport must restore it before it is sent.
+   */
+  readonly shrinkSnapshot?: (snapshot: Snapshot) => Promise<Snapshot | null>;
   /** Called once if the log has failed and cannot recover. The manager must then stop. */
   readonly onFatal: (error: Error) => void;
   /** The daemon's timeouts. If absent, the Raft node creates its own. */
@@ -104,6 +109,7 @@ export function createRaftNode(options: RaftNodeOptions): RaftNode {
 class StoreRaftNode implements RaftNode {
   readonly latency: Histogram = new Histogram();
   readonly #options: RaftNodeOptions;
+  readonly #logSize = new LogSize();
   readonly #driver: RaftDriver;
   readonly #proposals: Proposals;
   readonly #reads: Reads;
@@ -133,7 +139,8 @@ class StoreRaftNode implements RaftNode {
     const clock = monotonic(options.clock);
     const timeouts = options.timeouts ?? new Timeouts(clock);
     this.#timing = new RaftTiming(clock, timeouts);
-    this.#options = options;
+    // The snapshot can be large, so it is not retained.
+    this.#options = { ...options, snapshot: null };
     this.#lastSnapshotIndex = options.snapshot?.index ?? 0;
     if (options.snapshot !== null) this.#loadSnapshot(options.snapshot);
     const onFailed = (): void => this.#rejectWaitingForDisk();
@@ -286,6 +293,7 @@ class StoreRaftNode implements RaftNode {
   #apply(entry: Entry): void {
     const { store } = this.#options;
     this.#appliedTerm = entry.term;
+    this.#logSize.add(entry.data.length);
     if (entry.kind === "normal") {
       this.#proposals.applied(store.apply(entry.index, decodeBody(entry.data)));
       return;
@@ -305,9 +313,7 @@ class StoreRaftNode implements RaftNode {
   #prepare(snapshot: Snapshot): Promise<void> | null {
     if (snapshot.data.byteLength <= snapshotSyncDecodeBytesMax) return null;
     const { store, clock } = this.#options;
-    const steps = (function* () {
-      return yield* store.prepareLoad(yield* decodeStoreInSteps(snapshot.data));
-    })();
+    const steps = store.prepareLoad(decodeStore(snapshot.data));
     return (async () => {
       while (this.#driver.running) {
         const step = steps.next();
@@ -325,6 +331,19 @@ class StoreRaftNode implements RaftNode {
     this.#appliedTerm = Math.max(this.#appliedTerm, snapshot.term);
     this.#lastSnapshotIndex = snapshot.index;
     this.#snapshotBytes = snapshot.data.byteLength;
+    this.#logSize.reset();
+    this.#shrink(snapshot);
+  }
+
+  #shrink(snapshot: Snapshot): void {
+    const { core, shrinkSnapshot } = this.#options;
+    shrinkSnapshot?.(snapshot)
+      .then((standIn) => {
+        if (standIn === null || (this.#started && !this.#driver.running)) return;
+        // This discards no entries, and the core ignores it if it has a newer snapshot.
+        if (standIn.index <= core.status().applied) core.compact(standIn, 1);
+      })
+      .catch((error: unknown) => this.#driver.fail(error));
   }
 
   #onTurnEnd(): void {
@@ -356,7 +375,9 @@ class StoreRaftNode implements RaftNode {
     const applied = store.view().index;
     const { interval, keep } = snapshotPolicy();
     const { id, membership } = status;
-    if (!isSnapshotDue(applied, this.#lastSnapshotIndex, interval, id, membership.voters)) return;
+    const { voters } = membership;
+    const isLarge = this.#logSize.isLarge(this.#snapshotBytes, id, voters);
+    if (!isLarge && !isSnapshotDue(applied, this.#lastSnapshotIndex, interval, id, voters)) return;
     if (status.applied !== applied) {
       // A newer snapshot from the leader arrived while these entries were being applied, and it is
       // about to be installed.
@@ -364,14 +385,17 @@ class StoreRaftNode implements RaftNode {
       return;
     }
     const term = this.#appliedTerm;
+    const keptCount = isLarge ? Math.min(keep, this.#logSize.countKeptEntries()) : keep;
+    const keepFrom = Math.max(applied - keptCount, 0) + 1;
     this.#lastSnapshotIndex = applied;
+    this.#logSize.reset();
     const slices = (function* () {
       return yield* encodeStoreInSteps(yield* snapshotInSteps(store));
     })();
     const encodeSlice = (): void => {
       const { done, value: data } = slices.next();
       if (done === true) {
-        this.#compact({ index: applied, term, membership, data }, Math.max(applied - keep, 0) + 1);
+        this.#compact({ index: applied, term, membership, data }, keepFrom);
         return;
       }
       this.#isEncodingSnapshot = true;
@@ -390,7 +414,12 @@ class StoreRaftNode implements RaftNode {
     this.#snapshotBytes = snapshot.data.byteLength;
     this.#driver.compact(snapshot, keepFrom).then(
       (hasSpace) => {
-        if (hasSpace || !this.#driver.running) return;
+        if (!this.#driver.running) return;
+        if (hasSpace) {
+          // The entries that arrived in the meantime can make the next snapshot due.
+          this.#driver.wake();
+          return this.#shrink(snapshot);
+        }
         // The log is intact and still usable. The next attempt follows after another interval.
         log.warn(
           { index: snapshot.index },

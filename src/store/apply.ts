@@ -6,7 +6,7 @@ import { assert } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { specVersionOfThisWrite } from "../model/service.ts";
 import type { Meta, Stored } from "../model/stored.ts";
-import { withSharedSpec } from "./shared-spec.ts";
+import { withSharedValues } from "./shared-values.ts";
 import { completeRow, genericTable, type TableSet } from "./tables.ts";
 import type { Action, ActionGroup, Change, EntryBody, GroupResult, TableName } from "./types.ts";
 
@@ -66,7 +66,7 @@ function applyGroup(
     if (action.kind === "remove" && isUsed(tables, action.table, id)) return refused("stale");
     const after =
       action.kind === "put"
-        ? withSharedSpec(tables, action.table, withMeta(action, before, index, at))
+        ? withSharedValues(tables, action.table, withMeta(action, before, index, at))
         : undefined;
     const indexConflict = after === undefined ? null : table.findUniqueConflict(after);
     if (indexConflict !== null) return refused(indexConflict);

@@ -23,6 +23,8 @@ import { writtenSources, writtenVolumeNames } from "../model/volume-writers.ts";
 import { involvedNodeIds, type ManagedVolume } from "../volumes/model/managed-volume.ts";
 import type { Indexes, TableName, Tables } from "./types.ts";
 
+export const indexedContainerDigits = 2;
+
 export interface IndexDefinition<R> {
   /**
    * If not null, the index is unique, and this is the error for a write that would duplicate a
@@ -58,6 +60,8 @@ export const tableIndexes: TableIndexes = {
       unique: null,
       indexValues: (row: Node) => [row.ingressAddress === null ? "no" : "yes"],
     },
+    // The only value is "yes", for nodes in any state but ready.
+    unready: { unique: null, indexValues: (row: Node) => (row.state === "ready" ? [] : ["yes"]) },
   },
   services: {
     name: { unique: "name-taken", indexValues: (row: Service) => [row.spec.name.toLowerCase()] },
@@ -119,6 +123,19 @@ export const tableIndexes: TableIndexes = {
   },
   tasks: {
     service: { unique: null, indexValues: (row: Task) => [row.serviceId] },
+    "service-name": { unique: null, indexValues: (row: Task) => [row.serviceName] },
+    // The first digits of the container's ID.
+    container: {
+      unique: null,
+      indexValues: ({ status: { containerId } }: Task) =>
+        containerId === null ? [] : [containerId.slice(0, indexedContainerDigits)],
+    },
+    // The only value is "yes", for running tasks that have been told to stop.
+    leaving: {
+      unique: null,
+      indexValues: (row: Task) =>
+        row.status.state === "running" && isTerminal(row.desired) ? ["yes"] : [],
+    },
     node: { unique: null, indexValues: (row: Task) => (row.nodeId === null ? [] : [row.nodeId]) },
     network: { unique: null, indexValues: taskNetworkIds },
     slot: { unique: null, indexValues: (row: Task) => [`${row.serviceId}/${slotKey(row)}`] },

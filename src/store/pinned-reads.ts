@@ -1,7 +1,10 @@
 /** Long reads of the store that let entries be applied between their steps. */
-import { mapInSteps, type Steps } from "../lib/steps.ts";
+import type { Steps } from "../lib/steps.ts";
 import { tableNames } from "./definitions.ts";
 import type { Store, StoreSnapshot, View } from "./types.ts";
+
+/** The log grows between the steps of a snapshot, so steps that only collect rows are large. */
+const rowsPerStep = 8_192;
 
 /**
  * Runs `read` on a view that is pinned at the first step. The caller must run the generator to
@@ -21,7 +24,9 @@ export function snapshotInSteps(store: Store): Steps<StoreSnapshot> {
   return readPinned(store, function* (view) {
     const tables: Record<string, unknown> = {};
     for (const name of tableNames) {
-      tables[name] = yield* mapInSteps(view.table(name).all(), (row) => row);
+      const rows: unknown[] = [];
+      for (const row of view.table(name).all()) if (rows.push(row) % rowsPerStep === 0) yield;
+      tables[name] = rows;
     }
     return { index: view.index, tables } as StoreSnapshot;
   });

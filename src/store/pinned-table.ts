@@ -1,6 +1,6 @@
 /** Keeps a table readable as it was, by recording the old version of each row that changes. */
 import type { Stored } from "../model/stored.ts";
-import { mergeIds } from "./sorted-ids.ts";
+import { includesAny, mergeIds, withoutIds } from "./sorted-ids.ts";
 import type { Table, TableReader } from "./table.ts";
 
 export class PinnedTable<R extends Stored> implements TableReader<R> {
@@ -38,11 +38,17 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
     return this.#combine(this.#live.idsBy(index, value), this.#previousRows?.idsBy(index, value));
   }
 
+  countBy(index: string, value: string): number {
+    return this.#previousRows === null
+      ? this.#live.countBy(index, value)
+      : this.idsBy(index, value).length;
+  }
+
   stampBy(index: string, value: string): object {
     const hasChanged =
       this.#previousRows !== null &&
       (this.#previousRows.idsBy(index, value).length > 0 ||
-        this.#live.idsBy(index, value).some((id) => this.#changed.has(id)));
+        includesAny(this.#live.idsBy(index, value), this.#changed));
     // A new object matches no cached result.
     return hasChanged ? {} : this.#live.stampBy(index, value);
   }
@@ -50,9 +56,6 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
   /** Returns a copy, because the live table changes its arrays in place. */
   #combine(live: readonly string[], previousIds: readonly string[] | undefined): readonly string[] {
     if (previousIds === undefined) return live.slice();
-    return mergeIds(
-      live.filter((id) => !this.#changed.has(id)),
-      previousIds,
-    );
+    return mergeIds(withoutIds(live, this.#changed), previousIds);
   }
 }

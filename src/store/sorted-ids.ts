@@ -8,13 +8,15 @@ import { assert } from "../lib/assert.ts";
 const individualChangesMax = 16;
 /** The maximum number of added IDs that are not sorted yet. */
 const pendingMax = 8_192;
+/** A binary search takes about as long as this many lookups in a set. */
+const searchCost = 16;
 
 export class SortedIds {
   /** The sorted IDs, before the pending changes in `#added` and `#removed`. */
   #sorted: string[] = [];
   /**
-   * IDs that are not in `#sorted` yet. It is null when empty to save memory, because there is a set
-   * for each slot and most have one ID.
+   * IDs that are not in `#sorted` yet. It is null when empty to save memory, because there can be a
+   * set for each slot.
    */
   #added: Set<string> | null = null;
   /** Deleted IDs that are still in `#sorted`. It is null when empty. */
@@ -60,7 +62,7 @@ export class SortedIds {
     if (removed.size <= individualChangesMax) {
       for (const id of removed) this.#sorted.splice(lowerBound(this.#sorted, id), 1);
     } else {
-      this.#sorted = this.#sorted.filter((id) => !removed.has(id));
+      this.#sorted = withoutIds(this.#sorted, removed);
     }
     this.#removed = null;
   }
@@ -87,23 +89,36 @@ export function lowerBound(ids: readonly string[], id: string): number {
   return low;
 }
 
-/** Merges two sorted lists into a new one. */
-export function mergeIds(left: readonly string[], right: readonly string[]): string[] {
-  const merged: string[] = [];
-  let l = 0;
-  let r = 0;
-  while (l < left.length && r < right.length) {
-    const fromLeft = left[l] as string;
-    const fromRight = right[r] as string;
-    if (fromLeft < fromRight) {
-      merged.push(fromLeft);
-      l++;
-    } else {
-      merged.push(fromRight);
-      r++;
-    }
+/**
+ * Merges two sorted lists into a new one. It searches for the IDs of `few`, because comparing each
+ * of a million strings takes much longer than copying the array.
+ */
+export function mergeIds(many: readonly string[], few: readonly string[]): string[] {
+  const merged = new Array<string>(many.length + few.length);
+  let from = 0;
+  let to = 0;
+  for (const id of few) {
+    for (const end = lowerBound(many, id); from < end; ) merged[to++] = many[from++] as string;
+    merged[to++] = id;
   }
-  while (l < left.length) merged.push(left[l++] as string);
-  while (r < right.length) merged.push(right[r++] as string);
+  while (from < many.length) merged[to++] = many[from++] as string;
   return merged;
+}
+
+/** Returns a copy of a sorted list without these IDs, which it need not contain. */
+export function withoutIds(ids: readonly string[], removed: ReadonlySet<string>): string[] {
+  if (ids.length <= removed.size * searchCost) return ids.filter((id) => !removed.has(id));
+  const isRemoved = new Uint8Array(ids.length);
+  for (const id of removed) {
+    const position = lowerBound(ids, id);
+    if (ids[position] === id) isRemoved[position] = 1;
+  }
+  return ids.filter((_, position) => isRemoved[position] === 0);
+}
+
+/** Returns whether a sorted list contains one of these IDs. */
+export function includesAny(ids: readonly string[], wanted: ReadonlySet<string>): boolean {
+  if (ids.length <= wanted.size * searchCost) return ids.some((id) => wanted.has(id));
+  for (const id of wanted) if (ids[lowerBound(ids, id)] === id) return true;
+  return false;
 }

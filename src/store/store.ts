@@ -10,13 +10,14 @@ import { applyEntry } from "./apply.ts";
 import { mapTables, tableNames } from "./definitions.ts";
 import { RowDigest } from "./digest.ts";
 import { PinnedTable } from "./pinned-table.ts";
-import { withSharedSpec } from "./shared-spec.ts";
+import { withSharedValues } from "./shared-values.ts";
 import { completeRow, emptyTables, genericTable, type TableSet } from "./tables.ts";
 import type {
   Change,
   Committed,
   EntryBody,
   PinnedView,
+  SnapshotBatches,
   Store,
   StoreSnapshot,
   TableName,
@@ -92,13 +93,19 @@ class ReplicatedStore implements Store {
     };
   }
 
-  load(snapshot: StoreSnapshot): void {
+  load(snapshot: StoreSnapshot | SnapshotBatches): void {
     runToCompletion(this.prepareLoad(snapshot))();
   }
 
-  *prepareLoad(snapshot: StoreSnapshot): Steps<() => void> {
-    const tables = yield* loadTables(snapshot);
-    return () => this.#replaceTables(snapshot.index, tables);
+  *prepareLoad(snapshot: StoreSnapshot | SnapshotBatches): Steps<() => void> {
+    const batches = "tables" in snapshot ? toBatches(snapshot) : snapshot;
+    const tables = emptyTables();
+    for (;;) {
+      const { done, value } = batches.next();
+      if (done === true) return () => this.#replaceTables(value, tables);
+      const name = tableNames.find((known) => known === value.table);
+      if (name !== undefined) yield* loadRows(tables, name, value.rows as readonly Stored[]);
+    }
   }
 
   #replaceTables(index: number, tables: TableSet): void {
@@ -161,16 +168,17 @@ function requireRow<R extends Stored>(row: R | undefined, id: string): R {
   return row;
 }
 
-function* loadTables(snapshot: StoreSnapshot): Steps<TableSet> {
-  const tables = emptyTables();
-  for (const name of tableNames) {
-    const table = genericTable(tables, name);
-    yield* eachInSteps<Stored>(snapshot.tables[name] ?? [], (row) => {
-      assert(table.get(row.id) === undefined, `a snapshot holds ${name} row ${row.id} once`);
-      table.replace(undefined, withSharedSpec(tables, name, completeRow<Stored>(name, row)));
-    });
-  }
-  return tables;
+function* toBatches({ index, tables }: StoreSnapshot): SnapshotBatches {
+  for (const table of tableNames) yield { table, rows: tables[table] ?? [] };
+  return index;
+}
+
+function* loadRows(tables: TableSet, name: TableName, rows: readonly Stored[]): Steps {
+  const table = genericTable(tables, name);
+  yield* eachInSteps(rows, (row) => {
+    assert(table.get(row.id) === undefined, `a snapshot holds ${name} row ${row.id} once`);
+    table.replace(undefined, withSharedValues(tables, name, completeRow<Stored>(name, row)));
+  });
 }
 
 /**

@@ -9,7 +9,7 @@ import { SortedIds } from "./sorted-ids.ts";
 /** The part of a table that a view reads. */
 export type TableReader<R extends Stored> = Pick<
   Table<R>,
-  "size" | "get" | "ids" | "idsBy" | "stampBy"
+  "size" | "get" | "ids" | "idsBy" | "countBy" | "stampBy"
 >;
 type ChangeObserver<R> = (id: string, before: R | undefined) => void;
 
@@ -48,7 +48,12 @@ export class Table<R extends Stored> {
    * next write.
    */
   idsBy(index: string, value: string): readonly string[] {
-    return this.#bucket(index, value)?.ids.read() ?? [];
+    return readIds(this.#bucket(index, value));
+  }
+
+  countBy(index: string, value: string): number {
+    const bucket = this.#bucket(index, value);
+    return typeof bucket === "string" ? 1 : (bucket?.ids.size ?? 0);
   }
 
   /**
@@ -58,6 +63,7 @@ export class Table<R extends Stored> {
   stampBy(index: string, value: string): object {
     const bucket = this.#bucket(index, value);
     if (bucket === undefined) return emptyStamp;
+    if (typeof bucket === "string") return this.#rows.get(bucket) ?? emptyStamp;
     bucket.stamp ??= {};
     return bucket.stamp;
   }
@@ -70,7 +76,7 @@ export class Table<R extends Stored> {
     for (const { definition, buckets } of this.#indexes.values()) {
       if (definition.unique === null) continue;
       for (const value of definition.indexValues(row)) {
-        const holders = buckets.get(value)?.ids.read() ?? [];
+        const holders = readIds(buckets.get(value));
         if (holders.some((id) => id !== row.id)) return definition.unique;
       }
     }
@@ -119,11 +125,16 @@ interface Index<R> {
   readonly definition: IndexDefinition<R>;
   readonly buckets: Map<string, Bucket>;
 }
-/** The rows that have one index value. */
-interface Bucket {
+/** The rows that have one index value. Most slots have one task, whose ID alone is stored. */
+type Bucket = string | LargeBucket;
+interface LargeBucket {
   readonly ids: SortedIds;
   /** The stamp is created on demand and reset when a row changes. */
   stamp: object | null;
+}
+
+function readIds(bucket: Bucket | undefined): readonly string[] {
+  return typeof bucket === "string" ? [bucket] : (bucket?.ids.read() ?? []);
 }
 
 /**
@@ -143,17 +154,33 @@ function reindex<R extends Stored>(
 ): void {
   const oldValues = before === undefined ? [] : definition.indexValues(before);
   const newValues = after === undefined ? [] : definition.indexValues(after);
+  if (oldValues.length + newValues.length === 0) return;
   const id = before?.id ?? after?.id;
   assert(id !== undefined, "a replacement has an old row or a new row");
   const [isOldValue, isNewValue] = [memberTest(oldValues), memberTest(newValues)];
-  for (const value of new Set([...oldValues, ...newValues])) {
-    const bucket = buckets.get(value) ?? { ids: new SortedIds(), stamp: null };
-    bucket.stamp = null;
-    const wasIndexed = isOldValue(value);
-    const isIndexed = isNewValue(value);
-    if (wasIndexed && !isIndexed) bucket.ids.delete(id);
-    if (!wasIndexed && isIndexed) bucket.ids.add(id);
-    if (bucket.ids.size === 0) buckets.delete(value);
-    else buckets.set(value, bucket);
+  for (const value of unique(oldValues)) {
+    const bucket = buckets.get(value);
+    if (typeof bucket === "object") bucket.stamp = null;
+    if (isNewValue(value)) continue;
+    if (typeof bucket === "object") bucket.ids.delete(id);
+    if (typeof bucket !== "object" || bucket.ids.size === 0) buckets.delete(value);
   }
+  for (const value of unique(newValues)) if (!isOldValue(value)) addId(buckets, value, id);
+}
+
+function unique(values: readonly string[]): Iterable<string> {
+  return values.length <= 1 ? values : new Set(values);
+}
+
+function addId(buckets: Map<string, Bucket>, value: string, id: string): void {
+  let bucket = buckets.get(value);
+  if (bucket === undefined) return void buckets.set(value, id);
+  if (typeof bucket === "string") {
+    const ids = new SortedIds();
+    ids.add(bucket);
+    bucket = { ids, stamp: null };
+    buckets.set(value, bucket);
+  }
+  bucket.ids.add(id);
+  bucket.stamp = null;
 }

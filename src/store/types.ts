@@ -88,7 +88,7 @@ export type Change = {
 /** The index names of each table. Passing any other name to `by` is a bug. */
 export interface Indexes {
   clusters: "name";
-  nodes: "hostname" | "manager" | "has-ingress-address";
+  nodes: "hostname" | "manager" | "has-ingress-address" | "unready";
   services:
     | "name"
     | "mode"
@@ -109,6 +109,9 @@ export interface Indexes {
     | "http-secret";
   tasks:
     | "service"
+    | "service-name"
+    | "container"
+    | "leaving"
     | "stopping"
     | "node"
     | "network"
@@ -152,6 +155,8 @@ export interface TableView<T extends TableName> {
    * task's slot as `serviceId/slotKey`.
    */
   by(index: Indexes[T], value: string): IterableIterator<Tables[T]>;
+  /** Returns the number of rows that `by` returns, without reading them. */
+  count(index: Indexes[T], value: string): number;
   /**
    * Returns a token that stays the same while `by` returns the same rows. Use it as a cache key for
    * values derived from them.
@@ -187,6 +192,15 @@ export interface StoreSnapshot {
   /** A snapshot from an earlier release lacks the tables that later feature levels added. */
   readonly tables: { readonly [T in TableName]?: readonly Tables[T][] };
 }
+/**
+ * A snapshot that is decoded while it is loaded, because all its decoded rows together would take
+ * several times the memory of the store. It returns the snapshot's index.
+ */
+export type SnapshotBatches = Generator<
+  { readonly table: string; readonly rows: readonly unknown[] },
+  number,
+  undefined
+>;
 /** A view that stays at its index while later entries are applied. */
 export interface PinnedView {
   readonly view: View;
@@ -211,12 +225,12 @@ export interface Store {
   watch(observe: (committed: Committed) => void): () => void;
   save(): StoreSnapshot;
   /** Replaces all rows. Watchers receive one Committed with the differences. */
-  load(snapshot: StoreSnapshot): void;
+  load(snapshot: StoreSnapshot | SnapshotBatches): void;
   /**
    * Prepares a `load` in steps, without changing the store. Call the returned function once to
    * complete it.
    */
-  prepareLoad(snapshot: StoreSnapshot): Steps<() => void>;
+  prepareLoad(snapshot: StoreSnapshot | SnapshotBatches): Steps<() => void>;
   /** Returns a hash of all rows. It is the same on every manager at the same index. */
   digest(): string;
 }

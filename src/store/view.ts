@@ -57,6 +57,10 @@ function createTableView<T extends TableName>(
       assertCurrent();
       return iterateRows(table, table.idsBy(index, value), assertCurrent);
     },
+    count(index: Indexes[T], value: string): number {
+      assertCurrent();
+      return table.countBy(index, value);
+    },
     stamp(index: Indexes[T], value: string): object {
       assertCurrent();
       return table.stampBy(index, value);

@@ -8,8 +8,8 @@ import type { Packr as TypedPackr } from "msgpackr";
 // row would keep its entire log entry in memory.
 import { Packr } from "msgpackr/pack";
 import { failure } from "../lib/errors.ts";
-import { runToCompletion, type Steps } from "../lib/steps.ts";
-import type { EntryBody, StoreSnapshot } from "../store/types.ts";
+import type { Steps } from "../lib/steps.ts";
+import type { EntryBody, SnapshotBatches, StoreSnapshot } from "../store/types.ts";
 import { snapshotRowsPerSliceMax } from "./limits.ts";
 
 /** Format bytes from the msgpack specification. */
@@ -17,6 +17,8 @@ const fixMap = 0x80;
 const fixArray = 0x90;
 const array32 = 0xdd;
 const map32 = 0xdf;
+const bin32 = 0xc6;
+const copyBytesPerStep = 4 * 1024 * 1024;
 
 /**
  * The record extension is disabled, so that any later version can decode each entry independently.
@@ -74,71 +76,80 @@ export function encodeStore(snapshot: StoreSnapshot): Uint8Array {
 /** Encodes a snapshot of the store, yielding after every `snapshotRowsPerSliceMax` rows. */
 export function* encodeStoreInSteps({ index, tables }: StoreSnapshot): Steps<Uint8Array> {
   const tableEntries = Object.entries<readonly unknown[]>(tables);
-  const slices: Uint8Array[] = [];
-  let parts = [
+  const slices = [
     header(map32, 2),
     ...["index", index, "tables"].map(encode),
     header(map32, tableEntries.length),
   ];
   for (const [name, rows] of tableEntries) {
-    parts.push(encode(name), header(array32, rows.length));
-    for (const row of rows) {
-      parts.push(encode(row));
-      if (parts.length < snapshotRowsPerSliceMax) continue;
-      slices.push(Buffer.concat(parts));
-      parts = [];
-      yield;
+    slices.push(encode(name), header(array32, rows.length));
+    for (let start = 0; start < rows.length; start += snapshotRowsPerSliceMax) {
+      if (start > 0) yield;
+      const batch = rows.slice(start, start + snapshotRowsPerSliceMax);
+      // The header of the batch's own array is left out.
+      slices.push(encode(batch).subarray(batch.length < 16 ? 1 : 3));
     }
   }
-  slices.push(Buffer.concat(parts));
-  const bytes = new Uint8Array(slices.reduce((sum, { length }) => sum + length, 0));
+  return yield* joinInSteps(slices);
+}
+
+/** Encodes `record` with one more member, whose bytes are copied in steps. */
+export function encodeWithBytesInSteps(
+  record: object,
+  name: string,
+  bytes: Uint8Array,
+): Steps<Uint8Array> {
+  // The last two bytes are the empty value.
+  const start = encode({ ...record, [name]: Buffer.alloc(0) }).subarray(0, -2);
+  return joinInSteps([start, header(bin32, bytes.length), bytes]);
+}
+
+/** Empties `parts`, so that each part is released as soon as it is copied. */
+function* joinInSteps(parts: Uint8Array[]): Steps<Uint8Array> {
+  const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let offset = 0;
-  for (const slice of slices) {
-    if (offset > 0) yield;
-    bytes.set(slice, offset);
-    offset += slice.length;
+  let pauseAt = copyBytesPerStep;
+  for (let part = parts.shift(); part !== undefined; part = parts.shift()) {
+    if (part.length > copyBytesPerStep) parts.unshift(part.subarray(copyBytesPerStep));
+    const piece = part.subarray(0, copyBytesPerStep);
+    bytes.set(piece, offset);
+    offset += piece.length;
+    if (offset < pauseAt) continue;
+    pauseAt = offset + copyBytesPerStep;
+    yield;
   }
   return bytes;
 }
 
-/** Returns the header of a msgpack array or map with `count` members. */
+/** Returns the header of a msgpack array, map or binary value of length `count`. */
 function header(format: number, count: number): Uint8Array {
   return Uint8Array.of(format, count >>> 24, count >>> 16, count >>> 8, count);
 }
 
-/** Decodes a snapshot of the store. */
-export function decodeStore(data: Uint8Array): StoreSnapshot {
-  return runToCompletion(decodeStoreInSteps(data));
-}
-
-/** Like `decodeStore`, but yields after every `snapshotRowsPerSliceMax` rows. */
-export function* decodeStoreInSteps(data: Uint8Array): Steps<StoreSnapshot> {
+/** Decodes a snapshot of the store, in batches of at most `snapshotRowsPerSliceMax` rows. */
+export function* decodeStore(data: Uint8Array): SnapshotBatches {
   const reader = new SnapshotReader(data);
   let index: unknown;
-  let tables: Record<string, unknown[]> | undefined;
+  let hasTables = false;
   for (let members = reader.header("map"); members > 0; members--) {
     const [key] = reader.values(1);
-    if (key === "tables") tables = yield* readTables(reader);
+    hasTables ||= key === "tables";
+    if (key === "tables") yield* readTables(reader);
     else if (key === "index") [index] = reader.values(1);
     else reader.values(1);
   }
-  if (tables === undefined || !isIndex(index)) throw reader.invalid("it holds no tables");
+  if (!hasTables || !isIndex(index)) throw reader.invalid("it holds no tables");
   if (!reader.isAtEnd()) throw reader.invalid("data follows its end");
-  return { index, tables } as StoreSnapshot;
+  return index;
 }
 
-function* readTables(reader: SnapshotReader): Steps<Record<string, unknown[]>> {
-  const tables: Record<string, unknown[]> = {};
+function* readTables(reader: SnapshotReader): Generator<{ table: string; rows: unknown[] }> {
   for (let count = reader.header("map"); count > 0; count--) {
-    const rows: unknown[] = [];
-    tables[String(reader.values(1)[0])] = rows;
-    const length = reader.header("array");
-    while (rows.length < length) {
-      if (rows.length > 0) yield;
-      rows.push(...reader.values(Math.min(length - rows.length, snapshotRowsPerSliceMax)));
+    const table = String(reader.values(1)[0]);
+    for (let left = reader.header("array"); left > 0; left -= snapshotRowsPerSliceMax) {
+      yield { table, rows: reader.values(Math.min(left, snapshotRowsPerSliceMax)) };
     }
   }
-  return tables;
 }
 
 /**

@@ -93,8 +93,8 @@ export const raftSnapshotWindowBytesMax: number = 4 * 1024 * 1024;
  * heartbeats by about this long.
  */
 export const raftSnapshotAckMsGoal = 50;
-/** Maximum size of a snapshot from a peer. */
-export const raftSnapshotBytesMax: number = 512 * 1024 * 1024;
+/** Maximum size of a snapshot from a peer. A buffer in Node.js 20 holds at most 4 GiB. */
+export const raftSnapshotBytesMax: number = 4_000 * 1024 * 1024;
 /**
  * A snapshot transfer fails if it makes no progress for this long, whether or not the peer is
  * connected.

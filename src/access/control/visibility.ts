@@ -67,6 +67,7 @@ export function filterTable<T extends TableName>(
     all: () => filterRows(table.all(), keep),
     withIdPrefix: (prefix) => filterRows(table.withIdPrefix(prefix), keep),
     by: (index, value) => filterRows(table.by(index, value), keep),
+    count: (index, value) => [...filterRows(table.by(index, value), keep)].length,
     // A value that is derived from filtered rows must not be cached under the shared token.
     stamp: () => ({}),
   };

@@ -2,6 +2,7 @@
  * The interface for encrypting the Raft log at rest, with a current key and, during a rotation, a
  * previous key.
  */
+import type { Steps } from "../../lib/steps.ts";
 
 /** A data key that encrypts (seals) and decrypts (opens) records. */
 export interface LogKey {
@@ -18,6 +19,8 @@ export interface LogKey {
    * reused with the same key.
    */
   seal(plaintext: Uint8Array, associatedData: Uint8Array, output: Uint8Array): void;
+  /** Like `seal`, for a large plaintext that consists of `parts`. */
+  sealInSteps(parts: readonly Uint8Array[], associatedData: Uint8Array, output: Uint8Array): Steps;
   /**
    * Decrypts the data. Returns null if it was not encrypted with this key and this associated data.
    */

@@ -1,6 +1,7 @@
 /** Implements AES-256-GCM for the Raft log, with the data keys from the node key file. */
 import { createCipheriv, createDecipheriv, createSecretKey, randomBytes } from "node:crypto";
 import { assert, present } from "../../lib/assert.ts";
+import { runToCompletion, type Steps } from "../../lib/steps.ts";
 import {
   DATA_KEY_BYTES,
   type DataKeys,
@@ -13,6 +14,8 @@ const ALGORITHM = "aes-256-gcm";
 const NONCE_BYTES = 12;
 const SALT_BYTES = 8;
 const TAG_BYTES = 16;
+/** Large data is processed in slices. One call would block the event loop, and fails at 2 GiB. */
+const SLICE_BYTES = 4 * 1024 * 1024;
 
 /**
  * Loads the data keys from `file`. If there are none, a key is generated and is saved by
@@ -43,37 +46,49 @@ export function createLogKey(secret: Uint8Array, salt: () => Uint8Array = genera
     nonceCounter += 1;
     return nonce;
   };
+  function* sealInSteps(
+    parts: readonly Uint8Array[],
+    associatedData: Uint8Array,
+    output: Uint8Array,
+  ): Steps {
+    output.set(nextNonce());
+    const cipher = createCipheriv(ALGORITHM, key, nonce);
+    cipher.setAAD(associatedData);
+    let offset = NONCE_BYTES;
+    for (const part of parts) {
+      for (let start = 0; start < part.length; start += SLICE_BYTES) {
+        if (start > 0) yield;
+        output.set(cipher.update(part.subarray(start, start + SLICE_BYTES)), offset + start);
+      }
+      offset += part.length;
+    }
+    assert(output.length === offset + TAG_BYTES, "the output has the size of the encrypted data");
+    cipher.final();
+    output.set(cipher.getAuthTag(), offset);
+  }
   return {
     id: dataKeyId(secret),
     overheadBytes: NONCE_BYTES + TAG_BYTES,
-    seal(plaintext, associatedData, output) {
-      assert(
-        output.length === plaintext.length + NONCE_BYTES + TAG_BYTES,
-        "the output has the size of the encrypted data",
-      );
-      output.set(nextNonce());
-      const cipher = createCipheriv(ALGORITHM, key, nonce);
-      cipher.setAAD(associatedData);
-      output.set(cipher.update(plaintext), NONCE_BYTES);
-      cipher.final();
-      output.set(cipher.getAuthTag(), NONCE_BYTES + plaintext.length);
-    },
+    sealInSteps,
+    seal: (plaintext, ...rest) => runToCompletion(sealInSteps([plaintext], ...rest)),
     open(sealed, associatedData) {
       if (sealed.length < NONCE_BYTES + TAG_BYTES) return null;
       const end = sealed.length - TAG_BYTES;
       const cipher = createDecipheriv(ALGORITHM, key, sealed.subarray(0, NONCE_BYTES));
       cipher.setAAD(associatedData);
       cipher.setAuthTag(sealed.subarray(end));
-      const plaintext = cipher.update(sealed.subarray(NONCE_BYTES, end));
+      const ciphertext = sealed.subarray(NONCE_BYTES, end);
+      const plaintext = new Uint8Array(ciphertext.length);
+      for (let start = 0; start < ciphertext.length; start += SLICE_BYTES) {
+        plaintext.set(cipher.update(ciphertext.subarray(start, start + SLICE_BYTES)), start);
+      }
       try {
         cipher.final();
       } catch {
         // final() throws only if authentication fails.
         return null;
       }
-      // Return a plain Uint8Array instead of a Buffer, so that decrypted data compares equal to the
-      // data that was written.
-      return new Uint8Array(plaintext.buffer, plaintext.byteOffset, plaintext.byteLength);
+      return plaintext;
     },
   };
 }

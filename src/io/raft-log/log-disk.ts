@@ -3,7 +3,7 @@
  * Node.js.
  */
 import { close, constants, fsync, open, writeSync } from "node:fs";
-import { open as openHandle, readdir, readFile, rename, rm } from "node:fs/promises";
+import { open as openHandle, readdir, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { usableBytes } from "../files/disk-full.ts";
@@ -64,6 +64,8 @@ export interface OpenLogDisk extends LogDisk {
 
 /** Zeros are written in chunks of this size, so that no write occupies the thread pool for long. */
 const ZERO_BYTES = 1024 * 1024;
+/** The maximum size of one read or write of a snapshot. */
+const TRANSFER_BYTES_MAX = 64 * 1024 * 1024;
 
 const openFd = promisify(open);
 const closeFd = promisify(close);
@@ -85,10 +87,7 @@ export async function openLogDisk(path: string): Promise<OpenLogDisk> {
     path,
     close: async () => syncThread?.close(),
     list: () => readdir(path),
-    read: async (name) => {
-      const bytes = await readFile(filePath(name));
-      return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    },
+    read: (name) => readAll(filePath(name)),
     open: async (name) => createLogFile(await openFd(filePath(name), "r+"), getSyncThread),
     create: async (name, contents, bytes) => {
       const file = await openHandle(filePath(name), constants.O_WRONLY | constants.O_CREAT, 0o600);
@@ -135,6 +134,24 @@ function createLogFile(fd: number, getSyncThread: () => SyncThread): LogFile {
   };
 }
 
+/** Reads a whole file. `readFile` would refuse a snapshot of 2 GiB. */
+async function readAll(path: string): Promise<Uint8Array> {
+  const file = await openHandle(path, "r");
+  try {
+    const bytes = new Uint8Array((await file.stat()).size);
+    let offset = 0;
+    while (offset < bytes.length) {
+      const length = Math.min(bytes.length - offset, TRANSFER_BYTES_MAX);
+      const { bytesRead } = await file.read(bytes, offset, length, offset);
+      if (bytesRead === 0) break;
+      offset += bytesRead;
+    }
+    return bytes.subarray(0, offset);
+  } finally {
+    await file.close();
+  }
+}
+
 /** Writes all bytes. On a full disk, a write can be short before the next one fails. */
 async function writeAll(
   file: Awaited<ReturnType<typeof openHandle>>,
@@ -145,7 +162,7 @@ async function writeAll(
     const { bytesWritten } = await file.write(
       bytes,
       written,
-      bytes.length - written,
+      Math.min(bytes.length - written, TRANSFER_BYTES_MAX),
       offset + written,
     );
     written += bytesWritten;

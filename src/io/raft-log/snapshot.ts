@@ -3,6 +3,7 @@
  * membership and the data. The membership and the data are encrypted if the log is encrypted.
  */
 import { crc32c } from "../../lib/crc32c.ts";
+import type { Steps } from "../../lib/steps.ts";
 import type { Membership, Snapshot } from "../../raft/types.ts";
 import { getNumber, putNumber, toDataView } from "./bytes.ts";
 import type { LogKey } from "./cipher.ts";
@@ -23,8 +24,12 @@ export interface SnapshotFrame {
   readonly payload: Uint8Array;
 }
 
-/** The number of bytes to checksum in one slice, which takes about half a millisecond. */
-const SLICE_BYTES = 256 * 1024;
+/**
+ * The bounds of the bytes to checksum in one slice, which take about 0.5 and 8 ms. A large snapshot
+ * has large slices, because a busy manager appends an entry between any two of them.
+ */
+const SLICE_BYTES_MIN = 256 * 1024;
+const SLICE_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Encodes a snapshot file synchronously. */
 export function encodeSnapshot(snapshot: Snapshot, key: LogKey | null): Uint8Array {
@@ -39,10 +44,7 @@ export function encodeSnapshot(snapshot: Snapshot, key: LogKey | null): Uint8Arr
  * Encodes a snapshot file in slices, because checksumming megabytes in one step would delay every
  * pending write.
  */
-export function* encodeSnapshotInSlices(
-  snapshot: Snapshot,
-  key: LogKey | null,
-): Generator<undefined, Uint8Array> {
+export function* encodeSnapshotInSlices(snapshot: Snapshot, key: LogKey | null): Steps<Uint8Array> {
   const membership = new TextEncoder().encode(JSON.stringify(snapshot.membership));
   const plainBytes = membership.length + snapshot.data.length;
   const bytes = new Uint8Array(HEADER_BYTES + plainBytes + (key?.overheadBytes ?? 0));
@@ -55,14 +57,15 @@ export function* encodeSnapshotInSlices(
   putNumber(view, 40, bytes.length - HEADER_BYTES);
   view.setBigUint64(48, key === null ? 0n : BigInt(`0x${key.id}`), true);
   const payload = bytes.subarray(HEADER_BYTES);
-  const plaintext = key === null ? payload : new Uint8Array(plainBytes);
-  plaintext.set(membership);
-  plaintext.set(snapshot.data, membership.length);
-  key?.seal(plaintext, associatedDataBytes(bytes), payload);
+  if (key === null) {
+    payload.set(membership);
+    payload.set(snapshot.data, membership.length);
+  } else yield* key.sealInSteps([membership, snapshot.data], associatedDataBytes(bytes), payload);
   let checksum = crc32c(bytes.subarray(0, 8));
-  for (let offset = 12; offset < bytes.length; offset += SLICE_BYTES) {
+  const sliceBytes = Math.min(Math.max(bytes.length >>> 4, SLICE_BYTES_MIN), SLICE_BYTES_MAX);
+  for (let offset = 12; offset < bytes.length; offset += sliceBytes) {
     yield;
-    checksum = crc32c(bytes.subarray(offset, offset + SLICE_BYTES), checksum);
+    checksum = crc32c(bytes.subarray(offset, offset + sliceBytes), checksum);
   }
   view.setUint32(8, checksum, true);
   return bytes;

@@ -10,10 +10,15 @@ import { otherManagers } from "../../manager/control/one-manager.ts";
 import { snapshotInSteps } from "../../store/pinned-reads.ts";
 import { createStore } from "../../store/store.ts";
 import type { Store } from "../../store/types.ts";
-import { decode, decodeStore, encode, encodeStoreInSteps } from "../../wire/codec.ts";
+import {
+  decode,
+  decodeStore,
+  encodeStoreInSteps,
+  encodeWithBytesInSteps,
+} from "../../wire/codec.ts";
 
-/** The maximum size of the content, the same as for a Raft snapshot. */
-export const backupBytesMax: number = 512 * 1024 * 1024;
+/** The maximum size of the content. Node.js reads files of up to 2 GiB. */
+export const backupBytesMax: number = 2_000 * 1024 * 1024;
 
 export interface BackupContent {
   readonly store: Store;
@@ -46,7 +51,13 @@ export interface BackupSummary {
 }
 
 export function* encodeBackup({ store, ...metadata }: BackupContent): Steps<Uint8Array> {
-  return encode({ ...metadata, state: yield* encodeStoreInSteps(yield* snapshotInSteps(store)) });
+  const state = yield* encodeStoreInSteps(yield* snapshotInSteps(store));
+  const content = yield* encodeWithBytesInSteps(metadata, "state", state);
+  if (content.length <= backupBytesMax) return content;
+  throw failure(
+    "failed-precondition",
+    `taking a backup: the swarm's state has ${content.length} bytes, and at most ${backupBytesMax} can be restored; lower the swarm's task history limit`,
+  );
 }
 
 /**
