@@ -13,7 +13,6 @@ import type { Network } from "../../model/network.ts";
 import type { Node } from "../../model/node.ts";
 import { scopeAliases } from "../../model/scoped-names.ts";
 import type { Service } from "../../model/service.ts";
-import type { Labels } from "../../model/stored.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { macForAddress } from "../../overlay-net/plan/addresses.ts";
@@ -48,10 +47,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
   // Omit peers on a node that is down, so that clients get an immediate error instead of a timeout.
   // Its HTTP proxy stays, because that serves even if only the daemon has failed.
   if (node === undefined || (node.state === "down" && !isProxyTask(task))) return [];
-  const cached = peerCache.get(task);
-  const labels = getTaskLabels(view, task);
-  if (cached?.node === node && cached.labels === labels) return cached.peers;
-  const { stack, allowFrom } = readPolicyLabels(labels);
+  const { stack, allowFrom } = readPolicyLabels(getTaskLabels(view, task));
   const { id: taskId, nodeId, serviceId, serviceName } = task;
   const { containerName, hostname, names } = containerNames(task, node);
   const interfaces = interfaceSettings(
@@ -62,7 +58,7 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     task.spec.container.sysctls,
   );
   const routedPorts = readRouting(task.serviceLabels).ports;
-  const peers = task.attachments.map(({ networkId, address, mac, aliases, isScoped }, index) => ({
+  return task.attachments.map(({ networkId, address, mac, aliases, isScoped }, index) => ({
     key: peerKey(networkId, taskId),
     networkId,
     taskId,
@@ -83,8 +79,6 @@ export function taskPeers(task: Task, view: View): readonly NetworkPeer[] {
     ...(interfaces[index]?.ipv6Disabled && { ipv6Disabled: true as const }),
     ...(routedPorts.length > 0 && networkId === findHttpNetwork(view)?.id && { routedPorts }),
   }));
-  peerCache.set(task, { node, labels, peers });
-  return peers;
 }
 
 /** Returns the names of the task's container. `names` are DNS names in addition to its aliases. */
@@ -100,15 +94,6 @@ function containerNames(
     description === null ? "" : expandHostname(task.spec.container, task, description);
   return { hostname, containerName: taskName(task), names: [] };
 }
-
-/**
- * Rows are immutable, so the peers for a task and node are computed once and shared by all
- * sessions.
- */
-const peerCache = new WeakMap<
-  Task,
-  { readonly node: Node; readonly labels: Labels; readonly peers: readonly NetworkPeer[] }
->();
 
 /**
  * Returns whether DNS names resolve to the task, which they do only while it is running, ready and

@@ -14,14 +14,14 @@ import { readPolicyLabels } from "../../policy/model/network-policy.ts";
 import { toScalingFields } from "../../sleep/control/endpoint.ts";
 import type { Change, View } from "../../store/types.ts";
 import { ingressNetwork } from "../common/ingress.ts";
-import { isJsonEqual, isSameNetwork, type StaleParts } from "./assignments.ts";
+import { isJsonEqual, isSameNetwork } from "./assignments.ts";
 import { dataPathAddress, getIngressPorts, isServing } from "./assignments-peers.ts";
 
 /**
  * The endpoints of one row that may have changed. They affect every node on one of their networks.
  */
 export interface TouchedEndpoints {
-  readonly table: Exclude<keyof StaleParts, "own">;
+  readonly table: "tasks" | "nodes" | "services";
   readonly id: string;
   readonly networkIds: readonly string[];
 }

@@ -8,6 +8,7 @@ import type { Attachment, Task } from "../../model/task.ts";
 import type { TaskState } from "../../model/task-state.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import { createStore } from "../../store/store.ts";
+import type { View } from "../../store/types.ts";
 import { createTestClock } from "../testing/clock.ts";
 import { createTestProposer } from "../testing/proposer.ts";
 import { testNode, testService, testServiceSpec, testTask, testTaskSpec } from "../testing/rows.ts";
@@ -20,8 +21,15 @@ import {
   type StaleParts,
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
+import { SentPeers } from "./sent-peers.ts";
 
 const notHeld = (): boolean => false;
+
+/** Returns what a node has after its first assignments. */
+function readAssignments(view: View, nodeId: string, peers = new SentPeers()) {
+  const { sent, set } = assignmentsFor(view, nodeId, notHeld, peers);
+  return { ...sent, peers: new Map(set.peers.map((peer) => [peer.key, peer])) };
+}
 
 const service: Pick<Service, "id" | "spec" | "specVersion"> = {
   id: "web",
@@ -95,7 +103,7 @@ describe("assignmentsFor", () => {
     t.put("b", { nodeId: "n2", status: inState("starting"), attachments: [attachment("net1", 3)] });
     t.put("c", { nodeId: "n2", status: inState("running"), attachments: [attachment("net2", 2)] });
     t.put("d", { nodeId: null, status: inState("pending"), attachments: [attachment("net1", 4)] });
-    const { tasks, networks, peers } = assignmentsFor(t.store.view(), "n1", notHeld);
+    const { tasks, networks, peers } = readAssignments(t.store.view(), "n1");
     expect([...tasks.keys()]).toEqual(["a"]);
     expect([...networks.keys()]).toEqual(["net1"]);
     expect([...peers.values()].map(({ key, named }) => [key, named])).toEqual([
@@ -122,14 +130,14 @@ describe("assignmentsFor", () => {
     if (node !== undefined) {
       t.proposer.commit([updateRow("nodes", node, { state: state as "ready" | "down" })]);
     }
-    const { peers } = assignmentsFor(t.store.view(), "n1", notHeld);
+    const { peers } = readAssignments(t.store.view(), "n1");
     expect(peers.get("net1/b")?.named ?? null).toBe(named);
   });
 
   test("keeps an ended task until its row is deleted, but drops its networks", () => {
     const t = setUp();
     t.put("a", { nodeId: "n1", status: inState("failed"), attachments: [attachment("net1", 2)] });
-    const { tasks, networks } = assignmentsFor(t.store.view(), "n1", notHeld);
+    const { tasks, networks } = readAssignments(t.store.view(), "n1");
     expect([...tasks.keys()]).toEqual(["a"]);
     expect(networks.size).toBe(0);
   });
@@ -137,14 +145,14 @@ describe("assignmentsFor", () => {
   test("allocating an address does not change any assignments", () => {
     const t = setUp();
     t.put("a", { nodeId: "n1", status: inState("running"), attachments: [attachment("net1", 2)] });
-    const have = assignmentsFor(t.store.view(), "n1", notHeld);
+    const have = readAssignments(t.store.view(), "n1");
     const row = t.store.view().table("networks").get("net1");
     if (row === undefined) throw new Error("no network");
     const { changes } = t.proposer.commit([updateRow("networks", row, { cursor: "10.0.0.9" })]);
     const view = t.store.view();
     for (const one of changes) expect(touchedBy(one, view).networks).toEqual([]);
     const all = { ...emptyStale(), own: true };
-    expect(diffAssignments(have, view, "n1", all, notHeld)).toBeNull();
+    expect(diffAssignments(have, view, "n1", all, notHeld, new SentPeers())).toBeNull();
   });
 });
 
@@ -247,7 +255,8 @@ test("the parts that a change marks as stale cover all differences", async () =>
         }),
       ]);
       const ids = ["n1", "n2"];
-      const sent = new Map(ids.map((id) => [id, assignmentsFor(t.store.view(), id, notHeld)]));
+      const peers = new SentPeers();
+      const sent = new Map(ids.map((id) => [id, readAssignments(t.store.view(), id, peers)]));
       const stale = new Map<string, StaleParts>(ids.map((id) => [id, emptyStale()]));
       let ofAll: string | undefined;
       t.store.watch(({ changes }) => {
@@ -256,8 +265,11 @@ test("the parts that a change marks as stale cover all differences", async () =>
         const now = activeIngressNetwork(view)?.id;
         for (const [id, one] of stale) {
           if (now !== ofAll || touched.some(({ nodes }) => nodes.includes(id))) one.own = true;
-          for (const { table, id: row } of touched.flatMap(({ endpoints }) => endpoints)) {
-            one[table].add(row);
+          for (const { table, id: row, networkIds } of touched.flatMap(
+            ({ endpoints }) => endpoints,
+          )) {
+            if (table === "services") one.services.add(row);
+            else for (const networkId of networkIds) peers.markStale(networkId, table, row);
           }
         }
         ofAll = now;
@@ -265,11 +277,21 @@ test("the parts that a change marks as stale cover all differences", async () =>
       for (const one of steps) {
         take(t, one);
         const now = t.store.view();
+        peers.refresh(now);
         for (const [id, have] of sent) {
-          const diff = diffAssignments(have, now, id, stale.get(id) ?? emptyStale(), notHeld);
+          const diff = diffAssignments(
+            have,
+            now,
+            id,
+            stale.get(id) ?? emptyStale(),
+            notHeld,
+            peers,
+          );
           if (diff !== null) applyDiff(have, diff);
+          for (const key of diff?.remove.peers ?? []) have.peers.delete(key);
+          for (const peer of diff?.put.peers ?? []) have.peers.set(peer.key, peer);
           stale.set(id, emptyStale());
-          expect(have).toEqual(assignmentsFor(now, id, notHeld));
+          expect(have).toEqual(readAssignments(now, id));
         }
       }
     }),

@@ -6,29 +6,20 @@ import { isSuspended, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { readPolicyLabels } from "../../policy/model/network-policy.ts";
 import type { View } from "../../store/types.ts";
-import type {
-  AssignedTask,
-  AssignmentSet,
-  NetworkPeer,
-  ServiceEndpoint,
-} from "../../wire/session.ts";
+import type { AssignedTask, AssignmentSet, ServiceEndpoint } from "../../wire/session.ts";
 import { ingressNetwork } from "../common/ingress.ts";
-import {
-  networkPeers,
-  nodePeerKey,
-  nodePeers,
-  peerKey,
-  serviceEndpoint,
-  taskPeers,
-} from "./assignments-peers.ts";
+import { serviceEndpoint } from "./assignments-peers.ts";
+import type { NetworkChanges, SentPeers } from "./sent-peers.ts";
 
+/** The peers are kept once for all sessions, in `SentPeers`. */
+type Part = Exclude<keyof AssignmentSet, "peers">;
 /** The items of an assignment set, indexed by ID or key. */
 export type Assignments = {
-  readonly [K in keyof AssignmentSet]: ReadonlyMap<string, AssignmentSet[K][number]>;
+  readonly [K in Part]: ReadonlyMap<string, AssignmentSet[K][number]>;
 };
 /** An assignment set that can be modified in place. */
 export type MutableAssignments = {
-  readonly [K in keyof AssignmentSet]: Map<string, AssignmentSet[K][number]>;
+  readonly [K in Part]: Map<string, AssignmentSet[K][number]>;
 };
 
 export interface AssignmentDiff {
@@ -40,13 +31,11 @@ export interface AssignmentDiff {
 export interface StaleParts {
   /** True if the node's own tasks, their secrets and configs, or its networks may have changed. */
   own: boolean;
-  /** The IDs of the rows whose endpoints may have changed. */
-  readonly tasks: Set<string>;
-  readonly nodes: Set<string>;
+  /** The IDs of the services whose endpoints may have changed. */
   readonly services: Set<string>;
 }
 export function emptyStale(): StaleParts {
-  return { own: false, tasks: new Set(), nodes: new Set(), services: new Set() };
+  return { own: false, services: new Set() };
 }
 
 /** Returns true if the request to start or stop the task must not be sent to its node yet. */
@@ -56,12 +45,27 @@ export type IsHeld = (taskId: string) => boolean;
  * Returns the full assignments of a node: its tasks and their dependencies, and all endpoints and
  * services on its networks.
  */
-export function assignmentsFor(view: View, nodeId: string, isHeld: IsHeld): MutableAssignments {
-  const sent = { ...emptyTasksAndDependencies(), peers: new Map(), endpoints: new Map() };
-  const diff = diffAssignments(sent, view, nodeId, { ...emptyStale(), own: true }, isHeld);
-  if (diff !== null) applyDiff(sent, diff);
-  return sent;
+export function assignmentsFor(
+  view: View,
+  nodeId: string,
+  isHeld: IsHeld,
+  peers: SentPeers,
+): { readonly sent: MutableAssignments; readonly set: AssignmentSet } {
+  const sent = { ...emptyTasksAndDependencies(), endpoints: new Map() };
+  const diff = diffAssignments(sent, view, nodeId, { ...emptyStale(), own: true }, isHeld, peers);
+  if (diff === null) return { sent, set: emptySet };
+  applyDiff(sent, diff);
+  return { sent, set: diff.put };
 }
+
+const emptySet: AssignmentSet = {
+  tasks: [],
+  networks: [],
+  peers: [],
+  endpoints: [],
+  secrets: [],
+  configs: [],
+};
 
 /**
  * Returns the ingress network if a service publishes an ingress port, because every node then needs
@@ -133,22 +137,18 @@ function withPolicy(task: Task, view: View, sent: Assignments): AssignedTask {
   const policy =
     (service === undefined ? sent.tasks.get(task.id)?.policy : undefined) ??
     readPolicyLabels(service?.spec.labels ?? task.serviceLabels);
+  const previous = sent.tasks.get(task.id);
+  const isUnchanged =
+    previous?.desired === desiredOnNode(task) &&
+    previous.desiredNext === undefined &&
+    previous.attachments === task.attachments &&
+    previous.policy?.stack === policy.stack &&
+    previous.policy?.allowFrom === policy.allowFrom;
+  if (isUnchanged) return previous;
   const isEmptyPolicy = policy.stack === undefined && policy.allowFrom === undefined;
   const assigned = isEmptyPolicy ? toAssignedTask(task) : { ...toAssignedTask(task), policy };
   const isScaled = service !== undefined && readScalePolicy(service.spec) !== null;
   return isScaled && !isTerminal(task.status.state) ? { ...assigned, isMeasured: true } : assigned;
-}
-
-/** Converts assignments to their wire format. */
-export function toAssignmentSet(sent: Assignments): AssignmentSet {
-  return {
-    tasks: [...sent.tasks.values()],
-    networks: [...sent.networks.values()],
-    peers: [...sent.peers.values()],
-    endpoints: [...sent.endpoints.values()],
-    secrets: [...sent.secrets.values()],
-    configs: [...sent.configs.values()],
-  };
 }
 
 /**
@@ -161,6 +161,7 @@ export function diffAssignments(
   nodeId: string,
   stale: StaleParts,
   isHeld: IsHeld,
+  sentPeers: SentPeers,
 ): AssignmentDiff | null {
   const current = stale.own ? tasksAndDependencies(view, nodeId, isHeld, sent) : sent;
   const networkChanges: NetworkChanges = {
@@ -168,7 +169,7 @@ export function diffAssignments(
     removed: stale.own ? missingKeys(sent.networks, current.networks) : [],
     current: current.networks,
   };
-  const peers = diffPeers(sent, view, stale, networkChanges);
+  const peers = sentPeers.diff(networkChanges, view);
   const endpoints = diffEndpoints(sent, view, stale, networkChanges);
   const diff: AssignmentDiff = {
     put: {
@@ -192,64 +193,9 @@ export function diffAssignments(
   return isEmpty(diff) ? null : diff;
 }
 
-/** The change to a node's set of networks. */
-interface NetworkChanges {
-  readonly added: readonly string[];
-  readonly removed: readonly string[];
-  readonly current: ReadonlyMap<string, Network>;
-}
 interface MapDiff<V> {
   readonly put: V[];
   readonly remove: string[];
-}
-
-function diffPeers(
-  sent: Assignments,
-  view: View,
-  stale: StaleParts,
-  networkChanges: NetworkChanges,
-): MapDiff<NetworkPeer> {
-  const mapDiff: MapDiff<NetworkPeer> = { put: [], remove: [] };
-  const keptNetworkIds = [...networkChanges.current.keys()].filter((id) => sent.networks.has(id));
-  const compare = (wanted: readonly NetworkPeer[], keys: readonly string[]): void => {
-    const found = new Map(wanted.map((peer) => [peer.key, peer]));
-    for (const key of keys) {
-      const previous = sent.peers.get(key);
-      const latest = found.get(key);
-      if (latest === undefined) {
-        if (previous !== undefined) mapDiff.remove.push(key);
-      } else if (previous === undefined || !isSamePeer(previous, latest)) mapDiff.put.push(latest);
-    }
-  };
-  for (const id of stale.tasks) {
-    const task = view.table("tasks").get(id);
-    const wanted = task === undefined ? [] : taskPeers(task, view);
-    compare(
-      wanted,
-      keptNetworkIds.map((networkId) => peerKey(networkId, id)),
-    );
-  }
-  const ingress =
-    stale.nodes.size === 0 ? undefined : keptNetworkIds.find((id) => isIngress(networkChanges, id));
-  for (const id of ingress === undefined ? [] : stale.nodes) {
-    const node = view.table("nodes").get(id);
-    const wanted = node === undefined || ingress === undefined ? [] : nodePeers(node, ingress);
-    compare(wanted, ingress === undefined ? [] : [nodePeerKey(ingress, id)]);
-  }
-  for (const id of networkChanges.added) {
-    const network = networkChanges.current.get(id);
-    if (network !== undefined) mapDiff.put.push(...networkPeers(network, view));
-  }
-  if (networkChanges.removed.length > 0) {
-    for (const { key, networkId } of sent.peers.values()) {
-      if (networkChanges.removed.includes(networkId)) mapDiff.remove.push(key);
-    }
-  }
-  return mapDiff;
-}
-
-function isIngress({ current: now }: NetworkChanges, networkId: string): boolean {
-  return now.get(networkId)?.spec.ingress === true;
 }
 
 function diffEndpoints(
@@ -284,7 +230,6 @@ function diffEndpoints(
 export function applyDiff(sent: MutableAssignments, { put, remove }: AssignmentDiff): void {
   patchMap(sent.tasks, put.tasks, (item) => item.id, remove.tasks);
   patchMap(sent.networks, put.networks, (item) => item.id, remove.networks);
-  patchMap(sent.peers, put.peers, (item) => item.key, remove.peers);
   patchMap(sent.endpoints, put.endpoints, (item) => item.key, remove.endpoints);
   patchMap(sent.secrets, put.secrets, (item) => item.id, remove.secrets);
   patchMap(sent.configs, put.configs, (item) => item.id, remove.configs);
@@ -300,11 +245,9 @@ function patchMap<V>(
   for (const item of put) sent.set(getKey(item), item);
 }
 
-/** Converts a task to the form that is sent to its node. The result is cached per row. */
+/** Converts a task to the form that is sent to its node. */
 function toAssignedTask(task: Task): AssignedTask {
-  const found = assigned.get(task);
-  if (found !== undefined) return found;
-  const result: AssignedTask = {
+  return {
     id: task.id,
     serviceId: task.serviceId,
     serviceName: task.serviceName,
@@ -321,10 +264,7 @@ function toAssignedTask(task: Task): AssignedTask {
     ...(task.volumes === undefined ? {} : { volumes: task.volumes }),
     ...(task.withdrawnFrom === undefined ? {} : { withdrawnFrom: task.withdrawnFrom }),
   };
-  assigned.set(task, result);
-  return result;
 }
-const assigned = new WeakMap<Task, AssignedTask>();
 
 /**
  * Returns the desired state to send. A suspended task keeps its current state, so the node neither
@@ -363,26 +303,6 @@ export function isSameNetwork(sent: Network, current: Network): boolean {
       sent.mtu === current.mtu &&
       sent.ipv6?.subnet === current.ipv6?.subnet &&
       isJsonEqual(sent.spec, current.spec))
-  );
-}
-
-function isSamePeer(sent: NetworkPeer, current: NetworkPeer): boolean {
-  return (
-    sent === current ||
-    (sent.nodeId === current.nodeId &&
-      sent.nodeAddress === current.nodeAddress &&
-      sent.address === current.address &&
-      sent.mac === current.mac &&
-      sent.named === current.named &&
-      sent.zone === current.zone &&
-      sent.stack === current.stack &&
-      sent.hasPolicy === current.hasPolicy &&
-      sent.isCanary === current.isCanary &&
-      sent.serviceName === current.serviceName &&
-      sent.hostname === current.hostname &&
-      sent.containerName === current.containerName &&
-      isJsonEqual(sent.stackAliases, current.stackAliases) &&
-      isJsonEqual(sent.aliases, current.aliases))
   );
 }
 

@@ -30,7 +30,6 @@ import {
   assignmentsFor,
   diffAssignments,
   emptyStale,
-  toAssignmentSet,
 } from "./assignments.ts";
 import { touchedBy } from "./assignments-touched.ts";
 import { ClockOffsets } from "./clock-offsets.ts";
@@ -38,16 +37,11 @@ import { HeartbeatMonitor } from "./heartbeat-monitor.ts";
 import { HttpSessions } from "./http-sessions.ts";
 import { HttpTraffic } from "./http-traffic.ts";
 import { Leases } from "./leases.ts";
-import {
-  isArriving,
-  isStopRequest,
-  LeavingTasks,
-  listArrivals,
-  nodesOnNetworks,
-} from "./leaving-tasks.ts";
+import { isArriving, isStopRequest, LeavingTasks, listArrivals } from "./leaving-tasks.ts";
 import { arrivingMsMax, assignWindowMs, leavingMsMax, statusesPerMessageMax } from "./limits.ts";
 import { LogSessions } from "./log-sessions.ts";
 import { MeshSessions } from "./mesh-sessions.ts";
+import { NetworkSessions } from "./network-sessions.ts";
 import { describeManager, managerAddresses } from "./node-rows.ts";
 import { NodeStates } from "./node-states.ts";
 import { isDescription, parseStatusReport, storeStatus } from "./reports.ts";
@@ -124,8 +118,7 @@ class LeaderDispatcher implements Dispatcher {
   );
   readonly #sessions = new Map<string, Session>();
   readonly #arrivals: Arrivals;
-  /** The sessions that have each network, by network ID. */
-  readonly #sessionsByNetwork = new Map<string, Set<Session>>();
+  readonly #networks = new NetworkSessions();
   readonly #absentNodes: AbsentNodes;
   readonly #timeouts: Timeouts;
   readonly #heartbeats: HeartbeatMonitor;
@@ -205,8 +198,7 @@ class LeaderDispatcher implements Dispatcher {
     this.#leases.observe();
     // Hold the pending stop requests again. The previous leader may have been delaying them, or may
     // not have told the other nodes to stop routing to these tasks.
-    const running = [...view.table("tasks").by("state", "running")];
-    this.#holdTaskStops(running.filter(({ desired }) => isTerminal(desired)));
+    this.#holdTaskStops([...view.table("tasks").by("leaving", "yes")]);
   }
 
   stop(leader: string | null): void {
@@ -296,8 +288,11 @@ class LeaderDispatcher implements Dispatcher {
     if (previous !== undefined) this.#closeSession(previous, "superseded");
     this.#absentNodes.markConnected(node.id);
 
+    // The node must start with the same peers as the others, and with current ones.
+    if (this.#networks.peers.isStale) this.#flush();
     this.#holdNodeTasks(node.id, view);
     this.#holdTaskStarts([...view.table("tasks").by("node", node.id)].filter(isArriving), view);
+    const { sent, set } = assignmentsFor(view, node.id, this.#isHeld, this.#networks.peers);
     const session: Session = {
       id: random.id(),
       nodeId: node.id,
@@ -308,7 +303,7 @@ class LeaderDispatcher implements Dispatcher {
       attempt: hello.attempt ?? 0,
       heartbeatMs: chooseHeartbeatMs(cluster, random),
       scale: 1,
-      sent: assignmentsFor(view, node.id, this.#isHeld),
+      sent,
       leftNetworks: new Map(),
       revision: 1,
       appliedRevision: 0,
@@ -321,7 +316,7 @@ class LeaderDispatcher implements Dispatcher {
     };
     this.#sessions.set(node.id, session);
     this.#leavingTasks.sessionOpened(node.id, session.revision);
-    for (const id of session.sent.networks.keys()) this.#joinNetwork(session, id);
+    for (const id of session.sent.networks.keys()) this.#networks.join(session, id);
     this.#heartbeats.watch(session, hello.patience);
     channel.send({ kind: "welcome", session: session.id, heartbeatMs: session.heartbeatMs });
     syncHeartbeatScale(session, view, this.#timeouts.minimumFactor);
@@ -331,7 +326,7 @@ class LeaderDispatcher implements Dispatcher {
     channel.send({
       kind: "assign-all",
       revision: session.revision,
-      set: toAssignmentSet(session.sent),
+      set,
       ...this.#logs.sessionOpened(session, view),
       ...this.#mesh.firstAssignment(),
     });
@@ -385,7 +380,7 @@ class LeaderDispatcher implements Dispatcher {
       case "applied":
         if (Number.isSafeInteger(message.revision) && message.revision <= session.revision) {
           session.appliedRevision = Math.max(session.appliedRevision, message.revision);
-          this.#pruneLeftNetworks(session);
+          this.#networks.pruneLeft(session);
           this.#releaseTasks(
             this.#leavingTasks.markApplied(session.nodeId, session.appliedRevision),
           );
@@ -456,19 +451,7 @@ class LeaderDispatcher implements Dispatcher {
     for (const change of changes) {
       const touched = touchedBy(change, view);
       for (const nodeId of touched.nodes) this.#markStale(this.#sessions.get(nodeId));
-      for (const networkId of touched.networks) {
-        for (const session of this.#sessionsByNetwork.get(networkId) ?? [])
-          this.#markStale(session);
-      }
-      for (const { table, id, networkIds } of touched.endpoints) {
-        for (const networkId of networkIds) {
-          for (const session of this.#sessionsByNetwork.get(networkId) ?? []) {
-            session.stale[table].add(id);
-            this.#staleSessions.add(session);
-            this.#scheduleFlush();
-          }
-        }
-      }
+      this.#networks.observe(touched);
       this.#volumes.observe(change);
       this.#sleeper.observe(change, view);
       this.#scaling.observe(change);
@@ -485,9 +468,9 @@ class LeaderDispatcher implements Dispatcher {
     this.#holdTaskStarts(listArrivals(changes), view);
     this.#leases.observe();
     const ingressId = activeIngressNetwork(view)?.id ?? null;
-    if (ingressId === this.#ingressNetworkId) return;
+    if (ingressId !== this.#ingressNetworkId) this.#networks.queue(this.#sessions.values());
     this.#ingressNetworkId = ingressId;
-    for (const session of this.#sessions.values()) this.#markStale(session);
+    if (this.#networks.isStale) this.#scheduleFlush();
   }
 
   /** Delays the stop of tasks until no node on their networks routes clients to them. */
@@ -495,8 +478,11 @@ class LeaderDispatcher implements Dispatcher {
     if (tasks.length === 0) return;
     const { clock } = this.#options;
     const deadline = after(clock.now(), leavingMsMax);
-    for (const { id, attachments } of tasks) {
-      if (attachments.length > 0) this.#holdTask(id, this.#routingNodes(attachments), deadline);
+    const attached = tasks.filter(({ attachments }) => attachments.length > 0);
+    // The tasks join one batch, so their nodes are listed only once.
+    const nodeIds = this.#routingNodes(attached.flatMap(({ attachments }) => attachments));
+    for (const [index, { id }] of attached.entries()) {
+      this.#holdTask(id, index === 0 ? nodeIds : [], deadline);
     }
     this.#scheduleFlush();
   }
@@ -513,7 +499,7 @@ class LeaderDispatcher implements Dispatcher {
   }
 
   #routingNodes(attachments: Task["attachments"]): Set<string> {
-    return nodesOnNetworks(attachments, this.#sessionsByNetwork, this.#absentNodes.ids());
+    return this.#networks.listRoutingNodes(attachments, this.#absentNodes.ids());
   }
 
   #holdTask(taskId: string, nodeIds: Iterable<string>, deadline: InstantMs): void {
@@ -585,7 +571,8 @@ class LeaderDispatcher implements Dispatcher {
 
   #flush(): void {
     const view = this.#options.store.view();
-    const stale = [...this.#staleSessions];
+    const stale = new Set([...this.#staleSessions, ...this.#networks.takeStale(view)]);
+    if (this.#networks.isStale) this.#scheduleFlush();
     this.#staleSessions.clear();
     // A node that confirms a revision has then also applied the routes of the same change.
     this.#http.flush(view);
@@ -604,10 +591,11 @@ class LeaderDispatcher implements Dispatcher {
 
   #sendDiff(session: Session, view: View): void {
     const { sent, stale, nodeId } = session;
+    if (this.#sessions.get(nodeId) !== session) return;
     session.stale = emptyStale();
-    const diff = diffAssignments(sent, view, nodeId, stale, this.#isHeld);
+    const diff = diffAssignments(sent, view, nodeId, stale, this.#isHeld, this.#networks.peers);
     if (diff === null) return;
-    for (const { id } of diff.put.networks) this.#joinNetwork(session, id);
+    for (const { id } of diff.put.networks) this.#networks.join(session, id);
     for (const id of diff.remove.networks) session.leftNetworks.set(id, session.revision + 1);
     applyDiff(sent, diff);
     // Send the secrets of an encrypted network before the network itself.
@@ -634,28 +622,6 @@ class LeaderDispatcher implements Dispatcher {
     session.channel.send(message);
   }
 
-  #joinNetwork(session: Session, networkId: string): void {
-    session.leftNetworks.delete(networkId);
-    const sessions = this.#sessionsByNetwork.get(networkId);
-    if (sessions === undefined) this.#sessionsByNetwork.set(networkId, new Set([session]));
-    else sessions.add(session);
-  }
-
-  /** Unsubscribes the session from the networks that its node has confirmed leaving. */
-  #pruneLeftNetworks(session: Session): void {
-    for (const [id, revision] of session.leftNetworks) {
-      if (revision > session.appliedRevision) continue;
-      session.leftNetworks.delete(id);
-      this.#leaveNetwork(session, id);
-    }
-  }
-
-  #leaveNetwork(session: Session, networkId: string): void {
-    const sessions = this.#sessionsByNetwork.get(networkId);
-    sessions?.delete(session);
-    if (sessions?.size === 0) this.#sessionsByNetwork.delete(networkId);
-  }
-
   // Session teardown.
 
   #closeSession(session: Session, reason: GoodbyeReason): void {
@@ -665,8 +631,7 @@ class LeaderDispatcher implements Dispatcher {
 
   #removeSession(session: Session): void {
     this.#heartbeats.unwatch(session);
-    const networks = [...session.sent.networks.keys(), ...session.leftNetworks.keys()];
-    for (const id of networks) this.#leaveNetwork(session, id);
+    this.#networks.remove(session);
     this.#staleSessions.delete(session);
     this.#sessions.delete(session.nodeId);
   }

@@ -48,6 +48,7 @@ export class HttpSessions {
       for (const host of readRouting(spec.labels).hosts) this.#hosts.stale.add(host);
     }
     for (const { name } of view.table("httpHosts").all()) this.#hosts.stale.add(name);
+    this.#isStale = this.#hosts.stale.size + this.#services.stale.size > 0;
   }
 
   /** Returns true if `flush` must be called. */
@@ -58,8 +59,8 @@ export class HttpSessions {
 
   sessionOpened(session: Session, view: View): void {
     if (findProxyTask(view, session.nodeId) !== undefined) {
-      this.#isStale = true;
-      this.flush(view);
+      if (this.#isStale) this.flush(view);
+      else this.#send([session], view);
     } else if (findHttpNetwork(view) !== undefined || view.table("http").size > 0) {
       revoke(session, view);
     }
@@ -68,15 +69,18 @@ export class HttpSessions {
   flush(view: View): void {
     if (!this.#isStale) return;
     this.#isStale = false;
+    this.#send(this.#sessions.values(), view);
+  }
+
+  /** `sessions` must be all sessions if any item is stale. */
+  #send(sessions: Iterable<Session>, view: View): void {
     const hosts = this.#hosts.refresh((name) => toProxyHost(view, name));
     const services = this.#services.refresh((id) => toProxyService(view, id));
     const hasChanges = [hosts, services].some(
       ({ put, removed }) => put.length + removed.length > 0,
     );
-    const hasActiveEntry = [...view.table("nodes").all()].some(
-      (node) => node.spec.availability !== "drain" && isServingEntry(view, node),
-    );
-    for (const session of this.#sessions.values()) {
+    const hasActiveEntry = hasActiveEntryNode(view);
+    for (const session of sessions) {
       if (findProxyTask(view, session.nodeId) === undefined) {
         if (this.#sentSettings.delete(session)) revoke(session, view);
         continue;
@@ -133,6 +137,14 @@ export class HttpSessions {
         return false;
     }
   }
+}
+
+function hasActiveEntryNode(view: View): boolean {
+  for (const { nodeId } of view.table("tasks").by("http-proxy", "all")) {
+    const node = view.table("nodes").get(nodeId ?? "");
+    if (node && node.spec.availability !== "drain" && isServingEntry(view, node)) return true;
+  }
+  return false;
 }
 
 /** Makes a node that is no entry node forget the keys that it may have. */

@@ -62,7 +62,7 @@ export function nodesOnNetworks(
   absent: Iterable<string>,
 ): Set<string> {
   const nodes = new Set(absent);
-  for (const { networkId } of attachments) {
+  for (const networkId of new Set(attachments.map(({ networkId }) => networkId))) {
     for (const { nodeId } of sessions.get(networkId) ?? []) nodes.add(nodeId);
   }
   return nodes;

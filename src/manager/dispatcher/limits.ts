@@ -60,6 +60,11 @@ export const duplicateCheckMs = 1_500;
  * together.
  */
 export const assignWindowMs = 1;
+/**
+ * A change to a network is sent to this many nodes at a time, because the leader reads all tasks of
+ * each of them.
+ */
+export const queuedSessionsPerFlushMax = 100;
 /** The maximum delay of a task's stop while unresponsive nodes may still route clients to it. */
 export const leavingMsMax = 2_000;
 /**
