@@ -55,6 +55,10 @@ const constants: Readonly<Record<string, string>> = {
   "Paths in one list": "mesh/model/status.ts#listedPathsMax",
 
   "Stored size of one change": "manager/limits.ts#entryBytesMax",
+  "Nodes of a swarm": "manager/swarm-size.ts#nodesMax",
+  "Stored size of the tasks that all services ask for": "manager/swarm-size.ts#taskBytesMax",
+  "Snapshot that a manager sends to another": "wire/limits.ts#raftSnapshotBytesMax",
+  "State in a swarm backup": "membership/recovery/backup-content.ts#backupBytesMax",
   "Replicas or job completions": "model/validate.ts#replicasMax",
   "Time that a client waits for a sleeping service": "sleep/model/limits.ts#holdMsMax",
   "Maximum of `shoal.scale`": "model/scale-labels.ts#scaleReplicasMax",

@@ -32,6 +32,7 @@ import { managerAddresses, managerAlternatives } from "./dispatcher/node-rows.ts
 import type { ProbeHost } from "./dispatcher/stopped-daemons.ts";
 import type { RaftNode } from "./raft-node.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
+import { requireRoomForNode } from "./swarm-size.ts";
 
 /** The components and dependencies of a manager. */
 export interface ManagerContext {
@@ -77,6 +78,7 @@ export async function admitNode(
     const level = request.featureLevel ?? featureLevels.secrets;
     requireManagerCandidate(store.view(), level, "this node");
   }
+  requireRoomForNode(store.view());
   checkMeshJoin(store.view(), request.featureLevel);
   const id = random.id();
   const raftId = role === "manager" ? random.id() : null;

@@ -3,6 +3,7 @@
  * the transitions between these states.
  */
 
+import { getHeapStatistics } from "node:v8";
 import { listDeliveryFailures } from "../alerts/control/receivers.ts";
 import type { AdvertisedAddresses, InitRequest, JoinSwarmRequest } from "../backend/swarm.ts";
 import type { LocalSwarm } from "../backend/system.ts";
@@ -30,6 +31,7 @@ import { mtuWarnings } from "../manager/network-mtu.ts";
 import { raftDiskWarnings } from "../manager/raft-disk/messages.ts";
 import { raftTickWarnings } from "../manager/raft-tick-warnings.ts";
 import { massOutageWarnings } from "../manager/silence-controller.ts";
+import { sizeWarnings } from "../manager/swarm-size.ts";
 import { meshWarnings } from "../mesh/control/progress.ts";
 import { thisHost } from "./advertised-addresses.ts";
 import { createClusterHandlers } from "./cluster-handlers.ts";
@@ -353,7 +355,7 @@ class DefaultSwarmNode implements SwarmNode {
     const state = membership?.state;
     const manager = membership?.refusal === null ? (membership.opened?.manager ?? null) : null;
     const view = manager?.store.view();
-    const nodes = view === undefined ? [] : [...view.table("nodes").all()];
+    const managers = [...(view?.table("nodes").by("manager", "yes") ?? [])];
     const [cluster] = view === undefined ? [] : view.table("clusters").all();
     return {
       state: this.#stateName(),
@@ -364,11 +366,11 @@ class DefaultSwarmNode implements SwarmNode {
       managers:
         manager === null
           ? (state?.managers ?? []).map((address) => ({ nodeId: "", address }))
-          : nodes.flatMap((row) =>
+          : managers.flatMap((row) =>
               row.manager === null ? [] : [{ nodeId: row.id, address: row.manager.address }],
             ),
-      nodeCount: nodes.length,
-      managerCount: nodes.filter((row) => row.manager !== null).length,
+      nodeCount: view?.table("nodes").size ?? 0,
+      managerCount: managers.length,
       cluster: cluster ?? null,
       // Compute the warnings lazily, because they scan whole tables. Only `docker info` reads them,
       // whereas every ping reads the other fields.
@@ -385,6 +387,7 @@ class DefaultSwarmNode implements SwarmNode {
           ...swarmLabelWarnings(view),
           ...encryptionWarnings(view),
           ...mtuWarnings(view),
+          ...sizeWarnings(view, getHeapStatistics().heap_size_limit),
           ...dataPathWarnings(view),
           ...meshWarnings(view),
           ...listDeliveryFailures(view).map((text) => `WARNING: ${text}`),

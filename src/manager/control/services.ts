@@ -31,6 +31,7 @@ import { isSameTaskSpec } from "../common/dirty.ts";
 import { withCurrentFileNames } from "../common/file-names.ts";
 import { lookUp } from "../common/lookup.ts";
 import { updateInProgress } from "../orchestrator/update.ts";
+import { requireRoomForTasks } from "../swarm-size.ts";
 import { rpcError } from "./commit.ts";
 import { checkJobLabels } from "./job-labels.ts";
 import { differsOnlyInScale, isUnaccepted, selectRollbackSpec } from "./rollback-target.ts";
@@ -64,6 +65,7 @@ export function createService(
     );
   }
   checkDependencies(view, spec);
+  requireRoomForTasks(view, spec, null);
   checkServiceLabels(view, spec, null);
   checkVolumeDeclarations(view, spec, null);
   checkServicePolicy(view, spec, null);
@@ -123,6 +125,7 @@ export function updateService(
   checkJobLabels(view, spec, service.spec);
   const { networks, checks } = resolveNetworks(view, spec, service.spec);
   const resolved = { ...spec, task: { ...spec.task, networks } };
+  requireRoomForTasks(view, resolved, service);
   const changes = {
     spec: resolved,
     endpoint: planEndpoint(view, { ...service, spec: resolved }),
