@@ -112,7 +112,7 @@ export class ScriptedAgent {
   }
 }
 
-function buildStatus(taskId: string, state: TaskState): TaskStatus {
+export function buildStatus(taskId: string, state: TaskState): TaskStatus {
   return {
     state,
     message: state === "running" ? "started" : state,

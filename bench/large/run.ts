@@ -7,6 +7,7 @@ import "reflect-metadata";
 import { mkdtemp, readdir, rm, stat } from "node:fs/promises";
 import { loadavg } from "node:os";
 import { join } from "node:path";
+import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { runMain } from "../../cluster-tests/lib/run-main.ts";
@@ -28,12 +29,15 @@ import type { View } from "../../src/store/types.ts";
 import { traffic } from "./agent.ts";
 import { LargeSwarm, until } from "./swarm.ts";
 
+const settleSecondsMax = 120;
+
 const { values: flags } = parseArgs({
   options: {
     nodes: { type: "string", default: "1000" },
     tasks: { type: "string", default: "100000" },
     replicas: { type: "string", default: "1000" },
     networks: { type: "boolean", default: false },
+    preload: { type: "boolean", default: false },
     dir: { type: "string", default: "/var/tmp" },
   },
 });
@@ -43,9 +47,13 @@ function readCount(name: "nodes" | "tasks" | "replicas"): number {
   throw new Error(`--${name} is "${flags[name]}": it must be a whole number above 0`);
 }
 
+function print(line: string): void {
+  process.stdout.write(`${line}\n`);
+}
+
 function printRow(name: string, ...cells: readonly (string | number)[]): void {
   const texts = cells.map((cell) => (typeof cell === "number" ? Math.round(cell) : cell));
-  console.log(name.padEnd(34) + texts.map((text) => String(text).padStart(12)).join(""));
+  print(name.padEnd(34) + texts.map((text) => String(text).padStart(12)).join(""));
 }
 
 function cpuMs(): number {
@@ -71,11 +79,16 @@ async function measure(name: string, work: () => unknown): Promise<void> {
   printRow(name, last.wallMs - start.wallMs, last.cpuMs - start.cpuMs, pauseMs, rows, sentKb);
 }
 
-/** Returns the bytes that remain after a garbage collection. */
+/** Returns the bytes that remain after a garbage collection, once no snapshot is being taken. */
 async function measureMemory(): Promise<{ heap: number; buffers: number; rss: number }> {
-  for (let round = 0; round < 2; round++) {
+  for (let calmSeconds = 0, second = 0; calmSeconds < 3 && second < settleSecondsMax; second++) {
+    const before = performance.eventLoopUtilization();
     await sleep(1_000);
+    calmSeconds = performance.eventLoopUtilization(before).utilization < 0.5 ? calmSeconds + 1 : 0;
+  }
+  for (let round = 0; round < 2; round++) {
     present(globalThis.gc, "the flag --expose-gc")();
+    await sleep(500);
   }
   const { heapUsed, arrayBuffers, rss } = process.memoryUsage();
   return { heap: heapUsed, buffers: arrayBuffers, rss };
@@ -149,7 +162,8 @@ async function takeSnapshot(swarm: LargeSwarm): Promise<void> {
 
 async function run(swarm: LargeSwarm, directory: string): Promise<number> {
   const [nodes, tasks, replicas] = [readCount("nodes"), readCount("tasks"), readCount("replicas")];
-  console.log(`${nodes} nodes, ${tasks} tasks, load average ${loadavg()[0]?.toFixed(1)}`);
+  if (flags.preload && flags.networks) throw new Error("--preload creates no networks");
+  print(`${nodes} nodes, ${tasks} tasks, load average ${loadavg()[0]?.toFixed(1)}`);
   printRow("", "wall ms", "CPU ms", "pause ms", "rows read", "sent kB");
   await swarm.init();
   await measure("all nodes join", () => swarm.join(nodes - 1));
@@ -157,31 +171,40 @@ async function run(swarm: LargeSwarm, directory: string): Promise<number> {
   const printMemory = async (): Promise<void> => {
     const { heap, buffers, rss } = await measureMemory();
     const perTask = (bytes: number) => Math.round(bytes / tasks);
-    console.log(
+    print(
       `  bytes for each task: ${perTask(heap - empty.heap)} of heap, ${perTask(buffers - empty.buffers)} of buffers; RSS ${Math.round(rss / 2 ** 20)} MiB`,
     );
   };
-  await measure("all tasks start", () =>
-    swarm.startTasks(tasks, async () => {
-      for (let made = 0; made < tasks; made += replicas) {
-        const count = Math.min(replicas, tasks - made);
-        await swarm.createService(`service-${made / replicas}`, count, flags.networks);
-      }
-    }),
+  const restart = async (): Promise<void> => {
+    await measure("the manager restarts and leads", () => swarm.open(false));
+    await measure("all nodes reconnect", () => swarm.connect(swarm.agents));
+  };
+  const counts = Array.from({ length: Math.ceil(tasks / replicas) }, (_, number) =>
+    Math.min(replicas, tasks - number * replicas),
   );
+  if (flags.preload) {
+    await swarm.preload(counts);
+    await restart();
+  } else {
+    await measure("all tasks start", () =>
+      swarm.startTasks(tasks, async () => {
+        for (const [number, count] of counts.entries()) {
+          await swarm.createService(`service-${number}`, count, flags.networks);
+        }
+      }),
+    );
+  }
   await printMemory();
   await measureChanges(swarm);
   await measureReads(swarm);
   await measure("a snapshot", () => takeSnapshot(swarm));
   await swarm.stop();
   for (const name of (await readdir(directory)).filter((name) => name.startsWith("snapshot"))) {
-    console.log(`  its size: ${Math.round((await stat(join(directory, name))).size / 1e6)} MB`);
+    print(`  its size: ${Math.round((await stat(join(directory, name))).size / 1e6)} MB`);
   }
-  await measure("the manager restarts and leads", () => swarm.open(false));
-  await measure("all nodes reconnect", () => swarm.connect(swarm.agents));
-  await printMemory();
-  console.log(`peak RSS ${Math.round(process.resourceUsage().maxRSS / 1024)} MiB`);
-  console.log(`nodes wrongly marked down: ${swarm.counts.downs - 1}`);
+  if (!flags.preload) await restart().then(printMemory);
+  print(`peak RSS ${Math.round(process.resourceUsage().maxRSS / 1024)} MiB`);
+  print(`nodes wrongly marked down: ${swarm.counts.downs - 1}`);
   return swarm.counts.downs === 1 ? 0 : 1;
 }
 

@@ -2,9 +2,12 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { systemClock as clock } from "../../src/io/host/system-clock.ts";
 import { systemRandom as random } from "../../src/io/host/system-random.ts";
+import { openDataKeyCipher } from "../../src/io/raft-log/data-key-cipher.ts";
+import { openRaftLog } from "../../src/io/raft-log/raft-log.ts";
 import { MemoryKeyFile } from "../../src/io/testing/memory-key-file.ts";
 import { present } from "../../src/lib/assert.ts";
 import { silentLog } from "../../src/lib/log.ts";
+import { runToCompletion } from "../../src/lib/steps.ts";
 import { Timeouts } from "../../src/lib/timeouts.ts";
 import { ingressNetwork } from "../../src/manager/common/ingress.ts";
 import { commit } from "../../src/manager/control/commit.ts";
@@ -12,11 +15,19 @@ import { createNetwork } from "../../src/manager/control/networks.ts";
 import { createService } from "../../src/manager/control/services.ts";
 import { createCluster, joinNode } from "../../src/manager/control/swarm.ts";
 import type { Manager } from "../../src/manager/manager.ts";
-import { testServiceSpec, testTaskSpec } from "../../src/manager/testing/rows.ts";
+import {
+  testService,
+  testServiceSpec,
+  testTask,
+  testTaskSpec,
+} from "../../src/manager/testing/rows.ts";
 import { type OpenedManager, openManager } from "../../src/membership/open-manager.ts";
 import { defaultClusterSpec } from "../../src/model/defaults.ts";
+import type { Service, ServiceSpec } from "../../src/model/service.ts";
+import type { Task } from "../../src/model/task.ts";
 import type { ActionGroup, View } from "../../src/store/types.ts";
-import { ScriptedAgent, traffic } from "./agent.ts";
+import { encodeStoreInSteps } from "../../src/wire/codec.ts";
+import { buildStatus, ScriptedAgent, traffic } from "./agent.ts";
 
 const raftId = "manager";
 const waitMsMax = 20 * 60_000;
@@ -29,6 +40,18 @@ export async function until(what: string, isDone: () => boolean): Promise<void> 
     if (performance.now() > deadline) throw new Error(`timed out waiting for ${what}`);
     await sleep(5);
   }
+}
+
+function buildSpec(name: string, replicas: number, hasNetwork: boolean): ServiceSpec {
+  const task = testTaskSpec({
+    networks: hasNetwork ? [{ target: name, aliases: [] }] : [],
+    restart: { condition: "any", delayNs: 0, maxAttempts: null, windowNs: null },
+  });
+  return testServiceSpec({
+    name,
+    mode: { kind: "replicated", replicas },
+    task: { ...task, container: { ...task.container, image } },
+  });
 }
 
 export class LargeSwarm {
@@ -135,16 +158,38 @@ export class LargeSwarm {
       const { spec } = present(ingressNetwork(this.view), "the ingress network");
       await this.write(createNetwork(this.view, { ...spec, name, ingress: false }, random).group);
     }
-    const task = testTaskSpec({
-      networks: hasNetwork ? [{ target: name, aliases: [] }] : [],
-      restart: { condition: "any", delayNs: 0, maxAttempts: null, windowNs: null },
-    });
-    const spec = testServiceSpec({
-      name,
-      mode: { kind: "replicated", replicas },
-      task: { ...task, container: { ...task.container, image } },
-    });
+    const spec = buildSpec(name, replicas, hasNetwork);
     await this.write(createService(this.view, spec, random, clock.now()).group);
+  }
+
+  /** Stops the manager, and gives it a snapshot in which services with these replica counts run. */
+  async preload(replicaCounts: readonly number[]): Promise<void> {
+    const { store, raft } = this.manager;
+    await this.stop();
+    const { index, tables } = store.save();
+    const { term, membership } = raft.status();
+    const meta = { version: index, createdAt: clock.now(), updatedAt: clock.now() };
+    const services: Service[] = [];
+    const tasks: Task[] = [];
+    for (const [number, replicas] of replicaCounts.entries()) {
+      const spec = buildSpec(`service-${number}`, replicas, false);
+      const service = { ...testService(random.id(), spec), specVersion: index, meta };
+      services.push(service);
+      for (let slot = 1; slot <= replicas; slot++) {
+        const id = random.id();
+        const { nodeId } = present(this.agents[tasks.length % this.agents.length], "an agent");
+        const status = { ...buildStatus(id, "running"), appliedAt: meta.createdAt };
+        const fields = { slot, nodeId, status, runningAt: meta.createdAt };
+        tasks.push(Object.assign(testTask(id, service, fields), { meta }));
+      }
+    }
+    tasks.sort((a, b) => (a.id < b.id ? -1 : 1));
+    const snapshot = { index, tables: { ...tables, services, tasks } };
+    const data = runToCompletion(encodeStoreInSteps(snapshot));
+    const cipher = await openDataKeyCipher(this.#keyFile);
+    const log = await openRaftLog({ directory: this.#directory, log: silentLog, cipher });
+    await log.compact({ index, term, membership, data }, index + 1);
+    await log.close();
   }
 
   /** Runs `work` and waits until `count` more tasks have started. */

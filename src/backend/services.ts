@@ -128,10 +128,10 @@ export interface PlacementBackend {
 }
 export interface TaskBackend {
   /**
-   * Lists tasks. `serviceId` is a hint that allows the implementation to omit the tasks of other
-   * services.
+   * Lists tasks. `serviceId` and `nodeId` are hints that allow the implementation to omit the tasks
+   * of other services and nodes.
    */
-  list(serviceId?: string): Promise<readonly Task[]>;
+  list(serviceId?: string, nodeId?: string): Promise<readonly Task[]>;
   /**
    * Returns the tasks that still match the current spec of their service. See
    * orchestrator.IsTaskDirty in swarmkit.

@@ -265,7 +265,12 @@ class Leadership {
   *#runPass(): Steps {
     if (!this.#hasStarted) {
       for (const controller of this.#options.controllers) {
-        this.#markKeysReady(controller, controller.keysAtStart(this.#options.store.view()));
+        const { store } = this.#options;
+        const inSteps = controller.keysAtStartInSteps?.bind(controller);
+        const keys = inSteps
+          ? yield* readPinned(store, inSteps)
+          : controller.keysAtStart(store.view());
+        this.#markKeysReady(controller, keys);
         yield;
       }
       this.#hasStarted = true;

@@ -19,10 +19,10 @@ const namedNetworksMax = 10;
 
 export const networkMtuController: Controller = {
   name: "network-mtu",
-  *keysForChange(change) {
+  *keysForChange(change, view) {
     if (change.table === "networks" && change.before?.mtu !== change.after?.mtu) yield "mtu";
-    if (change.table === "nodes" && mtuInputs(change.before) !== mtuInputs(change.after))
-      yield "mtu";
+    if (change.table !== "nodes" || mtuInputs(change.before) === mtuInputs(change.after)) return;
+    if (mayChangeMtu(change.before, change.after, view)) yield "mtu";
   },
   *keysAtStart() {
     yield "mtu";
@@ -88,6 +88,22 @@ function nextMtu(
   if (targetMtu <= mtu || !mayRaise) return { mtu: Math.min(mtu, targetMtu), mtuRaiseAt: null };
   const raiseAt = mtuRaiseAt ?? after(now, mtuRaiseDelayMs);
   return raiseAt <= now ? { mtu: targetMtu, mtuRaiseAt: null } : { mtu, mtuRaiseAt: raiseAt };
+}
+
+/**
+ * Returns false if no network needs a write after this change of a node, so that a join does not
+ * read all other nodes. A node that supports exactly the current MTU neither lowers it nor lets it rise.
+ */
+function mayChangeMtu(before: Node | null, node: Node | null, view: View): boolean {
+  if (node === null || (before !== null && lacksLiveMtuSupport(before))) return true;
+  const underlayMtu = node.description?.underlayMtu;
+  for (const network of view.table("networks").all()) {
+    if (network.removed || hasMtuOption(network)) continue;
+    if (network.mtuRaiseAt != null) return true;
+    if (underlayMtu !== undefined && automaticMtu(underlayMtu, network.spec) !== network.mtu)
+      return true;
+  }
+  return false;
 }
 
 function hasMtuOption({ spec }: Network): boolean {

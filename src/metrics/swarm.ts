@@ -6,7 +6,7 @@
 import { present } from "../lib/assert.ts";
 import type { InstantMs } from "../lib/clock.ts";
 import { Histogram } from "../lib/histogram.ts";
-import { eachInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
+import { eachInSteps, type Steps } from "../lib/steps.ts";
 import { assessServices } from "../manager/health/service-health.ts";
 import { proxyContainerId } from "../model/http-routes.ts";
 import { currentConditions } from "../model/node-conditions.ts";
@@ -171,12 +171,14 @@ function nodeFamilies(view: View): readonly Family[] {
 }
 
 function* taskFamilies(view: View, now: InstantMs): Steps<readonly Family[]> {
-  const counts = new Map(taskStates.map((state) => [state, 0]));
+  const tasks = view.table("tasks");
+  const counts = new Map(taskStates.map((state) => [state, tasks.count("state", state)]));
+  for (const { status } of tasks.by("http-proxy", "all")) {
+    counts.set(status.state, (counts.get(status.state) ?? 0) - 1);
+  }
   let oldestPendingAt = now;
-  yield* eachInSteps(view.table("tasks").all(), ({ status, meta, attached }) => {
-    if (attached?.id === proxyContainerId) return;
-    counts.set(status.state, (counts.get(status.state) ?? 0) + 1);
-    if (status.state === "pending" && meta.createdAt < oldestPendingAt)
+  yield* eachInSteps(tasks.by("state", "pending"), ({ meta, attached }) => {
+    if (attached?.id !== proxyContainerId && meta.createdAt < oldestPendingAt)
       oldestPendingAt = meta.createdAt;
   });
   return [
@@ -276,8 +278,9 @@ function serviceLabels({ id, spec }: Service, more: Readonly<Record<string, stri
 function* networkFamily(view: View): Steps<Family> {
   const samples: [string, number][] = [];
   for (const { id, spec, subnet } of view.table("networks").all()) {
-    const tasks = yield* mapInSteps(view.table("tasks").by("network", id), (task) => task);
-    samples.push([writeLabels({ network_name: spec.name, subnet }), tasks.length]);
+    const count = view.table("tasks").count("network", id);
+    samples.push([writeLabels({ network_name: spec.name, subnet }), count]);
+    yield;
   }
   return family("gauge", "shoal_network_tasks", "Tasks with an address on a network.", samples);
 }

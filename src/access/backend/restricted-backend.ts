@@ -243,7 +243,7 @@ function restrictTasks(tasks: TaskBackend, scope: Scope): TaskBackend {
   };
   return {
     ...tasks,
-    list: async (serviceId) => runInSlices(mapInSteps(await tasks.list(serviceId), present)),
+    list: async (...hints) => runInSlices(mapInSteps(await tasks.list(...hints), present)),
     get: async (reference) => present(findVisible(scope, "tasks", reference)),
     async upToDate(candidates) {
       const rows = view().table("tasks");

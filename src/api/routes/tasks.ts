@@ -61,7 +61,8 @@ export function taskRoutes(routes: RouteTable, { closing }: ApiContext): void {
         (nodeIds === null || (task.nodeId !== null && nodeIds.has(task.nodeId))) &&
         taskMatches(task, filters);
       const [onlyService] = serviceIds?.size === 1 ? serviceIds : [];
-      const listed = await backend.tasks.list(onlyService);
+      const [onlyNode] = nodeIds?.size === 1 ? nodeIds : [];
+      const listed = await backend.tasks.list(onlyService, onlyNode);
       const matching = await runInSlices(filterInSteps(listed, isSelected));
       const tasks =
         booleanFilter(filters, "_up-to-date") === true

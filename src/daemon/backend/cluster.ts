@@ -181,10 +181,11 @@ export function createClusterBackend(
   };
 
   const tasks: TaskBackend = {
-    list: (serviceId) =>
+    list: (serviceId, nodeId) =>
       read((view) => {
         const table = view.table("tasks");
-        const rows = serviceId === undefined ? table.all() : table.by("service", serviceId);
+        const onNodes = () => (nodeId === undefined ? table.all() : table.by("node", nodeId));
+        const rows = serviceId === undefined ? onNodes() : table.by("service", serviceId);
         // Tasks that only hold the address of a standalone container are internal.
         return filterInSteps(rows, ({ attached }) => attached === undefined);
       }),
@@ -270,7 +271,7 @@ async function waitForDemotion(manager: Manager, nodeId: string, clock: Clock): 
 function managerStatuses(manager: Manager, view: View): readonly ManagerStatus[] {
   const status = manager.raft.status();
   const statuses: ManagerStatus[] = [];
-  for (const node of view.table("nodes").all()) {
+  for (const node of view.table("nodes").by("manager", "yes")) {
     if (node.manager === null) continue;
     const { raftId, address } = node.manager;
     const progress = status.progress.find((peer) => peer.id === raftId);

@@ -18,7 +18,7 @@ export async function getFromLeader<T>(
 ): Promise<T | null> {
   const manager = swarm.manager();
   const { leader } = manager.raft.status();
-  const nodes = [...manager.store.view().table("nodes").all()];
+  const nodes = [...manager.store.view().table("nodes").by("manager", "yes")];
   const node = nodes.find((candidate) => leader != null && candidate.manager?.raftId === leader);
   if (node === undefined) throw failure("unavailable", "the swarm currently has no leader");
   return await getFromNode<T>(swarm, node, path);

@@ -74,9 +74,8 @@ function onlyReasonChanged(before: Task | null, after: Task): boolean {
 }
 
 function hasWaitingAllocations(view: View): boolean {
-  const newTasks = view.table("tasks").by("state", "new");
-  const services = view.table("services").by("lacks-endpoint", "yes");
-  return newTasks.next().done !== true || services.next().done !== true;
+  const newTaskCount = view.table("tasks").count("state", "new");
+  return newTaskCount + view.table("services").count("lacks-endpoint", "yes") > 0;
 }
 
 /**

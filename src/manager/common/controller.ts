@@ -16,6 +16,8 @@ export interface Controller {
   keysForChange(change: Change, view: View): Iterable<string>;
   /** Returns the keys to reconcile when this manager becomes the leader. */
   keysAtStart(view: View): Iterable<string>;
+  /** Like `keysAtStart`, for a controller that reads all tasks to find its keys. */
+  keysAtStartInSteps?(view: View): Steps<Iterable<string>>;
   /**
    * Returns the actions to write for `key`, and the latest time to reconcile it again. Without
    * failures, repeated calls must converge to `noChange` from any state.
@@ -40,4 +42,11 @@ export function inSteps(
   reconcileInSteps: NonNullable<Controller["reconcileInSteps"]>,
 ): Pick<Controller, "reconcile" | "reconcileInSteps"> {
   return { reconcileInSteps, reconcile: (...args) => runToCompletion(reconcileInSteps(...args)) };
+}
+
+/** Returns both `keysAtStart` methods of a controller that finds its keys in steps. */
+export function startInSteps(
+  keysAtStartInSteps: NonNullable<Controller["keysAtStartInSteps"]>,
+): Pick<Controller, "keysAtStart" | "keysAtStartInSteps"> {
+  return { keysAtStartInSteps, keysAtStart: (view) => runToCompletion(keysAtStartInSteps(view)) };
 }

@@ -1,6 +1,7 @@
 /** Checks that a container reference resolves to exactly one task or fails with an explanation. */
 import { expect, test } from "vitest";
 import type { Task } from "../../model/task.ts";
+import { tableIndexes } from "../../store/indexes.ts";
 import type { View } from "../../store/types.ts";
 import { findTaskByContainer } from "./task-containers.ts";
 
@@ -41,7 +42,9 @@ const tasks = [
   task("t18", 9, null, "assigned"),
 ];
 const getNode = (id: string) => ({ state: id === "lost" ? "down" : "ready" });
-const view = { table: () => ({ all: () => tasks, get: getNode }) } as unknown as View;
+const by = (index: "container" | "service-name", value: string) =>
+  tasks.filter((row) => tableIndexes.tasks[index].indexValues(row).includes(value));
+const view = { table: () => ({ by, get: getNode }) } as unknown as View;
 
 test.each<[string, string | null]>([
   ["aa11", "t1"],

@@ -4,6 +4,7 @@ import { failure } from "../../lib/errors.ts";
 import { compareCreation } from "../../model/stored.ts";
 import { formatSlot, type Task, taskName } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
+import { indexedContainerDigits } from "../../store/indexes.ts";
 import type { View } from "../../store/types.ts";
 
 /**
@@ -13,12 +14,7 @@ import type { View } from "../../store/types.ts";
  */
 export function findTaskByContainer(view: View, reference: string): Task | null {
   const name = reference.replace(/^\//, "");
-  // Building the name of every task would be slow in a large swarm, so select candidates first.
-  const tasks: Task[] = [];
-  for (const task of view.table("tasks").all()) {
-    const mayMatch = name.startsWith(task.serviceName) || task.status.containerId?.startsWith(name);
-    if (mayMatch === true && task.attached === undefined) tasks.push(task);
-  }
+  const tasks = listCandidates(view, name).filter(({ attached }) => attached === undefined);
   const exact = tasks.find((task) => task.status.containerId === name || taskName(task) === name);
   if (exact !== undefined) return exact;
   const inSlot = tasks.filter((task) => `${task.serviceName}.${formatSlot(task)}` === name);
@@ -33,6 +29,16 @@ export function findTaskByContainer(view: View, reference: string): Task | null 
     throw failure("invalid", `Multiple IDs found with provided prefix: ${name}`);
   }
   return firstMatch ?? null;
+}
+
+/** Returns the tasks of the service that `name` begins with, and those whose container ID may match. */
+function listCandidates(view: View, name: string): readonly Task[] {
+  const tasks = view.table("tasks");
+  if (name.includes(".")) return [...tasks.by("service-name", name.slice(0, name.indexOf(".")))];
+  const digits = name.length === 1 ? [..."0123456789abcdef"] : [""];
+  return digits.flatMap((digit) => [
+    ...tasks.by("container", (name + digit).slice(0, indexedContainerDigits)),
+  ]);
 }
 
 /**

@@ -9,6 +9,9 @@ import type { ServiceMode } from "../../model/service.ts";
 import { isAsleep } from "../../model/sleep.ts";
 import { slotKey } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
+import { TaskCache } from "../common/task-cache.ts";
+
+const cachedCounts = new TaskCache<ServiceCounts>();
 
 export function* countTasksInSteps(
   view: View,
@@ -24,6 +27,8 @@ export function* countTasksInSteps(
 
 function* countOneService(view: View, serviceId: string): Steps<ServiceCounts> {
   const service = view.table("services").get(serviceId);
+  const cached = service && cachedCounts.get(service, view);
+  if (cached !== undefined) return cached;
   let running = 0;
   let desiredTaskCount = 0;
   const completed = new Set<string>();
@@ -39,12 +44,14 @@ function* countOneService(view: View, serviceId: string): Steps<ServiceCounts> {
     if (task.status.state === "running" && task.desired === "running" && node?.state !== "down")
       running += 1;
   });
-  return {
+  const counts = {
     running,
     desired:
       (service && isAsleep(service) ? 0 : desiredCount(service?.spec.mode)) ?? desiredTaskCount,
     completed: completed.size,
   };
+  if (service !== undefined) cachedCounts.set(service, view, counts);
+  return counts;
 }
 
 /**

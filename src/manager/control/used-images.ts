@@ -5,16 +5,30 @@ import { listImages } from "../../model/image-mounts.ts";
 import type { TaskSpec } from "../../model/task.ts";
 import type { View } from "../../store/types.ts";
 
+/** The images of each service's tasks, by their stamp. Every node asks for them regularly. */
+const taskImages = new WeakMap<object, ReadonlySet<string>>();
+
 /** Covers services with any number of replicas, both sides of a canary, and the current tasks. */
 export function* listCurrentImages(view: View): Steps<Set<string>> {
   const references = new Set<string>();
-  yield* eachInSteps(view.table("services").all(), ({ spec, canary }) => {
+  for (const { id, spec, canary } of view.table("services").all()) {
     addImages(references, spec.task);
     if (canary?.stableSpec) addImages(references, canary.stableSpec.task);
-  });
-  yield* eachInSteps(view.table("tasks").all(), ({ spec, desired }) => {
+    for (const image of yield* listTaskImages(view, id)) references.add(image);
+    yield;
+  }
+  return references;
+}
+
+function* listTaskImages(view: View, serviceId: string): Steps<ReadonlySet<string>> {
+  const stamp = view.table("tasks").stamp("service", serviceId);
+  const cached = taskImages.get(stamp);
+  if (cached !== undefined) return cached;
+  const references = new Set<string>();
+  yield* eachInSteps(view.table("tasks").by("service", serviceId), ({ spec, desired }) => {
     if (desired !== "shutdown" && desired !== "remove") addImages(references, spec);
   });
+  taskImages.set(stamp, references);
   return references;
 }
 

@@ -9,6 +9,7 @@ import { isFailure } from "../../scheduler/node-view.ts";
 import type { View } from "../../store/types.ts";
 import { isDirty } from "../common/dirty.ts";
 import { groupBySlot, type Slot } from "../common/slots.ts";
+import { TaskCache } from "../common/task-cache.ts";
 import { findAwaitedNode } from "../orchestrator/blocked-slots.ts";
 import { endedAt, isFinished, isOwnFailure } from "../orchestrator/restart.ts";
 
@@ -48,7 +49,12 @@ export interface TaskSurvey {
   awaitedNode: Node | null;
 }
 
+/** The surveys that the passing of time cannot change. */
+const settledSurveys = new TaskCache<TaskSurvey>();
+
 export function* surveyTasks(service: Service, view: View, now: InstantMs): Steps<TaskSurvey> {
+  const cached = settledSurveys.get(service, view);
+  if (cached !== undefined) return cached;
   const survey: TaskSurvey = {
     live: 0,
     running: 0,
@@ -81,6 +87,8 @@ export function* surveyTasks(service: Service, view: View, now: InstantMs): Step
   const state = service.updateStatus?.state;
   if (state === "updating" || state === "rollback_started") {
     survey.awaitedNode = yield* findAwaitedNode(service, slots.values(), view, now);
+  } else if (survey.failures === 0 && survey.running === survey.live && !survey.nextStartAt) {
+    settledSurveys.set(service, view, survey);
   }
   return survey;
 }

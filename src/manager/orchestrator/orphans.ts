@@ -3,12 +3,13 @@
  * status will be reported for them.
  */
 import type { InstantMs } from "../../lib/clock.ts";
+import { eachInSteps } from "../../lib/steps.ts";
 import type { Node } from "../../model/node.ts";
 import { isSuspended, type Task, type TaskStatus } from "../../model/task.ts";
 import { updateRow } from "../../store/actions.ts";
 import type { ActionGroup } from "../../store/types.ts";
 import { needsFencing } from "../../volumes/control/writers.ts";
-import { type Controller, type Decision, noChange } from "../common/controller.ts";
+import { type Controller, type Decision, noChange, startInSteps } from "../common/controller.ts";
 import { hasLease } from "../common/exclusive.ts";
 import { mayAbandonTasks, orphanAfterMs } from "../silence-policy.ts";
 import { isOnNode } from "./enforcer.ts";
@@ -24,12 +25,12 @@ export const orphanController: Controller = {
         : change.table === "nodes" && (change.after ?? change.before)?.id;
     if (nodeId && isLost(view.table("nodes").get(nodeId))) yield nodeId;
   },
-  *keysAtStart(view) {
+  ...startInSteps(function* (view) {
     const ids = new Set<string>();
     for (const node of view.table("nodes").all()) ids.add(node.id);
-    for (const task of view.table("tasks").all()) if (task.nodeId !== null) ids.add(task.nodeId);
-    yield* ids;
-  },
+    yield* eachInSteps(view.table("tasks").all(), ({ nodeId }) => nodeId && ids.add(nodeId));
+    return ids;
+  }),
   reconcile(key, view, now): Decision {
     const node = view.table("nodes").get(key);
     if (!isLost(node)) return noChange;

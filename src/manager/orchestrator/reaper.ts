@@ -4,12 +4,13 @@
  */
 
 import type { InstantMs } from "../../lib/clock.ts";
+import { eachInSteps } from "../../lib/steps.ts";
 import type { Service } from "../../model/service.ts";
 import { slotKey, type Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import { removeRow } from "../../store/actions.ts";
 import type { Action, Change, View } from "../../store/types.ts";
-import { type Controller, type Decision, noChange } from "../common/controller.ts";
+import { type Controller, type Decision, noChange, startInSteps } from "../common/controller.ts";
 import { hasLease } from "../common/exclusive.ts";
 import { defaultTaskHistoryLimit } from "../common/limits.ts";
 import { setDesiredState } from "../common/rows.ts";
@@ -21,15 +22,15 @@ import { isCreatedByUpdate } from "./update-tasks.ts";
 export const reaperController: Controller = {
   name: "reaper",
   keysForChange,
-  *keysAtStart(view) {
+  ...startInSteps(function* (view) {
     const keys = new Set<string>();
-    for (const task of view.table("tasks").all()) {
+    yield* eachInSteps(view.table("tasks").all(), (task) => {
       // Skip a service's live tasks. They are never deleted, and most slots have no other tasks.
       if (!isLive(task) || view.table("services").get(task.serviceId) === undefined)
         keys.add(slotIndexKey(task));
-    }
-    yield* keys;
-  },
+    });
+    return keys;
+  }),
   reconcile(key, view, now): Decision {
     const rows = [...view.table("tasks").by("slot", key)];
     const first = rows[0];

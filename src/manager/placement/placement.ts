@@ -112,7 +112,8 @@ function nodeDiffers(before: Node | null, after: Node | null): boolean {
  * how long tasks wait for that node.
  */
 function hasDownNode(view: View): boolean {
-  for (const { state } of view.table("nodes").all()) if (state === "down") return true;
+  for (const { state } of view.table("nodes").by("unready", "yes"))
+    if (state === "down") return true;
   return false;
 }
 
@@ -122,7 +123,7 @@ function hasMounts(service: Service | null): boolean {
 }
 
 function hasPendingTasks(view: View): boolean {
-  return view.table("tasks").by("state", "pending").next().done !== true;
+  return view.table("tasks").count("state", "pending") > 0;
 }
 
 function* decide(view: View, now: InstantMs): Steps<readonly ActionGroup[]> {
