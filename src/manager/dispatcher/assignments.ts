@@ -137,14 +137,6 @@ function withPolicy(task: Task, view: View, sent: Assignments): AssignedTask {
   const policy =
     (service === undefined ? sent.tasks.get(task.id)?.policy : undefined) ??
     readPolicyLabels(service?.spec.labels ?? task.serviceLabels);
-  const previous = sent.tasks.get(task.id);
-  const isUnchanged =
-    previous?.desired === desiredOnNode(task) &&
-    previous.desiredNext === undefined &&
-    previous.attachments === task.attachments &&
-    previous.policy?.stack === policy.stack &&
-    previous.policy?.allowFrom === policy.allowFrom;
-  if (isUnchanged) return previous;
   const isEmptyPolicy = policy.stack === undefined && policy.allowFrom === undefined;
   const assigned = isEmptyPolicy ? toAssignedTask(task) : { ...toAssignedTask(task), policy };
   const isScaled = service !== undefined && readScalePolicy(service.spec) !== null;
