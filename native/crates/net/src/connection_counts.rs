@@ -98,3 +98,48 @@ pub fn list_flows(sandbox: &OwnedFd) -> Result<Vec<Flow>, SandboxError> {
     let flows = socket.map(|mut socket| flows::all(&mut socket));
     Ok(flows.transpose()?.unwrap_or_default())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    const TCP: u8 = 6;
+
+    fn count(protocol: u8, from: &str, to: &str, is_open: bool, before: &Seen) -> (u32, u32) {
+        let sandbox = serde_json::from_value(json!({
+            "sandbox": "ov-1",
+            "localAddresses": ["10.0.0.5", "10.0.0.4"],
+            "services": [{"id": "db", "addresses": ["10.0.0.3", "10.0.0.4"], "ignore": ["192.0.2.0/24"]}],
+        }));
+        let [from, to, task] = [from, to, "10.0.0.3:80"].map(|end| end.parse().unwrap());
+        let flow = Flow::for_test(protocol, [from, to, task], is_open);
+        let mut counts = Counts::default();
+        counts.add(&sandbox.unwrap(), &[flow], before);
+        let Count { open, opened } = counts.by_service.remove("db").unwrap_or_default();
+        (open, opened)
+    }
+
+    #[test]
+    fn a_connection_counts_only_where_it_enters_the_network() {
+        for (from, to, expected) in [
+            ("10.0.0.5:1", "10.0.0.2:80", (1, 1)),
+            ("10.0.0.5:1", "10.0.0.3:80", (1, 1)),
+            ("198.51.100.1:1", "169.254.1.1:8080", (1, 1)),
+            ("10.0.0.6:1", "10.0.0.3:80", (0, 0)),
+            ("10.0.0.4:1", "10.0.0.3:80", (0, 0)),
+            ("192.0.2.1:1", "169.254.1.1:8080", (0, 0)),
+        ] {
+            assert_eq!(count(TCP, from, to, true, &Seen::new()), expected, "{from}");
+        }
+    }
+
+    #[test]
+    fn a_known_connection_counts_only_while_it_is_open() {
+        let (from, to, seen) = ("10.0.0.5:1", "10.0.0.2:80", Seen::from([1]));
+        assert_eq!(count(TCP, from, to, false, &Seen::new()), (0, 1));
+        assert_eq!(count(TCP, from, to, false, &seen), (0, 0));
+        assert_eq!(count(TCP, from, to, true, &seen), (1, 0));
+        assert_eq!(count(17, from, to, false, &seen), (0, 1));
+    }
+}

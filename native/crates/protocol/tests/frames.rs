@@ -41,7 +41,7 @@ fn without_defaults(value: Value) -> Value {
 #[test]
 fn every_request_is_parsed_completely() {
     let requests = frames("requests.json");
-    assert_eq!(requests.len(), 36, "one for each call");
+    assert_eq!(requests.len(), 39, "one for each call");
     for request in requests {
         let head: RequestHeader = from_value(request.clone()).expect("head");
         let read = match head.call {

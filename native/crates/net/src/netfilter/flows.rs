@@ -31,6 +31,24 @@ pub struct Flow {
 }
 
 impl Flow {
+    /// Returns a flow with the ID 1.
+    #[cfg(test)]
+    pub fn for_test(
+        protocol: u8,
+        [from, to, reply_source]: [SocketAddr; 3],
+        is_open: bool,
+    ) -> Self {
+        Self {
+            protocol,
+            from,
+            to,
+            reply_source,
+            id: 1,
+            is_open,
+            reply: Vec::new(),
+        }
+    }
+
     /// Returns the addresses of both ends, before and after destination NAT.
     pub fn addresses(&self) -> [IpAddr; 3] {
         [self.from, self.to, self.reply_source].map(|end| end.ip())
