@@ -34,6 +34,32 @@ it(
   2 * stepMs,
 );
 
+// Debian's kernel has the queue expression of nftables, which other test hosts lack.
+it(
+  "a sleeping service wakes for a client",
+  async () => {
+    const labels = ["-l", "shoal.scale=0-1", "-l", "shoal.scale.idle=10s"];
+    const flags = ["-d", "--no-resolve-image", "--name", "dozer", "-p", "8081:80", ...labels];
+    await docker(
+      "vm-m1",
+      "service",
+      "create",
+      ...flags,
+      "--stop-signal=KILL",
+      "busybox",
+      ...webCommand,
+    );
+    const list = ["service", "ls", "-f", "name=dozer", "--format", "{{.Replicas}}"];
+    await until("a sleep", async () => (await docker("vm-m1", ...list)) === "0/0" || null, stepMs);
+    const url = `http://${await machine("ip", "vm-w1")}:8081/`;
+    expect(
+      await must("/bin/busybox", ["wget", "-Y", "off", "-qO-", url], { timeoutMs: 70_000 }),
+    ).not.toBe("");
+    await docker("vm-m1", "service", "rm", "dozer");
+  },
+  2 * stepMs,
+);
+
 it(
   "the SSH driver creates the same swarm from bare Debian hosts",
   async () => {

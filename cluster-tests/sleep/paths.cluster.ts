@@ -109,6 +109,37 @@ test.skipIf(!isLong)(
   },
 );
 
+test.skipIf(!isLong)(
+  "a service scales by its connections, and then sleeps",
+  { timeout },
+  async () => {
+    const labels = ["shoal.scale=0-4", "shoal.scale.connections=2", "shoal.publish=keep"];
+    const web = await site.createWeb("elastic", ...labels.flatMap((label) => ["-l", label]));
+    await site.asleep("elastic");
+    const connections = [0, 0, 0, 1, 1, 1].map((at) =>
+      connect(web.publishedPort, sites.addresses[at] ?? ""),
+    );
+    await Promise.all(connections.map((connection) => once(connection, "connect")));
+    await services.settled("elastic", 3, 30_000);
+    for (const connection of connections) connection.destroy();
+    await site.asleep("elastic");
+    expect(await site.visit(web, "ingress", 1)).toBe("1");
+    await services.settled("elastic", 1);
+  },
+);
+
+test.skipIf(!isLong)("IPv6 clients wake a service", { timeout }, async () => {
+  await services.docker("network", "create", "-d", "overlay", "--ipv6", "--attachable", "six");
+  await site.createWeb("vip6", "--network", "six");
+  const { publishedPort } = await site.createWeb("port6");
+  for (const name of ["vip6", "port6"]) await site.asleep(name);
+  const lookup = "nslookup -type=AAAA vip6 | sed -n 's/^Address: \\(.*:.*:.*\\)/\\1/p'";
+  const client = ["run", "--rm", "--network", "six", "busybox", "sh", "-c"];
+  expect(await services.docker(...client, `wget -qO- "http://[$(${lookup})]/"`)).toBe("1");
+  const local = `/bin/busybox wget -Y off -qO- 'http://[::1]:${publishedPort}/'`;
+  expect(await swarm.machine("ssh", services.manager, local)).toBe("1");
+});
+
 test.skipIf(!isLong)("a service that cannot wake resets its clients", { timeout }, async () => {
   const [worker = ""] = swarm.workers;
   await sites.shoal("swarm", "update", "--alert-delay", "5s");

@@ -6,22 +6,24 @@ import { RouteFixture, routedSpec } from "../../http/control/testing/route-fixtu
 import { runToCompletion } from "../../lib/steps.ts";
 import { readSleep } from "../../model/sleep.ts";
 import type { Labels } from "../../model/stored.ts";
-import { aDescription } from "../../model/testing/rows.ts";
+import type { TaskSpec } from "../../model/task.ts";
+import { aDescription, aMount } from "../../model/testing/rows.ts";
 import { requestWake } from "../../sleep/control/wake.ts";
 import type { ServiceJson } from "../../specs/engine-types.ts";
 import { computeProgress } from "../../stacks/cli/progress.ts";
 import type { SleepAnswer } from "../../wire/sleep.ts";
 import { assessService } from "../health/service-health.ts";
 import { startLeader } from "../testing/route-leader.ts";
+import { testTaskSpec } from "../testing/rows.ts";
 
 const nodeIds = ["n1", "n2"];
 const idle: SleepAnswer = { kind: "idle", idleMs: null };
 const sleepLabels = { "shoal.scale": "0-1", "shoal.scale.idle": "30s" };
 
-async function start(labels: Labels = {}) {
+async function start(labels: Labels = {}, task: TaskSpec = testTaskSpec()) {
   const swarm = new RouteFixture();
   const { cluster } = swarm;
-  const spec = routedSpec("web", "a.test:80", { ...sleepLabels, ...labels });
+  const spec = { ...routedSpec("web", "a.test:80", { ...sleepLabels, ...labels }), task };
   await swarm.put(spec);
   const state = {
     leader: startLeader(cluster, nodeIds),
@@ -156,3 +158,30 @@ test("a sleeping dependency delays no start, and wakes with its dependent", asyn
   await run(2);
   expect(running()).toHaveLength(1);
 });
+
+test.each(["full", "pause", "drain"] as const)(
+  "a service does not wake without its volume if its node is %s",
+  async (trouble) => {
+    const base = testTaskSpec({ reservations: { nanoCpus: 1e9, memoryBytes: 0 } });
+    const mounts = [aMount({ kind: "volume", source: "data" })];
+    const task = { ...base, container: { ...base.container, mounts } };
+    const { swarm, spec, web, run, running, connect } = await start({}, task);
+    const node = swarm.cluster.node(running()[0]?.nodeId ?? "");
+    await run(40);
+    swarm.cluster.setNode(
+      node.id,
+      trouble === "full"
+        ? { description: aDescription({ resources: { nanoCpus: 1, memoryBytes: 1e9 } }) }
+        : { spec: { ...node.spec, availability: trouble } },
+    );
+    connect();
+    await run(20);
+    expect(running()).toEqual([]);
+    const waiting = swarm.cluster.tasks(web().id).find(({ desired }) => desired === "running");
+    const advice = "docker service update --label-add shoal.data-wait=0s web";
+    expect(waiting?.status.error).toContain(trouble === "full" ? "insufficient resources" : advice);
+    await swarm.put({ ...spec, labels: { ...spec.labels, "shoal.data-wait": "0s" } });
+    await run(2);
+    expect(running()).toHaveLength(1);
+  },
+);

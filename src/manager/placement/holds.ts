@@ -2,6 +2,7 @@
 
 import { nsPerMs } from "../../lib/clock.ts";
 import { formatGoDuration } from "../../lib/format-duration.ts";
+import { readLabel, shoalLabels } from "../../model/labels.ts";
 import { isShuttingDown, type Node } from "../../model/node.ts";
 import { describeBlocked, isBlocked } from "../../model/node-conditions.ts";
 import type { ServiceSpec } from "../../model/service.ts";
@@ -34,7 +35,7 @@ export function findHold(task: Task, view: View): Hold | null {
   const predecessors = [...view.table("tasks").by("slot", `${task.serviceId}/${task.slot}`)].filter(
     (other) => occupiesNode(other) && !isLive(other),
   );
-  const dataHold = holdForData(task, spec, predecessors, view);
+  const dataHold = holdForWake(task, spec, view) ?? holdForData(task, spec, predecessors, view);
   if (dataHold !== null) return dataHold;
   for (const other of predecessors) {
     const node = view.table("nodes").get(other.nodeId ?? "");
@@ -49,6 +50,24 @@ export function findHold(task: Task, view: View): Hold | null {
     }
   }
   return null;
+}
+
+/**
+ * Nothing keeps room on its node for a sleeping service, and no prediction of a drain or a reboot
+ * lists it. It therefore never wakes without its data, unless its own label allows that.
+ */
+function holdForWake(task: Task, spec: ServiceSpec, view: View): Hold | null {
+  if (task.lastNodeId === undefined || task.data === undefined || task.nodeId !== null) return null;
+  const node = view.table("nodes").get(task.data.nodeId);
+  if (node === undefined || readLabel(shoalLabels.dataWait, spec.labels) !== null) return null;
+  if (firstUnmet(taskRequirements(task).constraints, node) !== null) return null;
+  const isActive = node.state === "ready" && node.spec.availability === "active";
+  if (isActive && !isBlocked(node)) return { kind: "pin", nodeId: node.id };
+  const volumes = describeVolumes(task.data.volumes, displaySlot(task));
+  const command = `docker service update --label-add ${shoalLabels.dataWait.key}=0s ${spec.name}`;
+  return waitHold(
+    `waiting for node ${nodeName(node)}, which has ${volumes}; to wake without the data, run "${command}"`,
+  );
 }
 
 function holdForData(

@@ -1,4 +1,5 @@
 /** Finds the volumes that must move together, and the nodes that can take them with their tasks. */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import { meetsConstraints } from "../../manager/common/constraints.ts";
 import { nodeViews } from "../../manager/common/node-views.ts";
@@ -7,6 +8,7 @@ import { featureLevels, hasLevel } from "../../model/feature-level.ts";
 import type { Node } from "../../model/node.ts";
 import { conditionsOf, isBlocked, listKinds } from "../../model/node-conditions.ts";
 import type { Service } from "../../model/service.ts";
+import { isAsleep } from "../../model/sleep.ts";
 import type { Task } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
 import { isPerSlot, localVolumes } from "../../model/task-volumes.ts";
@@ -142,7 +144,7 @@ export function chooseTarget(
   return ranked.find(isSuitable) ?? null;
 }
 
-/** Returns the services with no replicas that mount a volume that would have to move to the node. */
+/** Returns the services that sleep or have no replicas, and mount a volume that would have to move to the node. */
 function findIdleServices(
   volumes: readonly ManagedVolume[],
   nodeId: string,
@@ -151,7 +153,7 @@ function findIdleServices(
   const moving = volumes.filter((volume) => volume.nodeId !== nodeId);
   return [...view.table("services").by("mounts-volumes", "yes")].filter((service) => {
     const { mode, task } = service.spec;
-    if (mode.kind !== "replicated" || mode.replicas > 0) return false;
+    if (mode.kind !== "replicated" || (mode.replicas > 0 && !isAsleep(service))) return false;
     const names = serviceVolumes(service, view).map(({ name }) => name);
     // A service without replicas has no slots whose volumes could be named.
     const hasSlotVolumes = localVolumes(task.container).some(isPerSlot);
