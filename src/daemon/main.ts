@@ -8,6 +8,7 @@ import { takeReadyNotifier } from "./adapters/init-system/systemd-notify.ts";
 import { cleanupConfig, parseConfig, usage } from "./config/config.ts";
 import { startDaemon } from "./daemon.ts";
 import { removeHttpProxy, shutDownHost } from "./host-shutdown-command.ts";
+import { delayOptimization } from "./tune-runtime.ts";
 
 async function main(): Promise<void> {
   const shutdownConfig = cleanupConfig(process.argv.slice(2), "hostShutdown");
@@ -29,6 +30,7 @@ async function main(): Promise<void> {
     process.stdout.write(`Shoal version ${shoalVersion}\n`);
     return;
   }
+  delayOptimization();
   await checkDefaultLogPatterns(config.logDriver);
   const log = createLog(config.logLevel);
   for (const notice of config.notices) log.warn({}, notice);

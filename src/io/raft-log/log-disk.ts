@@ -8,7 +8,8 @@ import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { usableBytes } from "../files/disk-full.ts";
 import { makeDirectories } from "../files/make-directories.ts";
-import { type SyncThread, startSyncThread } from "./sync/sync-thread.ts";
+import { OnDemandSync } from "./sync/on-demand-sync.ts";
+import type { SyncThread } from "./sync/sync-thread.ts";
 
 /** An open file that is written at explicit offsets. */
 export interface LogFile {
@@ -77,18 +78,13 @@ export async function openLogDisk(path: string): Promise<OpenLogDisk> {
   // Sync the parent to make the new directory durable.
   if (firstCreated !== undefined) await syncDirectoryAt(dirname(firstCreated));
   const filePath = (name: string): string => join(path, name);
-  // The sync thread is started lazily, because only writers need it.
-  let syncThread: SyncThread | null = null;
-  const getSyncThread = (): SyncThread => {
-    syncThread ??= startSyncThread();
-    return syncThread;
-  };
+  const syncs = new OnDemandSync();
   return {
     path,
-    close: async () => syncThread?.close(),
+    close: () => syncs.close(),
     list: () => readdir(path),
     read: (name) => readAll(filePath(name)),
-    open: async (name) => createLogFile(await openFd(filePath(name), "r+"), getSyncThread),
+    open: async (name) => createLogFile(await openFd(filePath(name), "r+"), syncs),
     create: async (name, contents, bytes) => {
       const file = await openHandle(filePath(name), constants.O_WRONLY | constants.O_CREAT, 0o600);
       try {
@@ -120,16 +116,16 @@ async function syncDirectoryAt(path: string): Promise<void> {
   }
 }
 
-function createLogFile(fd: number, getSyncThread: () => SyncThread): LogFile {
+function createLogFile(fd: number, syncs: SyncThread): LogFile {
   return {
     write: (bytes, offset) => {
       for (let written = 0; written < bytes.length; ) {
         written += writeSync(fd, bytes, written, bytes.length - written, offset + written);
       }
     },
-    sync: (mayBlock) => getSyncThread().sync(fd, mayBlock),
-    canSyncInline: () => getSyncThread().canSyncInline(),
-    syncNow: () => getSyncThread().syncNow(fd),
+    sync: (mayBlock) => syncs.sync(fd, mayBlock),
+    canSyncInline: () => syncs.canSyncInline(),
+    syncNow: () => syncs.syncNow(fd),
     close: () => closeFd(fd),
   };
 }

@@ -1,0 +1,123 @@
+// Bundles the programs. A bundled daemon needs about half the memory of one that loads its modules one by one.
+import { cpSync, rmSync, writeFileSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { rolldown } from "rolldown";
+import { minifySync } from "rolldown/utils";
+
+const root = join(import.meta.dirname, "..");
+
+/** Packages that load a prebuilt addon from their own folder. msgpackr is bundled without its optional addon. */
+const addons = ["classic-level"];
+/** In the bundle all of them have one folder, the bundle's own: each looks in one below it instead. */
+const addonFolders = {
+  name: "addon-folders",
+  transform: {
+    filter: { id: /node_modules\/classic-level\/binding\.js$/ },
+    handler: (code, id) => {
+      const [, owner] = /node_modules\/([^/]+)\//.exec(id);
+      return code.replace("__dirname", `require("node:path").join(__dirname, "addons/${owner}")`);
+    },
+  },
+};
+
+/** The issuer sends the requests of acme-client itself, so that axios is left out. Its copy of the X.509 library is the daemon's. */
+const acmeRequestLayer = {
+  name: "acme-request-layer",
+  transform: {
+    filter: { id: /node_modules\/acme-client\/src\// },
+    handler: (code) => code.replace("require('./axios')", "null").replace("require('@peculiar/x509')", "require('./x509.cjs')"),
+  },
+  resolveId: { filter: { id: /^\.\/x509\.cjs$/ }, handler: (id) => ({ id, external: true }) },
+};
+
+/** Packages that the daemon needs only when it pulls an image, makes a certificate or looks for GPUs: files of their own. */
+const seldom = { undici: "undici.cjs", "@peculiar/x509": "x509.cjs", yaml: "yaml.cjs" };
+/**
+ * The daemon's bundle has a file for each of these directories, with those of its imports that no earlier file has. V8 needs
+ * 8 MB to parse all of it at once, and the C library does not return that memory.
+ */
+const daemonParts = ["node_modules", "src/io", "src/manager", "src/engine", "src/image", "src/volumes", "src/api", "src/access"];
+/** Packages that Fastify requires for tests and for schemas of routes, which there are none of: left out. */
+const unused = ["light-my-request", "@fastify/ajv-compiler", "@fastify/fast-json-stringify-compiler"];
+const loadedLate = "const loadedLate = (id) => new Proxy({}, { get: (_, name) => require(id)[name] });\n";
+
+/** Has the modules that match loaded at their first use, not at the start. Commander asks for child_process in a wrapper of its own. */
+function loadLate(code, modules) {
+  const imports =
+    /^(?:let (\w+) = require\("([^"]+)"\);\n(?:\1 = (?:\w+\.)?__toESM\(\1, 1\);\n)?|\tconst (childProcess) = require\("(node:child_process)"\);\n)/gm;
+  const edited = code.replace(imports, (line, name, from, innerName, innerFrom) => {
+    const [variable, id] = [name ?? innerName, from ?? innerFrom];
+    return modules(id) ? `const ${variable} = loadedLate("${id in seldom ? `./${seldom[id]}` : id}");\n` : line;
+  });
+  return edited.replace('"use strict";\n', (line) => line + loadedLate);
+}
+
+/** V8 keeps the source in memory. Functions and classes keep their names, so that stack traces stay readable. */
+function compact(name, code) {
+  const { code: result, errors } = minifySync(name, code, { compress: false, mangle: { toplevel: true, keepNames: true } });
+  if (errors.length > 0) throw new Error(`minifying ${name}: ${errors[0].message}`);
+  return result;
+}
+
+/** V8 keeps a file of ASCII alone in half the memory, and compiles it faster. */
+function inAscii(code) {
+  return code.replace(/[^\0-\x7f]/g, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+/**
+ * CommonJS, because Node starts it faster. What the program imports while it runs becomes a file beside `file`. Answers
+ * the names of the packages that are in it.
+ */
+export async function bundle(input, file, { external = [], modules = () => false, isCompact = false, parts = [] } = {}) {
+  const build = await rolldown({
+     cwd: root, input, external, platform: "node", plugins: [addonFolders, acmeRequestLayer],
+    // Else V8 compiles every package at the start, whether it is used or not.
+    optimization: { pifeForModuleWrappers: false },
+  });
+  const name = basename(file, ".cjs");
+  const { output } = await build.generate({
+     format: "cjs", strict: true, comments: false,
+     entryFileNames: `${name}.cjs`, chunkFileNames: `${name}-[name].cjs`,
+    codeSplitting: { groups: parts.map((part) => ({ name: `part-${part.split("/").at(-1)}`, test: (id) => id.startsWith(join(root, part, "/")), tags: ["$initial"] })) },
+  });
+  await build.close();
+  for (const chunk of output) {
+    const code = loadLate(chunk.code, modules);
+    writeFileSync(join(dirname(file), chunk.fileName), inAscii(isCompact ? compact(chunk.fileName, code) : code));
+  }
+  return output
+    .flatMap(({ moduleIds }) => moduleIds)
+    .flatMap((id) => /.*node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(id)?.[1] ?? []);
+}
+
+/** Writes the daemon, its threads and the packages that it loads late. Returns the names of the packages in them. */
+export async function bundleDaemon(lib) {
+  const packages = [
+    ...(await bundle("src/daemon/main.ts", join(lib, "shoald.cjs"), {
+      external: [...Object.keys(seldom), ...unused],
+      isCompact: true,
+      parts: daemonParts,
+      modules: (id) => id in seldom,
+    })),
+    ...(await bundle("src/stacks/backend/stack-planner-thread.ts", join(lib, "stack-planner-thread.cjs"), {
+      external: ["yaml"],
+      modules: (id) => id in seldom,
+    })),
+    ...(await bundle("src/daemon/adapters/disk-usage/disk-usage-thread.ts", join(lib, "disk-usage-thread.cjs"))),
+    ...(await bundle("src/logs/node/scan/log-scan-thread.ts", join(lib, "log-scan-thread.cjs"))),
+  ];
+  for (const [id, file] of Object.entries(seldom)) packages.push(...(await bundle(id, join(lib, file), { isCompact: true })));
+  return packages;
+}
+
+export function copyAddons(lib, architecture) {
+  const folder = join(lib, "addons");
+  rmSync(folder, { recursive: true, force: true });
+  for (const owner of addons) {
+    const prebuilds = join(owner, `prebuilds/linux-${architecture}`);
+    cpSync(join(root, "node_modules", prebuilds), join(folder, prebuilds), {
+      recursive: true,
+      filter: (path) => path.endsWith(prebuilds) || path.endsWith(".node"),
+    });
+  }
+}
