@@ -144,7 +144,7 @@ export class Machine {
     this.#process = process;
     this.#workQueue = Promise.resolve();
     this.#timeouts = new Timeouts(world.clock(process));
-    this.#timeouts.watchEventLoop();
+    this.#timeouts.watchEventLoop(() => this.#manager !== null);
     network.listen<unknown, never>(this.host, process, (channel, from, path) => {
       const manager = this.#manager?.manager;
       const identity = { nodeId: nodeIdForHost(from), clusterId: "sim", role: "worker" } as const;

@@ -81,7 +81,12 @@ export async function openManager(options: ManagerHostOptions): Promise<SimManag
     },
     saved,
   );
+  const probeHost = async (address: string): Promise<boolean> => {
+    const target = address.replace(/:\d+$/, "");
+    return options.isPowered(target) && network.isReachable(host, target);
+  };
   const raft = createRaftNode({
+    probeHost,
     core,
     snapshot: saved.snapshot,
     storage,
@@ -105,10 +110,7 @@ export async function openManager(options: ManagerHostOptions): Promise<SimManag
     log: silentLog,
     timeouts,
     authority: noAuthority,
-    async probeHost(address) {
-      const target = address.replace(/:\d+$/, "");
-      return options.isPowered(target) && network.isReachable(host, target);
-    },
+    probeHost,
     dialRelay: (address) =>
       network.connect(process, host, address.replace(/:\d+$/, ""), clusterPaths.relay),
   });

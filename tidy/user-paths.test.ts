@@ -20,7 +20,7 @@ const reviewed: Readonly<Record<string, string>> = {
   "engine/adapters/containers/volume-store.ts": "chmod lstat mkdir rename rm stat",
   "io/files/mount.ts": "readFile realpath",
   "engine/adapters/host/facts.ts": "existsSync readFileSync readdir readFile",
-  "engine/adapters/plugins/plugin-transport.ts": "readdir readFile stat",
+  "engine/adapters/plugins/plugin-transport.ts": "existsSync readdir readFile stat",
   "volumes/node/adapters/copy-store.ts": "chmod mkdir opendir rename rm stat utimes",
   "volumes/node/adapters/local-volumes.ts": "rename rmdir",
 };

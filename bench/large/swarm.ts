@@ -103,6 +103,7 @@ export class LargeSwarm {
       hasExistingLog: !isNewCluster,
       dial: refuse,
       dialRelay: refuse,
+      routeTo: (address) => address,
       identity: refuse,
       clock,
       random,

@@ -10,7 +10,7 @@ import { MountWatch } from "../engine/plugins/mount-watch.ts";
 import type { PluginStore, PluginVolumeStore } from "../engine/plugins/plugin-host.ts";
 import { VolumeDrivers } from "../engine/plugins/volume-drivers.ts";
 import { waitAtMost } from "../engine/plugins/wait-at-most.ts";
-import { after } from "../lib/clock.ts";
+import { wakeAligned } from "../lib/clock.ts";
 import { errorMessage } from "../lib/errors.ts";
 import type { Container } from "../model/container.ts";
 import type { VolumeDriverStatus } from "../model/volume-driver.ts";
@@ -104,7 +104,7 @@ export class NodePlugins {
 
   #check(): void {
     const { clock } = this.#options;
-    this.#cancelCheck = clock.wakeAt(after(clock.now(), pluginCheckMs), () => this.#check());
+    this.#cancelCheck = wakeAligned(clock, pluginCheckMs, () => this.#check());
     this.#notifyIfChanged();
     this.#runInBackground(this.drivers.refresh().then(() => this.#notifyIfChanged()));
     this.#runInBackground(this.#checkMounts());

@@ -43,6 +43,24 @@ export function after(at: InstantMs, durationMs: number): InstantMs {
   return (at + durationMs) as InstantMs;
 }
 
+/** A timer may fire this much before its time, because the runtime rounds it. */
+const earlyMsMax = 5;
+
+/**
+ * Calls `callback` once, at the next multiple of `periodMs` on the monotonic clock. Periodic work
+ * that uses multiples of 250 ms shares its wakeups, which are most of the cost of an idle node.
+ */
+export function wakeAligned(clock: Clock, periodMs: number, callback: () => void): () => void {
+  const timeoutClock = monotonic(clock);
+  return timeoutClock.wakeAt(nextAligned(timeoutClock.now(), periodMs), callback);
+}
+
+/** Returns the next multiple of `periodMs` after `now`. */
+export function nextAligned(now: InstantMs, periodMs: number): InstantMs {
+  const marginMs = Math.min(earlyMsMax, periodMs / 4);
+  return ((Math.floor((now + marginMs) / periodMs) + 1) * periodMs) as InstantMs;
+}
+
 /** Resolves after `durationMs`. */
 export function sleep(clock: Clock, durationMs: number): Promise<void> {
   return new Promise((resolve) => clock.wakeAt(after(clock.now(), durationMs), resolve));

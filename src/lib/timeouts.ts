@@ -2,11 +2,13 @@
  * The factor by which a daemon scales its timeouts for other nodes. The factor grows when the
  * daemon itself is slow.
  */
-import { after, type Clock, type InstantMs, monotonic } from "./clock.ts";
+import { type Clock, type InstantMs, monotonic, nextAligned } from "./clock.ts";
 import { normalDelayMs, TimeoutMultiplier } from "./timeout-multiplier.ts";
 
-/** The interval of the timer that detects event loop stalls, in ms. */
-const probeIntervalMs = 200;
+/** The interval of the timer that detects event loop stalls on a manager, or after a delay. */
+const probeIntervalMs = 250;
+/** The same interval on a healthy worker, whose timeouts are all a second or longer. */
+const relaxedProbeIntervalMs = 1_000;
 
 export class Timeouts {
   /** The minimum factor, set by the daemon's `--slowdown` flag. */
@@ -57,11 +59,12 @@ export class Timeouts {
   }
 
   /** Measures stalls of the event loop until the returned function is called. */
-  watchEventLoop(): () => void {
+  watchEventLoop(isManager: () => boolean = () => true): () => void {
     let cancel = (): void => {};
     const probe = (): void => {
-      this.#update();
-      this.#probeDueAt = after(this.#clock.now(), probeIntervalMs);
+      const isRelaxed = this.patience === 1 && !isManager();
+      const intervalMs = isRelaxed ? relaxedProbeIntervalMs : probeIntervalMs;
+      this.#probeDueAt = nextAligned(this.#clock.now(), intervalMs);
       cancel = this.#clock.wakeAt(this.#probeDueAt, probe);
     };
     probe();

@@ -1,10 +1,24 @@
 /** Limits and timeouts of a manager. */
 
 /**
- * The length of a Raft tick. With the tick counts below, heartbeats are sent every 100 ms and an
- * election starts after 1 to 2 s of silence.
+ * The length of a Raft tick. With the tick counts below, a busy leader sends heartbeats every 100 ms,
+ * and an election starts after 1 to 2 s of silence.
  */
 export const tickMs = 100;
+/**
+ * The interval at which a manager counts its ticks, and a leader sends heartbeats, while there is a
+ * leader and nothing is being saved. Earlier releases treat a gap of more than 300 ms as a delay.
+ */
+export const quietTickMs = 250;
+/** After this much silence, a follower starts to probe its leader's host. */
+export const leaderProbeAfterMs = 400;
+/**
+ * A follower gives up a leader after this much silence if its host answers no probe. It equals the
+ * shortest election timeout, so probes never make an election come sooner than it otherwise could.
+ */
+export const leaderLostAfterMs = 1_000;
+/** The other followers give up this much earlier than the one that campaigns first. */
+export const leaderLostLeadMs = 40;
 export const heartbeatTicks = 1;
 export const electionTicks = 10;
 /**
@@ -28,6 +42,8 @@ export const entryBytesMax: number = 1_500_000;
 export const learnerLagMax = 64;
 /** The interval between comparisons of the Raft membership with the node rows. */
 export const membershipCheckMs = 200;
+/** The same interval while the membership matches the rows and the sessions have their route. */
+export const settledMembershipCheckMs = 2_000;
 /** The interval between checks of the free space on the log's disk. */
 export const diskCheckMs = 1_000;
 /** Maximum number of Raft log saves in flight. Further changes are batched into the next save. */

@@ -4,7 +4,7 @@
  */
 
 import { assert } from "../lib/assert.ts";
-import { after } from "../lib/clock.ts";
+import { after, wakeAligned } from "../lib/clock.ts";
 import { failure } from "../lib/errors.ts";
 import { abandonedUpgradeController } from "../maintenance/control/abandoned-upgrade.ts";
 import { createRebootController } from "../maintenance/control/controller.ts";
@@ -31,8 +31,8 @@ import type { Controller } from "./common/controller.ts";
 import { type ControllerLoop, createControllerLoop } from "./controller-loop.ts";
 import { createControllers } from "./controllers.ts";
 import { createDispatcher, type Dispatcher } from "./dispatcher/dispatcher.ts";
-import { membershipCheckMs } from "./limits.ts";
-import { nextMembershipStep } from "./raft-membership.ts";
+import { membershipCheckMs, settledMembershipCheckMs } from "./limits.ts";
+import { isMembershipSettled, nextMembershipStep } from "./raft-membership.ts";
 import type { RaftNode } from "./raft-node.ts";
 import { ManagerSessions } from "./relay/manager-sessions.ts";
 import type { RelayChannel } from "./relay/multiplexer.ts";
@@ -79,7 +79,9 @@ class ClusterManager implements Manager {
   readonly #controllers: readonly Controller[];
   readonly #sessions: ManagerSessions;
   #leadership: { readonly loop: ControllerLoop; readonly dispatcher: Dispatcher } | null = null;
-  #unsubscribe: () => void = () => {};
+  readonly #subscriptions: (() => void)[] = [];
+  /** True while the membership is checked at the longer interval. */
+  #isSettled = false;
   #cancelMembershipCheck: () => void = () => {};
   #running = false;
 
@@ -88,7 +90,11 @@ class ClusterManager implements Manager {
     this.raft = options.raft;
     this.authority = options.authority;
     this.#options = options;
-    this.#sessions = new ManagerSessions({ ...options, leaderAddress: () => this.leaderAddress() });
+    this.#sessions = new ManagerSessions({
+      ...options,
+      leaderAddress: () => this.leaderAddress(),
+      onRouteChange: () => this.#unsettle(),
+    });
     this.#controllers = [
       ...createControllers(options.clock, () => raftMembers(this.raft)),
       // No rehearsal runs these. One of them starts rehearsals itself.
@@ -101,7 +107,14 @@ class ClusterManager implements Manager {
   start(): void {
     assert(!this.#running, "a manager is started once");
     this.#running = true;
-    this.#unsubscribe = this.raft.onLeadership(() => this.#syncLeadership());
+    this.#subscriptions.push(
+      this.raft.onLeadership(() => this.#syncLeadership()),
+      this.raft.onContact((peer) => this.#sessions.noteRaftMessage(peer)),
+      this.raft.onMembership(() => this.#unsettle()),
+      this.store.watch(({ changes }) => {
+        if (this.#isSettled && changes.some(({ table }) => table === "nodes")) this.#unsettle();
+      }),
+    );
     this.raft.start();
     this.#checkMembership();
   }
@@ -111,7 +124,7 @@ class ClusterManager implements Manager {
     this.#cancelMembershipCheck();
     this.#sessions.stop();
     this.#syncLeadership();
-    this.#unsubscribe();
+    for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe();
     await this.raft.stop();
   }
 
@@ -193,6 +206,7 @@ class ClusterManager implements Manager {
       dispatcher.stop(this.leaderAddress());
     }
     if (this.#running) this.#sessions.refresh();
+    this.#unsettle();
   }
 
   /** Polls the Raft membership, because a learner can catch up without any row changing. */
@@ -200,9 +214,23 @@ class ClusterManager implements Manager {
     if (!this.#running) return;
     if (this.raft.isLeader()) this.#changeMembership();
     this.#sessions.refresh();
+    this.#scheduleMembershipCheck(
+      this.#sessions.isSettled && isMembershipSettled(this.store.view(), this.raft.status()),
+    );
+  }
+
+  #unsettle(): void {
+    if (this.#isSettled && this.#running) this.#scheduleMembershipCheck(false);
+  }
+
+  #scheduleMembershipCheck(isSettled: boolean): void {
     const { clock } = this.#options;
-    const next = after(clock.now(), membershipCheckMs);
-    this.#cancelMembershipCheck = clock.wakeAt(next, () => this.#checkMembership());
+    const check = (): void => this.#checkMembership();
+    this.#isSettled = isSettled;
+    this.#cancelMembershipCheck();
+    this.#cancelMembershipCheck = isSettled
+      ? wakeAligned(clock, settledMembershipCheckMs, check)
+      : clock.wakeAt(after(clock.now(), membershipCheckMs), check);
   }
 
   #changeMembership(): void {

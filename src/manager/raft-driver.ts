@@ -11,8 +11,10 @@ import type {
   Entry,
   HardState,
   Message,
+  PeerId,
   RaftCore,
   Ready,
+  Role,
   Snapshot,
   Storage,
   StorageAck,
@@ -28,6 +30,8 @@ import {
   savesInFlightMax,
 } from "./limits.ts";
 import type { DiskMonitor } from "./raft-disk/monitor.ts";
+import type { LeaderWatch } from "./raft-leader-watch.ts";
+import { RaftTicker } from "./raft-ticker.ts";
 import type { RaftTiming } from "./raft-timing.ts";
 
 /**
@@ -68,9 +72,12 @@ export interface RaftDriverOptions {
   readonly transport: Transport;
   readonly clock: Clock;
   readonly tickMs: number;
-  /** If absent, the election timeout does not adapt. */
+  /** If absent, the election timeout does not adapt, and the driver wakes for every tick. */
   readonly timing?: RaftTiming;
-  readonly diskMonitor?: Pick<DiskMonitor, "noteTick" | "noteSave">;
+  readonly leaderWatch?: LeaderWatch | undefined;
+  /** Called with the sender of each message. */
+  readonly onContact?: (peer: PeerId) => void;
+  readonly diskMonitor?: Pick<DiskMonitor, "noteTick" | "noteSave" | "isHealthy">;
   readonly machine: RaftStateMachine;
   /**
    * Runs `work` after all input of the current turn has been handled, in the order of the calls.
@@ -136,6 +143,7 @@ class CoreDriver implements RaftDriver {
   readonly #tickMs: number;
   readonly #machine: RaftStateMachine;
   readonly #notices: CommitNotices;
+  readonly #ticker: RaftTicker;
   #running = false;
   #isPumpScheduled = false;
   #pumping = false;
@@ -160,15 +168,15 @@ class CoreDriver implements RaftDriver {
   #snapshotInstalled = false;
   /** Confirmed reads whose index is not applied yet. */
   #reads: Ready["reads"][number][] = [];
-  /** True if this peer is a follower without a known leader. */
-  #leaderless = true;
+  /** The role and the leader in the last Ready. */
+  #role: Role = "follower";
+  #leader: PeerId | null = null;
   /**
    * While the core defers entries: when deferring began, the last deferred index, and when that
    * entry was deferred.
    */
   #deferred: { readonly sinceMs: InstantMs; through: number; newestMs: InstantMs } | null = null;
   #cancelDeferred: (() => void) | null = null;
-  #cancelTick: () => void = () => {};
   readonly #idleWaiters: (() => void)[] = [];
   readonly #subscriptions: (() => void)[] = [];
 
@@ -181,6 +189,11 @@ class CoreDriver implements RaftDriver {
     this.#tickMs = options.tickMs;
     this.#machine = options.machine;
     this.#notices = new CommitNotices(options.transport, options.clock);
+    this.#ticker = new RaftTicker({
+      ...options,
+      isQuiet: () => this.#isQuiet(),
+      onTicks: (count, wasQuiet) => this.#tick(count, wasQuiet),
+    });
     this.#applied = options.core.status().applied;
   }
 
@@ -203,21 +216,19 @@ class CoreDriver implements RaftDriver {
       this.#transport.onMessage((message) => {
         this.#runOrFail(() => {
           this.#options.timing?.noteMessage(message);
+          this.#options.onContact?.(message.from);
           this.#core.step(message);
           // Most acknowledgements produce no work, so the pump is woken only if there is a Ready.
           if (!this.#isPumpScheduled && this.#core.hasReady()) this.wake();
         });
       }),
-      this.#transport.onClosed((peer) => {
-        this.#runOrFail(() => this.#core.peerUnreachable(peer));
-        this.wake();
-      }),
+      this.#transport.onClosed((peer) => this.#losePeer(peer)),
       this.#transport.onSnapshotSent((peer, ok) => {
         this.#runOrFail(() => this.#core.snapshotSent(peer, ok));
         this.wake();
       }),
     );
-    this.#tick(this.#clock.now());
+    this.#ticker.start();
   }
 
   async stop(): Promise<void> {
@@ -252,30 +263,37 @@ class CoreDriver implements RaftDriver {
     }
   }
 
-  /**
-   * Advances the core by one tick, however late the timer fires. A paused process (SIGSTOP or a
-   * suspended host) has unread messages in its sockets, so a late tick is counted only after they
-   * are read.
-   */
-  #tick(due: number): void {
+  #tick(count: number, wasQuiet: boolean): void {
     if (!this.#running) return;
-    const now = this.#clock.now();
-    const countTick = (): void => {
-      if (!this.#running) return;
-      this.#runOrFail(() => {
-        this.#options.diskMonitor?.noteTick(this.#savesInFlight.length > 0);
-        if (this.#options.timing?.countTick() === false) this.#core.tickHeartbeat();
-        else this.#core.tick();
-        if (this.#leaderless) this.#campaignIfOnlyVoter();
-        // Most ticks produce no work, so the pump is woken only if there is a Ready.
-        if (this.#core.hasReady()) this.wake();
-      });
-    };
-    if (now - due >= this.#tickMs) this.#options.endOfTurn(countTick);
-    else countTick();
-    // Keep the schedule if the tick is slightly late, and restart it after a stall.
-    const next = now - due < this.#tickMs ? due + this.#tickMs : after(now, this.#tickMs);
-    this.#cancelTick = this.#clock.wakeAt(after(now, next - now), () => this.#tick(next));
+    const { diskMonitor, timing, leaderWatch } = this.#options;
+    this.#runOrFail(() => {
+      // A save ends a quiet interval, so one that is in flight began within the last tick.
+      for (let tick = 1; tick <= count; tick += 1)
+        diskMonitor?.noteTick(tick === count && this.#savesInFlight.length > 0);
+      // Ticks from before the leader's last message do not count, nor does its longer pause.
+      const silentTicks = Math.max(0, Math.floor((timing?.silentMs ?? 0) / this.#tickMs) - 1);
+      const passed = wasQuiet && this.#role !== "leader" ? Math.min(count, silentTicks) : count;
+      const counted = timing?.countTicks(passed) ?? passed;
+      if (counted === 0) this.#core.tickHeartbeat();
+      else this.#core.tick(counted);
+      if (this.#role === "follower" && this.#leader === null) this.#campaignIfOnlyVoter();
+      leaderWatch?.check((leader) => this.#losePeer(leader));
+      // Most ticks produce no work, so the pump is woken only if there is a Ready.
+      if (this.#core.hasReady()) this.wake();
+    });
+  }
+
+  #isQuiet(): boolean {
+    const { timing, diskMonitor } = this.#options;
+    if (timing === undefined || this.#leader === null || this.#savesInFlight.length > 0)
+      return false;
+    return diskMonitor?.isHealthy !== false && (this.#role === "leader" || timing.isOnTime);
+  }
+
+  #losePeer(peer: PeerId): void {
+    if (!this.#running) return;
+    this.#runOrFail(() => this.#core.peerUnreachable(peer));
+    this.wake();
   }
 
   /**
@@ -341,7 +359,9 @@ class CoreDriver implements RaftDriver {
    * updated for it.
    */
   #processReady(ready: Ready): boolean {
-    this.#leaderless = ready.role === "follower" && ready.leader === null;
+    if (ready.leader !== this.#leader) this.#ticker.restart();
+    this.#role = ready.role;
+    this.#leader = ready.leader;
     for (const read of ready.reads) this.#reads.push(read);
     // Send new entries first, so that peers can save them in parallel. If there are only committed
     // entries, answer the proposer first and then send the commit index.
@@ -463,6 +483,7 @@ class CoreDriver implements RaftDriver {
       this.#savesInFlight.length === 0 &&
       save.pendingAcks.some(({ messages }) => messages.length > 0);
     this.#savesInFlight.push(save);
+    this.#ticker.hurry();
     const prepared = change.snapshot === null ? null : this.#machine.prepare?.(change.snapshot);
     if (prepared != null) {
       // The save counts as finished only when the snapshot has also been prepared. Raft treats the
@@ -589,7 +610,8 @@ class CoreDriver implements RaftDriver {
 
   #halt(): void {
     this.#running = false;
-    this.#cancelTick();
+    this.#ticker.stop();
+    this.#options.leaderWatch?.stop();
     this.#notices.stop();
     this.#cancelDeferred?.();
     for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe();

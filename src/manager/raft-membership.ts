@@ -21,11 +21,7 @@ export function nextMembershipStep(view: View, status: RaftStatus): MembershipSt
   if (status.role !== "leader" || status.transferee !== null) return { kind: "none" };
   const { voters, learners, outgoing } = status.membership;
   if (outgoing.length > 0) return { kind: "none" };
-  const desiredMembers = new Set<PeerId>();
-  for (const node of view.table("nodes").by("manager", "yes")) {
-    if (node.manager !== null && node.spec.role === "manager")
-      desiredMembers.add(node.manager.raftId);
-  }
+  const desiredMembers = listDesiredMembers(view);
   const singleChange = (
     kind: MembershipChange["changes"][number]["kind"],
     id: PeerId,
@@ -62,6 +58,22 @@ export function nextMembershipStep(view: View, status: RaftStatus): MembershipSt
     if (best !== undefined) return { kind: "transfer", to: best.id };
   }
   return { kind: "none" };
+}
+
+/** Returns true if the voters are exactly the managers in the rows, and there are no other members. */
+export function isMembershipSettled(view: View, { membership }: RaftStatus): boolean {
+  const { voters, learners, outgoing } = membership;
+  const desired = listDesiredMembers(view);
+  const hasOthers = learners.length > 0 || outgoing.length > 0;
+  return !hasOthers && voters.length === desired.size && voters.every((id) => desired.has(id));
+}
+
+function listDesiredMembers(view: View): ReadonlySet<PeerId> {
+  const members = new Set<PeerId>();
+  for (const node of view.table("nodes").by("manager", "yes")) {
+    if (node.manager !== null && node.spec.role === "manager") members.add(node.manager.raftId);
+  }
+  return members;
 }
 
 /**

@@ -4,7 +4,7 @@
  */
 
 import { assert, present } from "../lib/assert.ts";
-import { after, type Clock, monotonic, sleep } from "../lib/clock.ts";
+import { type Clock, monotonic, sleep, wakeAligned } from "../lib/clock.ts";
 import { failure, type ShoalError } from "../lib/errors.ts";
 import { Histogram } from "../lib/histogram.ts";
 import type { Log } from "../lib/log.ts";
@@ -31,6 +31,7 @@ import { fullHysteresisBytes } from "./raft-disk/limits.ts";
 import { failureText, restrictionText } from "./raft-disk/messages.ts";
 import { DiskMonitor, type DiskStatus, type LogHealth } from "./raft-disk/monitor.ts";
 import { createRaftDriver, type RaftDriver } from "./raft-driver.ts";
+import { LeaderWatch } from "./raft-leader-watch.ts";
 import { createProposals, type Proposals } from "./raft-proposals.ts";
 import { createReads, type Reads } from "./raft-reads.ts";
 import { RaftTiming } from "./raft-timing.ts";
@@ -63,6 +64,11 @@ export interface RaftNodeOptions {
   readonly onFatal: (error: Error) => void;
   /** The daemon's timeouts. If absent, the Raft node creates its own. */
   readonly timeouts?: Timeouts | undefined;
+  /**
+   * Resolves to true if the host at `host:port` is up. If absent, a silent leader is replaced only
+   * after the election timeout.
+   */
+  readonly probeHost?: (address: string, timeoutMs: number) => Promise<boolean>;
 }
 export interface RaftNode extends Proposer {
   /**
@@ -83,6 +89,8 @@ export interface RaftNode extends Proposer {
   isLeader(): boolean;
   /** Returns the time since the last Raft message from another manager, or 0 for the only voter. */
   peersSilentMs(): number;
+  /** Registers a callback for each Raft message from another manager. */
+  onContact(listener: (peer: PeerId) => void): () => void;
   /** Registers a callback for changes of isLeader() or of the leader's ID. */
   onLeadership(listener: () => void): () => void;
   /** Registers a callback that runs after a membership entry is applied. */
@@ -116,6 +124,7 @@ class StoreRaftNode implements RaftNode {
   readonly #timing: RaftTiming;
   readonly #disk: DiskMonitor;
   readonly #leadershipObservers = new Set<() => void>();
+  readonly #contactObservers = new Set<(peer: PeerId) => void>();
   readonly #membershipObservers = new Set<() => void>();
   #isLeader = false;
   #knownLeader: PeerId | null = null;
@@ -153,6 +162,10 @@ class StoreRaftNode implements RaftNode {
       clock,
       tickMs: tickMs * timeouts.minimumFactor,
       timing: this.#timing,
+      leaderWatch: this.#createLeaderWatch(timeouts),
+      onContact: (peer) => {
+        for (const listener of this.#contactObservers) listener(peer);
+      },
       machine: {
         apply: (entries) => {
           for (const entry of entries) this.#apply(entry);
@@ -209,6 +222,11 @@ class StoreRaftNode implements RaftNode {
     return silentMs > tickMs && this.status().membership.voters.length === 1 ? 0 : silentMs;
   }
 
+  onContact(listener: (peer: PeerId) => void): () => void {
+    this.#contactObservers.add(listener);
+    return () => this.#contactObservers.delete(listener);
+  }
+
   onLeadership(listener: () => void): () => void {
     this.#leadershipObservers.add(listener);
     return () => this.#leadershipObservers.delete(listener);
@@ -255,6 +273,22 @@ class StoreRaftNode implements RaftNode {
         error,
       );
     }
+  }
+
+  #createLeaderWatch(timeouts: Timeouts): LeaderWatch | undefined {
+    const { core, store, clock, endOfTurn, probeHost } = this.#options;
+    if (probeHost === undefined) return undefined;
+    return new LeaderWatch({
+      core,
+      clock: monotonic(clock),
+      timing: this.#timing,
+      timeouts,
+      endOfTurn,
+      probePeer: async (peer, timeoutMs) => {
+        const address = peerAddresses(store).get(peer);
+        return address === undefined || (await probeHost(address, timeoutMs));
+      },
+    });
   }
 
   #requireAdmitted(groups: readonly ActionGroup[], isUpkeep: boolean): void {
@@ -365,8 +399,13 @@ class StoreRaftNode implements RaftNode {
     if (isLeader !== this.#isLeader) {
       this.#options.log.info({ term: status.term, leading: isLeader }, "leadership changed");
     }
+    const hasNewLeader = status.leader !== null && status.leader !== this.#knownLeader;
     this.#isLeader = isLeader;
     this.#knownLeader = status.leader;
+    if (hasNewLeader) {
+      this.#reads.resend();
+      this.#proposals.resend();
+    }
     for (const listener of this.#leadershipObservers) listener();
   }
 
@@ -441,8 +480,7 @@ class StoreRaftNode implements RaftNode {
         // A log that has failed reports no space, whatever the cause.
         if (this.#disk.error === null) this.#disk.isFull = !hasSpace;
         if (!this.#driver.running) return;
-        const next = after(clock.now(), diskCheckMs);
-        this.#cancelDiskCheck = clock.wakeAt(next, () => this.#checkDisk());
+        this.#cancelDiskCheck = wakeAligned(clock, diskCheckMs, () => this.#checkDisk());
       },
       (error: unknown) => this.#driver.fail(error),
     );

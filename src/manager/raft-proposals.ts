@@ -34,6 +34,8 @@ export interface Proposals {
    * succeeded.
    */
   onSnapshotInstalled(): void;
+  /** Sends the pending proposals to a new leader, without waiting for their next retry. */
+  resend(): void;
   /** Rejects all pending proposals. */
   rejectAll(error: ShoalError): void;
 }
@@ -47,6 +49,8 @@ interface Waiter {
   /** True once the proposal was sent to a leader, so it may be in a log. */
   wasSent: boolean;
   cancelTimer: () => void;
+  /** Does what the timer would do. */
+  checkProgress: () => void;
 }
 
 /** Creates the proposal tracker for `core`. It calls `wake` after each call to the core. */
@@ -94,6 +98,7 @@ export function createProposals(options: {
         waiter.cancelTimer = clock.wakeAt(deadlineAfter(proposeResendMs), checkProgress);
       else submit(proposalId, waiter, deadline);
     };
+    waiter.checkProgress = checkProgress;
     waiter.cancelTimer = clock.wakeAt(
       result.ok ? deadlineAfter(proposeResendMs) : after(clock.now(), tickMs),
       checkProgress,
@@ -126,6 +131,7 @@ export function createProposals(options: {
           reject,
           wasSent: false,
           cancelTimer: () => {},
+          checkProgress: () => {},
         };
         waiters.set(proposalId, waiter);
         submit(proposalId, waiter, deadlineAfter(proposeTimeoutMs));
@@ -149,6 +155,14 @@ export function createProposals(options: {
             "writing to the cluster's state: this manager fell behind and was given a snapshot; whether it was written is unknown. Check the current state before you try again",
           ),
         );
+      }
+    },
+    resend() {
+      for (const waiter of waiters.values()) {
+        // A leader's own proposal is never resent, and its entry may still be committed.
+        if (waiter.term !== undefined) continue;
+        waiter.cancelTimer();
+        waiter.checkProgress();
       }
     },
     rejectAll(error) {

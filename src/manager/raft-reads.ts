@@ -18,6 +18,8 @@ export interface Reads {
   linearize(): Promise<void>;
   /** Resolves reads that the core has confirmed and whose entries are applied. */
   confirmed(readIds: readonly number[]): void;
+  /** Sends the waiting reads to a new leader, without waiting for their next retry. */
+  resend(): void;
   /** Closes the open round, so that later reads start a new one. */
   onTurnEnd(): void;
   rejectAll(error: ShoalError): void;
@@ -89,6 +91,10 @@ export function createReads(options: {
         read.cancelTimer();
         for (const settle of read.callbacks) settle(null);
       }
+    },
+    resend() {
+      for (const readId of reads.keys()) core.readIndex(readId);
+      if (reads.size > 0) wake();
     },
     onTurnEnd() {
       openRound = null;

@@ -5,10 +5,10 @@
 import { type Clock, type InstantMs, monotonic } from "../lib/clock.ts";
 import type { Timeouts } from "../lib/timeouts.ts";
 import type { Message } from "../raft/types.ts";
-import { tickMs } from "./limits.ts";
+import { quietTickMs, tickMs } from "./limits.ts";
 
-/** Messages of a stable term are expected at most this many ticks apart. */
-const expectedGapTicks = 2;
+/** Messages of a stable term are expected at most this far apart, in ms. */
+const expectedGapMs = quietTickMs + tickMs / 2;
 /** A save of the Raft log is expected to take at most this long, in ms. */
 const expectedSaveMs = 200;
 /** The kinds of messages that a leader and its followers exchange continuously. */
@@ -41,6 +41,11 @@ export class RaftTiming {
     return this.#clock.now() - this.#lastMessageAt;
   }
 
+  /** True if the next regular message is not late yet. */
+  get isOnTime(): boolean {
+    return this.silentMs <= expectedGapMs * this.#timeouts.minimumFactor;
+  }
+
   /**
    * Records a received message. A gap across an election is not counted as a delay, because the
    * previous leader was gone rather than slow.
@@ -49,8 +54,7 @@ export class RaftTiming {
     if (!regularKinds.has(kind)) return;
     const { stalledMs, minimumFactor } = this.#timeouts;
     const gapMs = this.silentMs - (stalledMs - this.#stalledMsAtLastMessage);
-    if (term === this.#term)
-      this.#timeouts.noteDelay(gapMs - expectedGapTicks * tickMs * minimumFactor);
+    if (term === this.#term) this.#timeouts.noteDelay(gapMs - expectedGapMs * minimumFactor);
     this.#term = term;
     this.#lastMessageAt = this.#clock.now();
     this.#stalledMsAtLastMessage = stalledMs;
@@ -63,11 +67,11 @@ export class RaftTiming {
     this.#savedAt = now;
   }
 
-  /** Called once for each tick. Returns false if the tick must not count towards the election timeout. */
-  countTick(): boolean {
-    this.#tickFraction += this.#timeouts.minimumFactor / this.#timeouts.factor;
-    if (this.#tickFraction < 1) return false;
-    this.#tickFraction -= 1;
-    return true;
+  /** Returns how many of the ticks that have passed count toward the election timeout. */
+  countTicks(passed: number): number {
+    this.#tickFraction += (passed * this.#timeouts.minimumFactor) / this.#timeouts.factor;
+    const counted = Math.floor(this.#tickFraction);
+    this.#tickFraction -= counted;
+    return counted;
   }
 }

@@ -61,6 +61,8 @@ export interface OpenManagerOptions {
   readonly hasExistingLog: boolean;
   readonly dial: Dial;
   readonly dialRelay: ManagerContext["dialRelay"];
+  /** Returns the `host:port` at which this node reaches the manager that advertises `address`. */
+  readonly routeTo: (address: string) => string;
   readonly identity: () => TlsIdentity;
   readonly clock: Clock;
   readonly random: Random;
@@ -152,6 +154,7 @@ async function assembleManager(options: OpenManagerOptions): Promise<OpenedManag
       random,
       log,
       timeouts,
+      probeHost: (address, timeoutMs) => probeHost(options.routeTo(address), timeoutMs),
       // setImmediate runs after all socket reads, timers and completed syncs of this turn.
       endOfTurn: setImmediate,
       snapshotPolicy: () => {

@@ -378,6 +378,7 @@ export class SwarmMembership {
       hasExistingLog: this.#state.raftBegun,
       identity: () => this.identity,
       dial: (address) => dial(address, clusterPaths.raft),
+      routeTo: (address) => dialAddress(this.#state, address),
       dialRelay: async (address) => createWebSocketChannel(await dial(address, clusterPaths.relay)),
       timeouts,
       clock,

@@ -178,7 +178,9 @@ class DefaultSwarmNode implements SwarmNode {
   }
 
   async resume(): Promise<void> {
-    this.#unwatchEventLoop = this.#options.timeouts.watchEventLoop();
+    this.#unwatchEventLoop = this.#options.timeouts.watchEventLoop(
+      () => this.managerOrNull() !== null,
+    );
     await this.#changes.run(() => this.#resumeSaved());
     this.#hasResumed = true;
   }

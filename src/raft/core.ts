@@ -91,8 +91,8 @@ class Core implements RaftCore {
     checkInvariants(this.#r);
   }
 
-  tick(): void {
-    tick(this.#r);
+  tick(count = 1): void {
+    tick(this.#r, count);
     checkInvariants(this.#r);
   }
 

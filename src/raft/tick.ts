@@ -7,10 +7,14 @@ import { heartbeat } from "./leader.ts";
 import { ageSnapshots, quorumActive, resetActive, sendDeferred } from "./replication.ts";
 import { becomeFollower, eventState, type RaftState } from "./state.ts";
 
-/** Advances time by one tick. The driver chooses the length of a tick. */
-export function tick(r: RaftState): void {
-  if (r.role === "leader") tickLeader(r);
-  else tickElection(r);
+/** Advances time by `count` ticks. The driver chooses the length of a tick. */
+export function tick(r: RaftState, count: number): void {
+  const wasLeader = r.role === "leader";
+  for (let counted = 0; counted < count; counted += 1) {
+    if (r.role === "leader") tickLeader(r);
+    else tickElection(r);
+  }
+  if (wasLeader) tickHeartbeat(r);
 }
 
 function tickLeader(r: RaftState): void {
@@ -31,7 +35,6 @@ function tickLeader(r: RaftState): void {
     r.transferee = null;
     ageSnapshots(r);
   }
-  tickHeartbeat(r);
 }
 
 /** The part of a tick that sends a leader's heartbeats. */

@@ -218,7 +218,8 @@ export interface RaftStatus {
  * produces the same Readys.
  */
 export interface RaftCore {
-  tick(): void;
+  /** Advances time by `count` ticks, or by one. For a leader's heartbeats, each call counts once. */
+  tick(count?: number): void;
   /**
    * A tick that drives a leader's heartbeats but does not count toward the election timeout. Do not
    * use it with lease reads.

@@ -69,12 +69,12 @@ export const raftSocketControlBytesMax: number = raftSocketBytesMax + raftFrameB
  * A Raft connection sends a ping after receiving nothing for this long. A leader's heartbeats make
  * this rare.
  */
-export const raftPingMs = 250;
+export const raftPingMs = 500;
 /**
  * The number of silent `raftPingMs` intervals after which a connection is considered dead. This is
- * 1.5 s, the middle of the 1 to 2 s election timeout. A local stall counts as only one interval.
+ * 1.5 to 2 s, the second half of the election timeout. A local stall counts as only one interval.
  */
-export const raftSilentPingsMax = 6;
+export const raftSilentPingsMax = 3;
 /**
  * The number of snapshot rows encoded in one event loop iteration, so that heartbeats are not
  * delayed.

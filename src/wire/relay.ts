@@ -41,4 +41,6 @@ export interface RelayBatch {
   readonly sentAtMs?: number;
   /** The last `sentAtMs` that the sender received, plus the time since then. */
   readonly echoMs?: number;
+  /** True if the sender counts Raft messages as keepalives. Earlier releases do not. */
+  readonly countsRaft?: boolean;
 }

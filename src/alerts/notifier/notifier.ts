@@ -1,5 +1,5 @@
 /** Runs the alerts of one manager. It is apart from the controllers, so it can delay none of them. */
-import { monotonic, sleep } from "../../lib/clock.ts";
+import { wakeAligned } from "../../lib/clock.ts";
 import { errorMessage, ShoalError } from "../../lib/errors.ts";
 import type { OutageJson } from "../model/status.ts";
 import type { NotifierContext } from "./context.ts";
@@ -38,7 +38,7 @@ export class Notifier {
         if (error instanceof ShoalError && error.code === "unavailable") return;
         log.error({ error: errorMessage(error) }, "evaluating the alerts failed");
       });
-      await sleep(monotonic(clock), passIntervalMs);
+      await new Promise<void>((resolve) => wakeAligned(clock, passIntervalMs, resolve));
     }
   }
 }

@@ -3,7 +3,7 @@
  * that applies to the daemon or its containers. The files are in memory, so they are read
  * synchronously, which also works while a hung disk holds the file threads.
  */
-import { readFileSync } from "node:fs";
+import { closeSync, existsSync, openSync, readFileSync, readSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { cgroupMountPoint } from "../../io/native/cgroup-support.ts";
 import type { Supply } from "./assess.ts";
@@ -28,15 +28,32 @@ export function readText(path: string): string {
   }
 }
 
+const counterBuffer = Buffer.allocUnsafeSlow(16 * 1024);
+
+/** Like `readText`, for a kernel file that one read returns whole. It is several times cheaper. */
+function readCounters(path: string): string {
+  if (!existsSync(path)) return "";
+  try {
+    const descriptor = openSync(path, "r");
+    try {
+      return counterBuffer.toString("latin1", 0, readSync(descriptor, counterBuffer));
+    } finally {
+      closeSync(descriptor);
+    }
+  } catch {
+    return "";
+  }
+}
+
 export class HostSupplies {
   readonly memoryCgroups: Hierarchy | null;
   readonly #pidsCgroups: Hierarchy | null;
   readonly #read: ReadText;
 
-  constructor(cgroupParent: string, read: ReadText = readText) {
-    this.#read = read;
-    this.memoryCgroups = findHierarchy("memory", cgroupParent, read);
-    this.#pidsCgroups = findHierarchy("pids", cgroupParent, read);
+  constructor(cgroupParent: string, read?: ReadText) {
+    this.#read = read ?? readCounters;
+    this.memoryCgroups = findHierarchy("memory", cgroupParent, read ?? readText);
+    this.#pidsCgroups = findHierarchy("pids", cgroupParent, read ?? readText);
   }
 
   /** Returns the memory that the daemon and its containers can use together. */

@@ -1,7 +1,7 @@
 /** Measures the node periodically, and keeps its conditions. */
 import { statfs } from "node:fs/promises";
 import { hungFileSystems } from "../../io/user-paths/file-helpers.ts";
-import { after, type Clock, monotonic } from "../../lib/clock.ts";
+import { after, type Clock, monotonic, wakeAligned } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import { diskLevel } from "../../model/disk-level.ts";
@@ -101,7 +101,7 @@ export class ConditionMonitor implements ConditionSource {
   }
 
   #scheduleTick(): void {
-    this.#cancelTick = this.#clock.wakeAt(after(this.#clock.now(), tickMs), () => {
+    this.#cancelTick = wakeAligned(this.#clock, tickMs, () => {
       this.#scheduleTick();
       this.#options.reserve.enforce();
       this.#probe.tick(tickMs);

@@ -1,5 +1,6 @@
 /** Inspects the host's data path, which carries VXLAN packets to the other nodes. */
 
+import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import { isLoopbackAddress } from "../../lib/host-port.ts";
@@ -7,6 +8,8 @@ import { execute } from "../programs/execute.ts";
 import { findSourceAddress } from "./info.ts";
 
 const ipTimeoutMs = 2_000;
+/** How long the output of `ip` is reused at most. */
+const listingMsMax = 300_000;
 /** Routes are looked up for at most this many peers. */
 const peersMax = 64;
 /** The MTU of Ethernet, which is assumed if the real one cannot be read. */
@@ -50,25 +53,56 @@ export async function inspectDataPath(
   return { isExternal, mtu: mtus.length === 0 ? defaultMtu : Math.min(...mtus) };
 }
 
-/**
- * Reads the addresses and MTUs with `ip`, because /sys can show another network namespace and
- * Node.js omits interfaces without a carrier. The result is not cached, so that a lowered MTU is
- * detected.
- */
+interface Link {
+  readonly ifname?: string;
+  readonly address?: string;
+  readonly mtu?: number;
+  readonly addr_info?: readonly { readonly local: string }[];
+}
+
+let lastListing: {
+  readonly interfaces: string;
+  readonly listedAt: number;
+  readonly links: readonly Link[];
+} | null = null;
+
 async function readAddresses(): Promise<ReadonlyMap<string, number>> {
-  const args = ["-j", "address", "show"];
-  const { problem, stdout: text } = await execute("ip", args, { timeoutMs: ipTimeoutMs });
-  if (problem !== null || text === "") {
+  const links = await listLinks();
+  if (links === null) {
     const entries = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
     return new Map(entries.map(({ address }) => [address, defaultMtu]));
   }
-  const links = JSON.parse(text) as readonly {
-    readonly mtu?: number;
-    readonly addr_info?: readonly { readonly local: string }[];
-  }[];
   return new Map(
     links.flatMap(({ mtu = defaultMtu, addr_info: addresses = [] }) =>
       addresses.map(({ local }) => [local, mtu] as const),
     ),
   );
+}
+
+/**
+ * Lists the links that have an address with `ip`, because /sys can show another network namespace
+ * and Node.js omits interfaces without a carrier. Starting a program is expensive, so the last listing
+ * is reused while Node.js and /sys confirm it.
+ */
+async function listLinks(): Promise<readonly Link[] | null> {
+  const [interfaces, now] = [JSON.stringify(networkInterfaces()), performance.now()];
+  const last = lastListing;
+  const isRecent = last?.interfaces === interfaces && now - last.listedAt < listingMsMax;
+  if (isRecent && last.links.every(isConfirmed)) return last.links;
+  const args = ["-j", "address", "show"];
+  const { problem, stdout: text } = await execute("ip", args, { timeoutMs: ipTimeoutMs });
+  if (problem !== null || text === "") return null;
+  const links = (JSON.parse(text) as readonly Link[]).filter((link) => link.addr_info?.length);
+  lastListing = { interfaces, listedAt: now, links };
+  return links;
+}
+
+/** The hardware address shows that /sys has this link, and not a namesake in another namespace. */
+function isConfirmed({ ifname, address = "", mtu }: Link): boolean {
+  const read = (name: string) => readFileSync(`/sys/class/net/${ifname}/${name}`, "utf8").trim();
+  try {
+    return read("mtu") === String(mtu) && read("address") === address;
+  } catch {
+    return false;
+  }
 }

@@ -15,7 +15,7 @@ import { listHostAddresses } from "./shared-address.ts";
 /** The timeout for `ip`. */
 const ipTimeoutMs = 2_000;
 /** How long the output of `ip` is cached, provided that the host's addresses do not change. */
-const linksCacheMs = 60_000;
+const linksCacheMs = 600_000;
 /** An arbitrary port. Connecting a UDP socket requires one, although nothing is sent. */
 const anyPort = 9;
 
@@ -146,7 +146,7 @@ type Links = Promise<{
 type Interfaces = ReturnType<typeof networkInterfaces>;
 
 /**
- * Returns the cached links. `ip` runs again only if the addresses have changed or after a minute,
+ * Returns the cached links. `ip` runs again only if the addresses have changed or after ten minutes,
  * because spawning it costs more than all the daemon's other work for a container.
  */
 function currentLinks(interfaces: Interfaces): Links {

@@ -5,10 +5,12 @@
 import { EventEmitter } from "node:events";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { WebSocket } from "ws";
+import { monotonic, nextAligned } from "../../lib/clock.ts";
 import { silentLog } from "../../lib/log.ts";
 import { append, entry, heartbeat } from "../../raft/testing/transport-suite.ts";
 import type { Message } from "../../raft/types.ts";
 import { decodeMessages, EntryBlocks, encodeMessages } from "../../wire/raft-frames.ts";
+import { systemClock } from "../host/system-clock.ts";
 import { raftTransportLimits } from "./limits.ts";
 import { RaftLink } from "./link.ts";
 
@@ -59,7 +61,10 @@ const limits = {
 };
 
 beforeEach(() => {
-  vi.useFakeTimers({ toFake: ["setInterval", "clearInterval", "setTimeout", "clearTimeout"] });
+  vi.useFakeTimers({ toFake: ["performance", "setTimeout", "clearTimeout"] });
+  // The checks for silence run at multiples of their interval.
+  const now = monotonic(systemClock).now();
+  vi.advanceTimersByTime(nextAligned(now, limits.pingMs) - now);
 });
 afterEach(() => {
   vi.useRealTimers();

@@ -4,6 +4,7 @@
  * that receives nothing is closed.
  */
 import type { RawData, WebSocket } from "ws";
+import { after, monotonic, nextAligned } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { Message, PeerId } from "../../raft/types.ts";
@@ -15,6 +16,7 @@ import {
   frameTypes,
 } from "../../wire/raft-frames.ts";
 import { decodeLinkFrame, encodeLinkPieces, type LinkFrame } from "../../wire/raft-link.ts";
+import { systemClock } from "../host/system-clock.ts";
 import type { HandshakeResult } from "./greeting.ts";
 import type { RaftTransportLimits } from "./limits.ts";
 import { buildFrame, getUnderlyingSocket, wholeFrameBytesMax } from "./ws-frame.ts";
@@ -235,9 +237,17 @@ export class RaftLink {
    * Returns a function that stops the checks.
    */
   #startPings(): () => void {
+    const clock = monotonic(systemClock);
     let bytesBefore = -1;
     let silentIntervals = 0;
-    const pingTimer = setInterval(() => {
+    let cancel = (): void => {};
+    const schedule = (): void => {
+      // After a late check, the next one must still leave the peer time to answer.
+      const { pingMs } = this.#limits;
+      cancel = clock.wakeAt(nextAligned(after(clock.now(), pingMs / 4), pingMs), check);
+    };
+    const check = (): void => {
+      schedule();
       // Partial frames count as activity too. If the inner socket is not accessible, only complete
       // frames count.
       const bytes = getUnderlyingSocket(this.#socket)?.bytesRead ?? 0;
@@ -252,13 +262,14 @@ export class RaftLink {
         this.#log.info({ peer: this.peer, silentMs }, "raft connection closed: the peer is silent");
         this.terminate();
       } else if (silentIntervals > 0) this.#socket.ping();
-    }, this.#limits.pingMs);
+    };
+    schedule();
     const markReceived = (): void => {
       this.#hasReceived = true;
     };
     this.#socket.on("pong", markReceived);
     this.#socket.on("ping", markReceived);
-    return () => clearInterval(pingTimer);
+    return () => cancel();
   }
 }
 

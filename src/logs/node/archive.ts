@@ -18,6 +18,9 @@ import type { AssignedTask } from "../../wire/session.ts";
 import { isId, type LoggedTask, readLoggedTask } from "../model/task-log.ts";
 import { recordName, StoredLog } from "./stored-log.ts";
 
+/** Directories are checked in groups, so that they share the wakeups of the file threads. */
+const checksAtOnceMax = 32;
+
 export type TaskContainer = Pick<
   Container,
   "id" | "labels" | "state" | "createdAt" | "logPath" | "logArchiveDirectory"
@@ -97,8 +100,14 @@ export class LogArchive {
     return this.#open(`copies/${task.nodeId}.${task.id}`, task);
   }
 
-  /** Returns the selected logs with their current files. */
-  async list(isSelected: (task: LoggedTask) => boolean): Promise<readonly ListedLog[]> {
+  /**
+   * Returns the selected logs with their current files. With "archived", only the archived files are
+   * certain to be current, which is much cheaper.
+   */
+  async list(
+    isSelected: (task: LoggedTask) => boolean,
+    current: "all" | "archived" = "all",
+  ): Promise<readonly ListedLog[]> {
     await this.#load();
     const containers = await this.#listContainers();
     const listed = await this.#listUnarchived(containers);
@@ -108,11 +117,16 @@ export class LogArchive {
     }
     const selected = listed.filter(({ task }) => isSelected(task));
     const slices = new TimeSlices();
+    const writing: StoredLog[] = [];
     for (const { stored, container } of selected) {
       const state = container?.state ?? "removed";
-      if (state === "running" || state === "created") await stored?.refresh();
-      else await stored?.refreshOnce(state);
+      if (state !== "running" && state !== "created") await stored?.refreshOnce(state);
+      else if (current === "all") await stored?.refresh();
+      else if (stored !== null) writing.push(stored);
       if (slices.isExpired()) await slices.next();
+    }
+    while (writing.length > 0) {
+      await Promise.all(writing.splice(0, checksAtOnceMax).map((log) => log.refreshArchived()));
     }
     return selected;
   }

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { readChecked, writeChecked } from "../../io/files/checked-json.ts";
-import { after, monotonic } from "../../lib/clock.ts";
+import { after, monotonic, wakeAligned } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import type { DiskSpace } from "../../model/disk-level.ts";
@@ -139,7 +139,11 @@ export class NodeLogs {
     if (this.#isStopped) return;
     const clock = monotonic(this.#options.clock);
     const run = () => void work().then((nextMs) => this.#repeat(name, nextMs, work));
-    this.#cancelTimers.set(name, clock.wakeAt(after(clock.now(), delayMs), run));
+    const cancel =
+      delayMs % 1_000 === 0 && delayMs > 0
+        ? wakeAligned(clock, delayMs, run)
+        : clock.wakeAt(after(clock.now(), delayMs), run);
+    this.#cancelTimers.set(name, cancel);
   }
 
   #assignmentPath(): string {

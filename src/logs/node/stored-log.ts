@@ -22,6 +22,8 @@ export const recordName = "task.json";
 export const partSuffix = ".part";
 /** It compresses logs almost as well as the default level, in half the time. */
 const gzipLevel = 4;
+/** The coarsest timestamps of the supported file systems. */
+const timestampResolutionMs = 1_000;
 const bufferBytes: number = 256 * 1024;
 
 export class StoredLog {
@@ -33,6 +35,8 @@ export class StoredLog {
   segments: readonly Segment[] = [];
   /** The state of the container before the last `refresh`. Null if the files must be listed again. */
   #listedState: string | null = null;
+  /** The modification time of the directory before the last `refreshArchived`. */
+  #listedChangeMs: number | null = null;
   /** A listing must not see half of a change. */
   readonly #changes = new SerialQueue();
 
@@ -56,6 +60,20 @@ export class StoredLog {
 
   refresh(): Promise<void> {
     return this.#changes.run(() => this.#list());
+  }
+
+  /**
+   * Like `refresh`, but the size of the file that the container writes may stay outdated. That file
+   * is archived by a rotation, which adds a file and so changes the directory.
+   */
+  async refreshArchived(): Promise<void> {
+    const changedMs = (await lstat(this.directory).catch(() => null))?.mtimeMs;
+    const hasOthers = this.segments.filter(({ isArchived }) => !isArchived).length > 1;
+    if (!hasOthers && changedMs === this.#listedChangeMs) return;
+    // A second change within the resolution of the timestamp would go unnoticed.
+    const isSettled = changedMs !== undefined && Date.now() - changedMs > timestampResolutionMs;
+    await this.refresh();
+    this.#listedChangeMs = isSettled ? changedMs : null;
   }
 
   /** Lists the files once for each state of a container that writes nothing. */

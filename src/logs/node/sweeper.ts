@@ -42,15 +42,18 @@ export class Sweeper {
   sweep(): Promise<void> {
     return this.#queue.run(async () => {
       const { archive, settings, readSpace, clock } = this.#options;
-      const logs = await archive.list(() => true);
+      const logs = await archive.list(() => true, "archived");
       if (logs.length === 0) return;
       try {
         await this.#compress(listFiles(logs));
       } finally {
         const { retentionMs, spaceBytes } = settings();
-        const space = spaceBytes ?? getDefaultSpace((await readSpace()).sizeBytes);
-        for (const file of listEvictions(listFiles(logs), space, clock.now() - retentionMs)) {
-          await file.stored.remove(file.segment);
+        const files = listFiles(logs);
+        if (files.length > 0) {
+          const space = spaceBytes ?? getDefaultSpace((await readSpace()).sizeBytes);
+          for (const file of listEvictions(files, space, clock.now() - retentionMs)) {
+            await file.stored.remove(file.segment);
+          }
         }
         await this.#discardEmpty(logs, emptyMsMax);
       }

@@ -102,6 +102,11 @@ export class HeartbeatMonitor {
     history.stalledMs = stalledMs;
     this.#noteGap(session, history, gapMs);
     this.#suspects.remove(session.nodeId);
+    if (session.scale > 1) return;
+    // Postpone the check, so that it runs only if the next heartbeat is late.
+    const { heartbeatMs } = session;
+    session.cancelDeadline();
+    this.#checkAfter(session, history, heartbeatMs + Math.min(suspectAfterMs, heartbeatMs));
   }
 
   /**
@@ -200,7 +205,12 @@ export class HeartbeatMonitor {
     const waitMs = isLate
       ? heartbeatMs
       : Math.min(remainingMs, this.#checkSuspect(session, silentMs));
-    const next = after(now, waitMs);
+    this.#checkAfter(session, history, waitMs);
+  }
+
+  #checkAfter(session: Session, history: LinkHistory, waitMs: number): void {
+    const { clock } = this.#options;
+    const next = after(clock.now(), waitMs);
     session.cancelDeadline = clock.wakeAt(next, () => this.#check(session, history, next));
   }
 }

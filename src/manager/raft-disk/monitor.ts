@@ -85,6 +85,11 @@ export class DiskMonitor {
     return this.#mode;
   }
 
+  /** True if neither this manager's disk nor that of another needs attention. */
+  get isHealthy(): boolean {
+    return this.#state === "ok" && this.#mode === "open" && !this.#hasSickPeer();
+  }
+
   /** The reason why the log cannot be written, or null if it can. */
   get error(): string | null {
     const hung = this.#saveWaitTicks >= hungSaveTicks ? "its disk does not respond" : null;
@@ -145,7 +150,7 @@ export class DiskMonitor {
     const isWaiting = isSaving && (this.#options.storage.writeError?.() ?? null) === null;
     this.#saveWaitTicks = isWaiting ? this.#saveWaitTicks + 1 : 0;
     this.#setState(this.#measure());
-    if (this.#state === "ok" && this.#mode === "open" && !this.#hasSickPeer()) return;
+    if (this.isHealthy) return;
     const status = this.#options.core.status();
     if (status.role !== "leader") {
       if (this.#tick - this.#modeTick > reportValidTicks) this.#setMode("open");

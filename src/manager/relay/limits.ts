@@ -2,6 +2,10 @@
 
 /** Each end of a relay connection sends a batch at least this often. */
 export const keepaliveMs = 250;
+/** The same interval while Raft messages show that the other manager is alive. */
+export const quietKeepaliveMs = 1_000;
+/** From this timeout multiplier on, a connection counts as lossy and keeps the shorter interval. */
+export const lossyMultiplierMin = 2;
 /**
  * A relay connection that is silent for this long is closed. The time is scaled by the swarm's size
  * and the timeout multiplier.

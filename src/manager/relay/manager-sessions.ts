@@ -27,6 +27,8 @@ export interface ManagerSessionsOptions {
   readonly timeouts: Timeouts;
   readonly dialRelay: (address: string) => Promise<RelayChannel>;
   readonly leaderAddress: () => string | null;
+  /** Called when `isSettled` may have changed. */
+  readonly onRouteChange?: () => void;
 }
 
 export class ManagerSessions {
@@ -35,6 +37,7 @@ export class ManagerSessions {
   readonly #client: RelayClient;
   readonly #confirmations: Confirmations;
   #leadership: { readonly route: Route; readonly server: RelayServer } | null = null;
+  #leaderId: string | null = null;
 
   constructor(options: ManagerSessionsOptions) {
     const { clock, log, raft, leaderAddress } = options;
@@ -45,7 +48,10 @@ export class ManagerSessions {
       log,
       dial: options.dialRelay,
       silenceMs: () => relaySilenceMs * this.#timeoutFactor(),
-      onChange: () => this.#updateRoute(),
+      onChange: () => {
+        this.#updateRoute();
+        options.onRouteChange?.();
+      },
     });
     this.#confirmations = new Confirmations({
       linearize: () => raft.linearize(),
@@ -63,6 +69,19 @@ export class ManagerSessions {
   acceptRelay(channel: RelayChannel, nodeId: string): void {
     if (this.#leadership === null) channel.close("not the leader");
     else this.#leadership.server.accept(channel, nodeId);
+  }
+
+  /** True if only an event can change the route, so that `refresh` is rarely needed. */
+  get isSettled(): boolean {
+    return this.#leadership !== null || this.#client.connection !== null;
+  }
+
+  /** Lets a Raft message stand in for a keepalive of the relay connection to its sender. */
+  noteRaftMessage(raftId: string): void {
+    // With --slowdown, Raft messages are too far apart for that.
+    if (this.#options.timeouts.minimumFactor > 1) return;
+    if (this.#leadership !== null) this.#leadership.server.noteRaftMessage(raftId);
+    else if (raftId === this.#leaderId) this.#client.connection?.noteRaftMessage();
   }
 
   /** Routes all sessions to this manager's own dispatcher. */
@@ -101,6 +120,7 @@ export class ManagerSessions {
   /** Keeps the route up to date. Call it periodically, and when the leader changes. */
   refresh(): void {
     const { id, leader, term } = this.#options.raft.status();
+    this.#leaderId = leader;
     const address = leader === id ? null : this.#options.leaderAddress();
     if (this.#leadership === null) this.#client.follow(address === null ? null : { address, term });
     this.#updateRoute();

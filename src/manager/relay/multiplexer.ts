@@ -2,14 +2,21 @@
  * One end of a relay connection. It carries many sessions over one channel, with a send window,
  * fair queuing and keepalives.
  */
-import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts";
+import { type Clock, type InstantMs, monotonic, wakeAligned } from "../../lib/clock.ts";
 import { errorMessage } from "../../lib/errors.ts";
-import { TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
+import { normalDelayMs, TimeoutMultiplier } from "../../lib/timeout-multiplier.ts";
 import type { Channel } from "../../wire/channel.ts";
 import { decode, encode } from "../../wire/codec.ts";
 import { messageBytesMax } from "../../wire/limits.ts";
 import type { RelayBatch, RelayedPeer, RelayFrame } from "../../wire/relay.ts";
-import { chunkBytesMax, keepaliveMs, queuedBytesMax, windowBytes } from "./limits.ts";
+import {
+  chunkBytesMax,
+  keepaliveMs,
+  lossyMultiplierMin,
+  queuedBytesMax,
+  quietKeepaliveMs,
+  windowBytes,
+} from "./limits.ts";
 import { frameSize, SendQueue } from "./send-queue.ts";
 import { VirtualChannel } from "./virtual-channel.ts";
 
@@ -47,6 +54,11 @@ export class Multiplexer<Out, In> {
   #receivedBytes = 0;
   #acknowledgedBytes = 0;
   #lastReceivedAt: InstantMs;
+  /** The time of the last batch, or of the last Raft message that counted as a keepalive. */
+  #lastContactAt: InstantMs;
+  #lastRaftAt = Number.NEGATIVE_INFINITY;
+  #peerCountsRaft = false;
+  #periodsSinceFlush = 0;
   #pastStallsMs = 0;
   /** The `sentAtMs` of the last batch that arrived. */
   #peerSentAtMs: number | undefined;
@@ -65,6 +77,7 @@ export class Multiplexer<Out, In> {
     this.#options = options;
     this.#clock = monotonic(options.clock);
     this.#lastReceivedAt = this.#clock.now();
+    this.#lastContactAt = this.#lastReceivedAt;
   }
 
   start(): void {
@@ -78,9 +91,9 @@ export class Multiplexer<Out, In> {
     return this.#isClosed;
   }
 
-  /** Time since the last batch arrived. */
+  /** Time since the last batch arrived, or a Raft message in place of a keepalive. */
   get silentMs(): number {
-    return this.#clock.now() - this.#lastReceivedAt;
+    return this.#clock.now() - this.#lastContactAt;
   }
 
   /** The total time for which batches were overdue, including the current silence. */
@@ -96,6 +109,23 @@ export class Multiplexer<Out, In> {
   /** The last round trip to the other end, or 0 if it runs an earlier release. */
   get roundTripMs(): number {
     return this.#roundTripMs;
+  }
+
+  /**
+   * Records a Raft message from the other manager. It replaces a keepalive only until a batch is
+   * overdue, because this connection can stall while Raft's does not.
+   */
+  noteRaftMessage(): void {
+    const now = this.#clock.now();
+    this.#lastRaftAt = now;
+    if (this.#peerCountsRaft && now - this.#lastReceivedAt <= quietKeepaliveMs) this.#noteContact();
+  }
+
+  #noteContact(): void {
+    this.#multiplier.noteInterval(this.silentMs, keepaliveMs);
+    this.#pastStallsMs = this.stalledMs;
+    this.#lastContactAt = this.#clock.now();
+    this.#silentPeriods = 0;
   }
 
   /** Opens a stream for a node's session. */
@@ -195,14 +225,18 @@ export class Multiplexer<Out, In> {
    */
   #flush(): void {
     this.#acknowledgedBytes = this.#receivedBytes;
+    this.#periodsSinceFlush = 0;
+    const now = this.#clock.now();
+    const heldMs = now - this.#lastReceivedAt;
     do {
       const frames = this.#queue.take(Math.min(this.#freeWindowBytes(), chunkBytesMax));
       for (const frame of frames) this.#sentBytes += frameSize(frame);
       this.#options.channel.send({
         frames,
         acknowledgedBytes: this.#acknowledgedBytes,
-        sentAtMs: this.#clock.now(),
-        ...(this.#peerSentAtMs !== undefined && { echoMs: this.#peerSentAtMs + this.silentMs }),
+        sentAtMs: now,
+        countsRaft: true,
+        ...(this.#peerSentAtMs !== undefined && { echoMs: this.#peerSentAtMs + heldMs }),
       });
     } while (this.#queue.bytes > 0 && this.#freeWindowBytes() > 0 && !this.#isClosed);
   }
@@ -213,9 +247,15 @@ export class Multiplexer<Out, In> {
       this.close(`the other manager was silent for ${silentMs} ms`);
       return;
     }
-    const next = after(this.#clock.now(), keepaliveMs);
-    this.#cancelKeepalive = this.#clock.wakeAt(next, () => this.#keepAlive());
-    this.#flush();
+    this.#cancelKeepalive = wakeAligned(this.#clock, keepaliveMs, () => this.#keepAlive());
+    const isDue = ++this.#periodsSinceFlush * keepaliveMs >= quietKeepaliveMs;
+    if (isDue || !this.#isQuiet()) this.#flush();
+  }
+
+  /** On a lossy link, more packets help TCP to recover and show sooner that the loss has ended. */
+  #isQuiet(): boolean {
+    const hasRaft = this.#clock.now() - this.#lastRaftAt <= keepaliveMs + normalDelayMs;
+    return this.#peerCountsRaft && hasRaft && this.timeoutMultiplier < lossyMultiplierMin;
   }
 
   #receive(batch: RelayBatch): void {
@@ -224,12 +264,11 @@ export class Multiplexer<Out, In> {
       this.close("a relay message is malformed");
       return;
     }
-    this.#multiplier.noteInterval(this.silentMs, keepaliveMs);
-    this.#pastStallsMs = this.stalledMs;
-    this.#lastReceivedAt = this.#clock.now();
+    this.#noteContact();
+    this.#lastReceivedAt = this.#lastContactAt;
+    this.#peerCountsRaft = batch.countsRaft === true;
     this.#peerSentAtMs = batch.sentAtMs;
     this.#roundTripMs = Math.max(0, this.#lastReceivedAt - (batch.echoMs ?? this.#lastReceivedAt));
-    this.#silentPeriods = 0;
     this.#confirmedBytes = batch.acknowledgedBytes;
     if (!this.#isReady) {
       this.#isReady = true;

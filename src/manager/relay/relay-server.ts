@@ -62,6 +62,13 @@ export class RelayServer {
     connection.start();
   }
 
+  noteRaftMessage(raftId: string): void {
+    const nodes = this.#options.store.view().table("nodes");
+    for (const [nodeId, connection] of this.#connections) {
+      if (nodes.get(nodeId)?.manager?.raftId === raftId) connection.noteRaftMessage();
+    }
+  }
+
   stop(): void {
     this.#unwatch();
     for (const connection of this.#connections.values()) connection.close("not the leader");

@@ -3,7 +3,7 @@
  * programs change them.
  */
 
-import { after, type Clock } from "../../lib/clock.ts";
+import { type Clock, wakeAligned } from "../../lib/clock.ts";
 import { CoalescedJob } from "../../lib/coalesced-job.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
@@ -265,7 +265,7 @@ export class ManagedFirewall implements HostFirewall {
   #schedulePoll(): void {
     const { clock } = this.#options;
     if (this.#stopped) return;
-    this.#cancelPoll = clock.wakeAt(after(clock.now(), pollMs), () => {
+    this.#cancelPoll = wakeAligned(clock, pollMs, () => {
       void this.#poll().finally(() => this.#schedulePoll());
     });
   }

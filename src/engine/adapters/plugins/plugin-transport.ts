@@ -1,4 +1,5 @@
 /** Finds plugins in Docker's plugin directories, and sends HTTP requests to them. */
+import { existsSync } from "node:fs";
 import { readdir, readFile, stat } from "node:fs/promises";
 import { request as httpRequest } from "node:http";
 import { request as httpsRequest } from "node:https";
@@ -48,6 +49,8 @@ export function createPluginTransport(
     async discover() {
       const names = new Set<string>();
       for (const directory of [directories.sockets, ...directories.specs]) {
+        // Most hosts have none of these directories, and a failed listing costs far more than this.
+        if (!existsSync(directory)) continue;
         for (const entry of await readdir(directory).catch(() => [])) {
           const name = entry.replace(/\.(sock|spec|json)$/, "");
           if ((await findFile(name)) !== null) names.add(name);
