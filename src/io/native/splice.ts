@@ -14,7 +14,7 @@ export const offloadBytesMin: number = 1024 * 1024;
 /** The maximum number of splice processes. Further copies stay on the event loop. */
 const processesMax = 32;
 
-const exitCodes = { returned: 0, notStarted: 2, sourceFailed: 3, targetClosed: 4 } as const;
+const exitCodes = { returned: 0, notStarted: 1, sourceFailed: 3, targetClosed: 4 } as const;
 
 /** Node.js has no public way to learn a socket's descriptor, or to stop reading at once. */
 interface SocketHandle {

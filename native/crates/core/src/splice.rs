@@ -25,8 +25,9 @@ const IDLE_TIMEOUT: Timespec = Timespec {
 enum Outcome {
     /// The source has ended or is idle, and all that was read has been written.
     Returned = 0,
-    /// Nothing was read, because the copy could not be set up.
-    NotStarted = 2,
+    /// Nothing was read, because the copy could not be set up. A release without this command
+    /// also exits with 1.
+    NotStarted = 1,
     SourceFailed = 3,
     TargetClosed = 4,
     /// The daemon has exited, or a system call has failed and bytes may be lost.
