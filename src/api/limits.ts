@@ -40,3 +40,7 @@ export const listObjectsMax = 65_535;
 export const containerPortsMax: number = 2 * 65_535;
 /** The maximum number of values in one filter. Each value is compared with every listed object. */
 export const filterValuesMax = 2_000;
+/** After a piece of an archive that is smaller than this, the next read waits for more to arrive. */
+export const smallPieceBytes: number = 16 * 1024;
+/** The Docker CLI needs longer than this to fill a socket's buffer with small files. */
+export const gatherPiecesMs = 1;

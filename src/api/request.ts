@@ -6,7 +6,7 @@ import { failure } from "../lib/errors.ts";
 import { checkJsonLimits } from "../lib/json-limits.ts";
 import { parseBoolean } from "../model/network-options.ts";
 import { jsonSyntaxError } from "./json-syntax.ts";
-import { jsonBodyBytesMax } from "./limits.ts";
+import { gatherPiecesMs, jsonBodyBytesMax, smallPieceBytes } from "./limits.ts";
 
 /** Query parameters. As in Go, `get` returns the first value of a repeated parameter. */
 export interface Query {
@@ -86,6 +86,22 @@ export function bodyStream(request: FastifyRequest): AsyncIterable<Uint8Array> {
   // Keep the connection open if a handler stops reading early, because the response must still
   // reach the client.
   return request.raw.iterator({ destroyOnReturn: false });
+}
+
+/**
+ * Like `bodyStream`, but in fewer pieces. The Docker CLI sends each header, file and padding of an
+ * archive as a chunk, and waking up for each would cost more than unpacking them.
+ */
+export async function* gatheredBodyStream(request: FastifyRequest): AsyncGenerator<Uint8Array> {
+  const { raw } = request;
+  const { socket } = raw;
+  for await (const piece of bodyStream(request)) {
+    yield piece;
+    if (piece.byteLength >= smallPieceBytes || raw.complete || socket.isPaused()) continue;
+    socket.pause();
+    await new Promise((resolve) => setTimeout(resolve, gatherPiecesMs));
+    socket.resume();
+  }
 }
 
 /**

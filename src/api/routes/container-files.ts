@@ -6,7 +6,7 @@ import { failure } from "../../lib/errors.ts";
 import type { ApiContext } from "../context.ts";
 import { formatTime } from "../convert/time.ts";
 import { clientSignal, openStream, sendEmpty, sendJson } from "../reply.ts";
-import { bodyStream, getQuery, pathParameter } from "../request.ts";
+import { gatheredBodyStream, getQuery, pathParameter } from "../request.ts";
 import { getBackend } from "../request-scope.ts";
 import type { RouteTable } from "../route-table.ts";
 
@@ -67,7 +67,8 @@ export function containerFileRoutes(routes: RouteTable, context: ApiContext): vo
       const { files } = getBackend(request).containers;
       const query = getQuery(request);
       const path = requirePath(query.get("path"));
-      await files.write(pathParameter(request, "id"), path, orEmptyArchive(bodyStream(request)), {
+      const body = orEmptyArchive(gatheredBodyStream(request));
+      await files.write(pathParameter(request, "id"), path, body, {
         ownedByUser: query.flag("copyUIDGID"),
         replacesOtherTypes: !query.flag("noOverwriteDirNonDir"),
       });

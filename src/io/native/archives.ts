@@ -46,7 +46,7 @@ export async function packArchive<C extends "diff" | "export">(
       for (;;) {
         const length = await reader.readLength(chunkBytesMax, call);
         if (length === 0) break;
-        yield* reader.readParts(length, call);
+        yield await reader.readBytes(length, call);
       }
       result = await readResultFrame<NativePacked>(reader, call);
     } finally {
@@ -118,20 +118,16 @@ class ByteReader {
 
   async readBytes(count: number, call: string): Promise<Buffer> {
     const parts: Buffer[] = [];
-    for await (const part of this.readParts(count, call)) parts.push(part);
-    return Buffer.concat(parts);
-  }
-
-  /** Yields `count` bytes as they arrive, without copying them. */
-  async *readParts(count: number, call: string): AsyncGenerator<Buffer> {
     let remainingBytes = count;
     while (remainingBytes > 0) {
       if (this.#buffered.byteLength === 0) this.#buffered = await this.#next(call);
       const part = this.#buffered.subarray(0, remainingBytes);
+      parts.push(part);
       this.#buffered = this.#buffered.subarray(part.byteLength);
       remainingBytes -= part.byteLength;
-      yield part;
     }
+    const [firstPart] = parts;
+    return parts.length === 1 && firstPart !== undefined ? firstPart : Buffer.concat(parts);
   }
 
   async readLength(lengthMax: number, call: string): Promise<number> {
