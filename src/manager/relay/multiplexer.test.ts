@@ -97,3 +97,30 @@ test.each([
   down.deliver(batch as unknown as RelayBatch);
   expect(down.closed()).toBe("a relay message is malformed");
 });
+
+test("Raft messages replace most keepalives, but do not hide a stalled connection", async () => {
+  const { clock, up, follower, leader, exchange } = connect();
+  await exchange(1);
+  const runRaft = async (periods: number): Promise<void> => {
+    for (let period = 0; period < periods; period++) {
+      for (const end of [follower, leader]) end.noteRaftMessage();
+      await clock.advance(keepaliveMs);
+    }
+  };
+  await runRaft(4);
+  expect(up.sent).toHaveLength(1);
+  expect(leader.stalledMs).toBe(0);
+  await runRaft(8);
+  expect(leader.stalledMs).toBeGreaterThan(1_000);
+});
+
+test("an earlier release gets every keepalive", async () => {
+  const { clock, up, follower } = connect();
+  up.deliver({ frames: [], acknowledgedBytes: 0 });
+  up.sent.length = 0;
+  for (let period = 0; period < 4; period++) {
+    follower.noteRaftMessage();
+    await clock.advance(keepaliveMs);
+  }
+  expect(up.sent).toHaveLength(4);
+});
