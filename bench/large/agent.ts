@@ -45,7 +45,8 @@ export class ScriptedAgent {
       },
       { nodeId, role: "worker", address },
     );
-    this.#send({
+    // The hello is delivered at once, so that a pause of the process cannot make it time out.
+    this.#deliver?.({
       kind: "hello",
       version: sessionVersion,
       nodeId,

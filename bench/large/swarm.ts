@@ -60,7 +60,9 @@ export class LargeSwarm {
   readonly counts = { starts: 0, downs: 0 };
   readonly #directory: string;
   readonly #keyFile = new MemoryKeyFile();
+  readonly #timeouts = new Timeouts(clock);
   #opened: OpenedManager | null = null;
+  #stopWatching = (): void => {};
 
   constructor(directory: string) {
     this.#directory = directory;
@@ -112,8 +114,9 @@ export class LargeSwarm {
         throw error;
       },
       onOutdatedLog: refuse,
-      timeouts: new Timeouts(clock),
+      timeouts: this.#timeouts,
     });
+    this.#stopWatching = this.#timeouts.watchEventLoop();
     this.manager.start();
     await until("the election", () => this.manager.dispatcher() !== null);
     this.manager.store.watch(({ changes }) => {
@@ -128,6 +131,7 @@ export class LargeSwarm {
 
   async stop(): Promise<void> {
     for (const agent of this.agents) agent.losePower();
+    this.#stopWatching();
     await this.#opened?.stop();
     this.#opened = null;
   }

@@ -1,6 +1,6 @@
 /** Keeps a table readable as it was, by recording the old version of each row that changes. */
 import type { Stored } from "../model/stored.ts";
-import { includesAny, mergeIds, withoutIds } from "./sorted-ids.ts";
+import { mergeIds, withoutIds } from "./sorted-ids.ts";
 import type { Table, TableReader } from "./table.ts";
 
 export class PinnedTable<R extends Stored> implements TableReader<R> {
@@ -8,6 +8,7 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
   /** Stops recording. The table must not be read afterwards. */
   readonly release: () => void;
   readonly #live: Table<R>;
+  readonly #writeCount: number;
   /** The IDs of the rows that were created, changed or removed since the table was pinned. */
   readonly #changed = new Set<string>();
   /** The old versions of those rows; null until the first change. */
@@ -15,6 +16,7 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
 
   constructor(live: Table<R>) {
     this.#live = live;
+    this.#writeCount = live.writeCount;
     this.size = live.size;
     this.release = live.beforeChange((id, before) => {
       if (this.#changed.has(id)) return;
@@ -45,12 +47,16 @@ export class PinnedTable<R extends Stored> implements TableReader<R> {
   }
 
   stampBy(index: string, value: string): object {
-    const hasChanged =
-      this.#previousRows !== null &&
-      (this.#previousRows.idsBy(index, value).length > 0 ||
-        includesAny(this.#live.idsBy(index, value), this.#changed));
     // A new object matches no cached result.
-    return hasChanged ? {} : this.#live.stampBy(index, value);
+    return this.#hasChanged(index, value) ? {} : this.#live.stampBy(index, value);
+  }
+
+  #hasChanged(index: string, value: string): boolean {
+    if (this.#previousRows === null) return false;
+    if (this.#previousRows.countBy(index, value) > 0) return true;
+    return this.#live.countBy(index, value) > 1
+      ? this.#live.lastWriteBy(index, value) > this.#writeCount
+      : this.#live.idsBy(index, value).some((id) => this.#changed.has(id));
   }
 
   /** Returns a copy, because the live table changes its arrays in place. */

@@ -115,10 +115,3 @@ export function withoutIds(ids: readonly string[], removed: ReadonlySet<string>)
   }
   return ids.filter((_, position) => isRemoved[position] === 0);
 }
-
-/** Returns whether a sorted list contains one of these IDs. */
-export function includesAny(ids: readonly string[], wanted: ReadonlySet<string>): boolean {
-  if (ids.length <= wanted.size * searchCost) return ids.some((id) => wanted.has(id));
-  for (const id of wanted) if (ids[lowerBound(ids, id)] === id) return true;
-  return false;
-}

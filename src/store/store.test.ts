@@ -458,3 +458,16 @@ test("a pinned view keeps its rows and indexes while entries are applied", () =>
     }),
   );
 });
+
+test("a pinned view shares a stamp with the store only while both have the same rows", () => {
+  const store = createStore();
+  const on = (nodeId: string, ...ids: string[]) => ids.map((id) => putTask(id, null, { nodeId }));
+  store.apply(1, body([...on("same", "a", "b"), ...on("grows", "c", "d"), ...on("one", "e")]));
+  const { view, release } = store.pin();
+  store.apply(2, body([...on("grows", "f"), ...on("one", "g"), ...on("new", "h")]));
+  const isShared = (nodeId: string) =>
+    view.table("tasks").stamp("node", nodeId) === store.view().table("tasks").stamp("node", nodeId);
+  expect(["same", "grows", "one", "new"].filter(isShared)).toEqual(["same"]);
+  expect(view.table("tasks").count("node", "grows")).toBe(2);
+  release();
+});

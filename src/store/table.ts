@@ -19,6 +19,7 @@ export class Table<R extends Stored> {
   readonly #rows = new Map<string, R>();
   readonly #ids = new SortedIds();
   readonly #indexes: ReadonlyMap<string, Index<R>>;
+  #writeCount = 0;
 
   constructor(definitions: Readonly<Record<string, IndexDefinition<R>>>) {
     this.#definitions = definitions;
@@ -32,6 +33,10 @@ export class Table<R extends Stored> {
 
   get size(): number {
     return this.#rows.size;
+  }
+
+  get writeCount(): number {
+    return this.#writeCount;
   }
 
   get(id: string): R | undefined {
@@ -68,6 +73,13 @@ export class Table<R extends Stored> {
     return bucket.stamp;
   }
 
+  /** Returns the `writeCount` of the last change to an index value that several rows have. */
+  lastWriteBy(index: string, value: string): number {
+    const bucket = this.#bucket(index, value);
+    assert(typeof bucket === "object", `several rows have the value ${value} of index ${index}`);
+    return bucket.lastWrite;
+  }
+
   /**
    * Returns the error for writing `row` if another row has one of its unique index values, and null
    * otherwise.
@@ -100,7 +112,8 @@ export class Table<R extends Stored> {
    */
   replace(before: R | undefined, after: R | undefined): void {
     for (const observe of this.#observers) observe(before?.id ?? after?.id ?? "", before);
-    for (const index of this.#indexes.values()) reindex(index, before, after);
+    const write = ++this.#writeCount;
+    for (const index of this.#indexes.values()) reindex(index, before, after, write);
     if (after === undefined) {
       assert(before !== undefined, "a replacement has an old row or a new row");
       this.#rows.delete(before.id);
@@ -131,6 +144,12 @@ interface LargeBucket {
   readonly ids: SortedIds;
   /** The stamp is created on demand and reset when a row changes. */
   stamp: object | null;
+  lastWrite: number;
+}
+
+function touch(bucket: LargeBucket, write: number): void {
+  bucket.stamp = null;
+  bucket.lastWrite = write;
 }
 
 function readIds(bucket: Bucket | undefined): readonly string[] {
@@ -151,6 +170,7 @@ function reindex<R extends Stored>(
   { definition, buckets }: Index<R>,
   before: R | undefined,
   after: R | undefined,
+  write: number,
 ): void {
   const oldValues = before === undefined ? [] : definition.indexValues(before);
   const newValues = after === undefined ? [] : definition.indexValues(after);
@@ -160,27 +180,27 @@ function reindex<R extends Stored>(
   const [isOldValue, isNewValue] = [memberTest(oldValues), memberTest(newValues)];
   for (const value of unique(oldValues)) {
     const bucket = buckets.get(value);
-    if (typeof bucket === "object") bucket.stamp = null;
+    if (typeof bucket === "object") touch(bucket, write);
     if (isNewValue(value)) continue;
     if (typeof bucket === "object") bucket.ids.delete(id);
     if (typeof bucket !== "object" || bucket.ids.size === 0) buckets.delete(value);
   }
-  for (const value of unique(newValues)) if (!isOldValue(value)) addId(buckets, value, id);
+  for (const value of unique(newValues)) if (!isOldValue(value)) addId(buckets, value, id, write);
 }
 
 function unique(values: readonly string[]): Iterable<string> {
   return values.length <= 1 ? values : new Set(values);
 }
 
-function addId(buckets: Map<string, Bucket>, value: string, id: string): void {
+function addId(buckets: Map<string, Bucket>, value: string, id: string, write: number): void {
   let bucket = buckets.get(value);
   if (bucket === undefined) return void buckets.set(value, id);
   if (typeof bucket === "string") {
     const ids = new SortedIds();
     ids.add(bucket);
-    bucket = { ids, stamp: null };
+    bucket = { ids, stamp: null, lastWrite: write };
     buckets.set(value, bucket);
   }
   bucket.ids.add(id);
-  bucket.stamp = null;
+  touch(bucket, write);
 }
