@@ -45,8 +45,8 @@ export const silenceMutants: readonly SilenceMutant[] = [
     pitfall: dataRule,
     what: "the scheduler ignores which node has a task's data",
     file: "src/scheduler/place.ts",
-    find: "const view = task.data === undefined ? undefined : this.#nodes.get(task.data.nodeId);",
-    replace: "const view = undefined;",
+    find: "const nodeId = task.data?.nodeId ?? task.lastNodeId;",
+    replace: "const nodeId = task.lastNodeId;",
     violation: "which has its data",
   },
   {

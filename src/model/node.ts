@@ -217,3 +217,12 @@ export function allocatableResources({ description }: Pick<Node, "description">)
   if (reservedMemoryBytes === undefined) return resources;
   return { ...resources, memoryBytes: resources.memoryBytes - reservedMemoryBytes };
 }
+
+/**
+ * Returns whether clients may reach services through the node. Its kernel keeps routing when its
+ * daemon has failed or is cut off from the managers, so it counts until it has been down for `downMsMax`.
+ */
+export function mayStillRoute({ state, silence, description }: Node, downMsMax: number): boolean {
+  if (description === null) return false;
+  return state !== "down" || !(silence?.hasLeft || (silence?.elapsedMs ?? 0) >= downMsMax);
+}

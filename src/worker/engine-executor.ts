@@ -133,7 +133,9 @@ export function createEngineExecutor(options: EngineExecutorOptions): Executor {
         const listeners = await readListeners(pid);
         const reason =
           findListenProblem(listeners, ports, address) ??
-          (isWoken && health === null ? findWakeProblem(listeners, published ?? []) : null);
+          (isWoken && health === null
+            ? findWakeProblem(listeners, published ?? [], waitedMs)
+            : null);
         if (reason === null) return true;
         if (waitedMs >= listenNoticeMs) onWait(reason);
         const delayMs = Math.min(listenPollMsMax, listenPollMsMin + waitedMs / 10);

@@ -89,5 +89,7 @@ export const moveDrainMsMax = 200;
 /** How often a new task that has a route or can sleep is examined until it listens. The interval grows between these. */
 export const listenPollMsMin = 5;
 export const listenPollMsMax = 500;
+/** A task that can sleep, and listens on one published port, gets this long to open the others. */
+export const otherPortsMsMax = 5_000;
 /** After this time, the task's status says what it waits for. */
 export const listenNoticeMs = 1_000;

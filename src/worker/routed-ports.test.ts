@@ -36,7 +36,17 @@ test.each<[string, number[], string | null]>([
   ["0000000000000000FFFF00000100007F", [80], "its published port 80"],
   ["00000000000000000000000000000000", [80], null],
 ])("findWakeProblem for port 80 of %s, with the published ports %j", (host, published, problem) => {
-  expect(findWakeProblem([{ host, port: 80 }], published)).toEqual(
+  expect(findWakeProblem([{ host, port: 80 }], published, 0)).toEqual(
     problem && expect.stringContaining(problem),
   );
+});
+
+test.each<[number[], number, boolean]>([
+  [[80, 81], 4_000, true],
+  [[80, 81], 5_000, false],
+  [[81], 59_000, true],
+  [[81], 60_000, false],
+])("a task on port 80 with the published ports %j, after %i ms", (published, waitedMs, waits) => {
+  const problem = findWakeProblem([{ host: "00000000", port: 80 }], published, waitedMs);
+  expect(problem !== null).toBe(waits);
 });

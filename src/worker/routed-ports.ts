@@ -1,4 +1,6 @@
 /** Decides whether a task listens where the HTTP proxies, or the clients that have woken it, will connect. */
+import { holdMsMax } from "../sleep/model/limits.ts";
+import { otherPortsMsMax } from "./limits.ts";
 
 /** A listening socket. `host` is its address as the kernel prints it in /proc/PID/net/tcp. */
 export interface Listener {
@@ -32,16 +34,24 @@ export function findListenProblem(
   return `it does not listen on port ${port} of the label shoal.http${hint}`;
 }
 
-/** Returns why the clients that wait for a task would be refused, or null. */
+/**
+ * Returns why the clients that wait for a task would be refused, or null. The wait ends, because a
+ * service that worked without the label must not stay unready for a port that it never opens.
+ */
 export function findWakeProblem(
   listeners: readonly Listener[],
   publishedPorts: readonly number[],
+  waitedMs: number,
 ): string | null {
+  if (waitedMs >= holdMsMax) return null;
   const reachable = listeners.filter(({ host }) => !isLoopback(host));
   const port = publishedPorts.find((number) => !reachable.some((one) => one.port === number));
   if (port === undefined && reachable.length > 0) return null;
+  const servesOne = reachable.some((one) => publishedPorts.includes(one.port));
+  if (servesOne && waitedMs >= otherPortsMsMax) return null;
   const subject = port === undefined ? "any TCP port" : `its published port ${port}`;
-  return `it does not listen on ${subject}, which a service that sleeps must do unless it has a health check`;
+  const hint = listeners.some((one) => one.port === port) ? ", except at localhost" : "";
+  return `it does not listen on ${subject} yet${hint}, and its clients wait for that`;
 }
 
 /** Matches 127.0.0.0/8, also mapped to IPv6, and ::1. */

@@ -34,9 +34,9 @@ function findWaitReason(service: Service, view: View): string | null {
     if (dependency.condition === "completed") {
       if (!hasCompleted(dependencyService, view)) return `waits for service ${name} to complete`;
     } else if (!hasRunning(dependencyService, view)) {
-      // A sleeping service wakes for the first connection of its dependent.
-      if (isAsleep(dependencyService)) continue;
-      if (dependency.condition === "started" && isIdle(dependencyService, view)) continue;
+      // The waiting task wakes a sleeping service.
+      const mayBeIdle = dependency.condition === "started" && !isAsleep(dependencyService);
+      if (mayBeIdle && isIdle(dependencyService, view)) continue;
       return `waits for service ${name} to run`;
     }
   }

@@ -453,7 +453,7 @@ class LeaderDispatcher implements Dispatcher {
       for (const nodeId of touched.nodes) this.#markStale(this.#sessions.get(nodeId));
       this.#networks.observe(touched);
       this.#volumes.observe(change);
-      this.#sleeper.observe(change, view);
+      this.#sleeper.observe(change);
       this.#scaling.observe(change);
       if (this.#http.observe(change, view)) this.#scheduleFlush();
       if (this.#logs.observe(change, view)) this.#scheduleFlush();

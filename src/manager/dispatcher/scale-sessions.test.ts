@@ -10,6 +10,8 @@ import type { Labels } from "../../model/stored.ts";
 import { aNetwork } from "../../model/testing/rows.ts";
 import { scalingText } from "../../scaling/cli/explain.ts";
 import { describeScaling } from "../../scaling/control/describe.ts";
+import { evaluateTarget } from "../../scaling/control/metrics.ts";
+import { ScaleSamples } from "../../scaling/control/samples.ts";
 import { getReplicas, withReplicas } from "../../scaling/model/count.ts";
 import { insertRow, updateRow } from "../../store/actions.ts";
 import type { QueueReading } from "../../wire/scaling.ts";
@@ -113,6 +115,26 @@ test("a node that does not report its requests prevents shrinking, but not growt
   expect(explain()).toContain("requests: node n2 does not report its requests");
   load.requests = 80;
   expect((await run(30)).at(-1)).toBe(4);
+});
+
+test.each([
+  [0, expect.stringContaining("does not report its requests")],
+  [300_000, null],
+])("nodes that have been down for %i ms", async (elapsedMs, problem) => {
+  const { swarm, service } = await start(requests);
+  const silence = { elapsedMs, isMassOutage: false };
+  for (const id of nodeIds) swarm.cluster.setNode(id, { state: "down", silence });
+  const { Problem } = evaluateTarget(
+    { metric: "requests", perTask: 10 },
+    { service: service(), serving: [], queue: { length: 0 } },
+    {
+      view: swarm.view,
+      now: swarm.cluster.clock.now(),
+      samples: new ScaleSamples(),
+      silentNodes: new Map(),
+    },
+  );
+  expect(Problem).toEqual(problem);
 });
 
 test("a queue scales the service, and one that fails keeps the count and raises an alert", async () => {

@@ -146,17 +146,24 @@ test("an update wakes a service, and its canaries run beside the previous versio
   expect(web().canary?.phase).toBe("holding");
 });
 
-test("a sleeping dependency delays no start, and wakes with its dependent", async () => {
+test.each(["started", "healthy"])("a start waits until a dependency is %s", async (condition) => {
   const { swarm, run, running, phase } = await start();
+  const expectStartInOrder = () => {
+    const [app] = swarm.cluster.running(swarm.service("app").id);
+    expect(running()).toHaveLength(1);
+    expect(app?.meta.version).toBeGreaterThan(running()[0]?.meta.version ?? Number.NaN);
+    expect(swarm.service("web").lastWake?.cause).toBe("service app, which depends on it");
+  };
   await run(40);
-  const labels = { ...sleepLabels, "shoal.depends_on": "web:healthy" };
+  const labels = { ...sleepLabels, "shoal.depends_on": `web:${condition}` };
   await swarm.put(routedSpec("app", "b.test:80", labels));
-  expect(swarm.cluster.running(swarm.service("app").id)).toHaveLength(1);
+  await run(2);
+  expectStartInOrder();
   await run(40);
   expect(phase()).toBe("asleep");
   swarm.commit(requestWake(swarm.service("app"), swarm.cluster.clock.now()));
   await run(2);
-  expect(running()).toHaveLength(1);
+  expectStartInOrder();
 });
 
 test.each(["full", "pause", "drain"] as const)(

@@ -1,6 +1,7 @@
 /** Evaluates each target of a service against the samples. */
 import { findHttpNetwork, isProxyTask } from "../../http/control/lookup.ts";
 import type { InstantMs } from "../../lib/clock.ts";
+import { mayStillRoute } from "../../model/node.ts";
 import type { ScaleTarget } from "../../model/scale-policy.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
@@ -8,6 +9,7 @@ import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import type { QueueReading, TrafficKind } from "../../wire/scaling.ts";
 import { getReplicas } from "../model/count.ts";
+import { downNodeMsMax } from "../model/limits.ts";
 import type { MetricJson } from "../model/status.ts";
 import { computeFromTasks, computeFromTotal } from "./rule.ts";
 import type { ScaleSamples } from "./samples.ts";
@@ -110,7 +112,7 @@ function search(
 ): string | null {
   for (const nodeId of listRoutingNodes(kind, networkId, view)) {
     const node = view.table("nodes").get(nodeId);
-    if (node === undefined || node.state === "down") continue;
+    if (node === undefined || !mayStillRoute(node, downNodeMsMax)) continue;
     if (samples.getCountedSince(nodeId, kind, now) === null) {
       return node.description?.hostname ?? nodeId;
     }

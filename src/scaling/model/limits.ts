@@ -27,3 +27,5 @@ export const changeIntervalMs = 15_000;
 export const missingMetricMs = 60_000;
 /** The leader lets other work run after it has decided on services with this many replicas. */
 export const replicasPerSliceMax = 2_000;
+/** A node that is down keeps services from shrinking for this long. That ends before `missingMetricMs`. */
+export const downNodeMsMax = 300_000;

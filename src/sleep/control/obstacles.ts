@@ -2,12 +2,13 @@
 
 import { publishesIngress } from "../../model/endpoint.ts";
 import { featureLevels, isBelowLevel } from "../../model/feature-level.ts";
-import type { Node } from "../../model/node.ts";
+import { mayStillRoute, type Node } from "../../model/node.ts";
 import type { Service } from "../../model/service.ts";
 import type { Task } from "../../model/task.ts";
 import { isBefore, isTerminal } from "../../model/task-state.ts";
 import type { View } from "../../store/types.ts";
 import { downNodeMsMax, idleCoresMax } from "../model/limits.ts";
+import { findWaitingDependent } from "./dependencies.ts";
 
 /** What the leader knows beside the rows. */
 export interface SleepFacts {
@@ -40,6 +41,8 @@ export function findUnfinishedWork(service: Service, view: View): string | null 
   const tasks = listLiveTasks(service, view);
   const isServing = ({ status }: Task) => status.state === "running" && status.isUnready !== true;
   if (tasks.length === 0 || !tasks.every(isServing)) return "not all of its tasks are running";
+  const dependent = findWaitingDependent(service, view);
+  if (dependent !== null) return `service ${dependent.spec.name} depends on it, and waits to start`;
   const isCopied = tasks
     .flatMap((task) => task.volumes ?? [])
     .flatMap(({ name }) => [...view.table("volumes").by("name", name)])
@@ -72,6 +75,7 @@ function findNodeObstacle(node: Node, facts: SleepFacts): string | null {
 /** Returns the nodes from which a client can reach the service. */
 function listRoutingNodes({ spec, endpoint }: Service, view: View): readonly Node[] {
   const nodes = view.table("nodes");
+  const mayRoute = (node: Node) => mayStillRoute(node, downNodeMsMax);
   if (publishesIngress(spec)) return [...nodes.all()].filter(mayRoute);
   const nodeIds = new Set<string>();
   for (const { networkId } of endpoint?.virtualAddresses ?? []) {
@@ -81,12 +85,6 @@ function listRoutingNodes({ spec, endpoint }: Service, view: View): readonly Nod
     }
   }
   return [...nodeIds].flatMap((id) => nodes.get(id) ?? []).filter(mayRoute);
-}
-
-/** The kernel of a node keeps routing when its daemon has failed. */
-function mayRoute({ state, silence, description }: Node): boolean {
-  if (description === null) return false;
-  return state !== "down" || !(silence?.hasLeft || (silence?.elapsedMs ?? 0) >= downNodeMsMax);
 }
 
 function listLiveTasks({ id }: Service, view: View): readonly Task[] {

@@ -19,7 +19,7 @@ import type { SleepToManager } from "../../wire/sleep.ts";
 import * as limits from "../model/limits.ts";
 import type { Wakefulness } from "../model/status.ts";
 import { checkSleep, describeNode, findUnfinishedWork, type SleepFacts } from "./obstacles.ts";
-import { listSleepingDependencies, wakeService } from "./wake.ts";
+import { wakeService } from "./wake.ts";
 
 export interface SleeperOptions {
   readonly view: () => View;
@@ -79,7 +79,7 @@ export class Sleeper {
     return { idleMs, obstacle: state.obstacle };
   }
 
-  observe({ table, before, after: row }: Change, view: View): void {
+  observe({ table, before, after: row }: Change): void {
     if (table === "tasks" && row?.status.state === "running") {
       // The idle time of a service that is slow to start begins when it can serve.
       if (before?.status.state !== "running") this.#markActive(row.serviceId);
@@ -94,10 +94,6 @@ export class Sleeper {
     // A user can end an attempt too.
     if (readSleep(row) === null && this.#attempts.get(row.id)?.id === sleep?.id) {
       this.#attempts.delete(row.id);
-    }
-    if (before === null || !isAsleep(before) || isAsleep(row)) return;
-    for (const { id } of listSleepingDependencies(row, view)) {
-      this.#wake(id, `service ${row.spec.name}, which depends on it`);
     }
   }
 

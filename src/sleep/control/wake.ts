@@ -1,12 +1,10 @@
-/** Wakes a service together with the services that it depends on. */
+/** Wakes a service for a client or a user. */
 import type { InstantMs } from "../../lib/clock.ts";
 import { failure } from "../../lib/errors.ts";
-import { listDependencies } from "../../manager/common/dependencies.ts";
 import type { Service } from "../../model/service.ts";
 import { canSleep, readSleep, toAwake } from "../../model/sleep.ts";
 import { updateRow } from "../../store/actions.ts";
-import type { Action, View } from "../../store/types.ts";
-import { wokenDependenciesMax } from "../model/limits.ts";
+import type { Action } from "../../store/types.ts";
 
 /** Returns null if the service is awake. `cause` completes the sentence "It was woken by ...". */
 export function wakeService(service: Service, cause: string, now: InstantMs): Action | null {
@@ -23,15 +21,4 @@ export function requestWake(service: Service, now: InstantMs): readonly Action[]
     throw failure("failed-precondition", `cannot wake service ${name}: ${reason}`);
   }
   return [wakeService(service, "a user's request", now) ?? []].flat();
-}
-
-/** Returns the direct and indirect dependencies of a service that are not awake. */
-export function listSleepingDependencies(service: Service, view: View): readonly Service[] {
-  const found = new Set([service]);
-  for (const dependent of found) {
-    for (const dependency of listDependencies(dependent, view)) {
-      if (found.size <= wokenDependenciesMax) found.add(dependency);
-    }
-  }
-  return [...found].filter((other) => other !== service && readSleep(other) !== null);
 }

@@ -20,6 +20,4 @@ export const downNodeMsMax = 3_600_000;
 
 /** How often a node repeats its request to wake a service, while clients wait. */
 export const wakeRepeatMs = 1_000;
-/** The dependencies that wake together with a service. Further ones wake for their first client. */
-export const wokenDependenciesMax = 100;
 export const problemLengthMax = 300;
