@@ -45,6 +45,7 @@ class Kernel {
           },
           getHoldProblem: () => null,
           hasExec: () => false,
+          keepVolumes: () => {},
         },
       };
     };

@@ -128,6 +128,21 @@ test.skipIf(!isLong)(
   },
 );
 
+test("a prune spares the volume of a sleeping service", { timeout }, async () => {
+  const onManager = ["--constraint", `node.hostname==${services.manager}`];
+  await site.createWeb("kept", ...onManager, "--mount", "source=kept{{.Task.Slot}},target=/data");
+  await site.asleep("kept");
+  await until("the container to stop", async () => {
+    await services.docker("container", "prune", "-f");
+    return (await services.docker("ps", "-aq", "--filter", "name=kept")) === "" || null;
+  });
+  await services.docker("volume", "prune", "--all", "--force");
+  await expect(services.docker("volume", "rm", "kept1")).rejects.toThrow("in use by service kept");
+  await services.remove("kept");
+  const remove = () => services.docker("volume", "rm", "kept1").catch(() => null);
+  expect(await until("the volume to be free", remove)).toBe("kept1");
+});
+
 test.skipIf(!isLong)("IPv6 clients wake a service", { timeout }, async () => {
   await services.docker("network", "create", "-d", "overlay", "--ipv6", "--attachable", "six");
   await site.createWeb("vip6", "--network", "six");

@@ -304,6 +304,8 @@ export interface AssignedTask {
   readonly policy?: PolicyLabels;
   /** True if the task has not ended, and its service has the label `shoal.scale`. */
   readonly isMeasured?: true;
+  /** True if the task was stopped because its service went to sleep. */
+  readonly hasSlept?: true;
 }
 /**
  * An endpoint on a network. It is a task's address or, if `taskId` is empty, a node's address on

@@ -605,7 +605,7 @@ class WorkerAgent implements Agent {
       ...(state.isSynced && { places: heldAttachments(state.tasks.values()) }),
       ...findProxyAttachment(state.tasks.values()),
     };
-    this.#sleep?.assign(assignment);
+    this.#sleep?.assign(assignment, state.tasks.values());
     this.#options.networks.assign(assignment);
   }
 

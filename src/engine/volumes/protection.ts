@@ -7,17 +7,27 @@ import { hasManagedLabel } from "../../model/volume-declarations.ts";
  * A managed volume may be unused only because its service is stopped. Its labels still protect it
  * after its node has left the swarm, or the swarm was restored from a backup that does not know it.
  */
-export function isPrunable({ copyId, labels, keptFrom }: Volume): boolean {
+function hasPrunableKind({ copyId, labels, keptFrom }: Volume): boolean {
   if (typeof copyId === "string" || keptFrom !== undefined) return false;
   return copyId === undefined || !hasManagedLabel(labels);
 }
 
 export class VolumeProtection {
   #serviceNames: ReadonlyMap<string, string> = new Map();
+  #sleepingServiceNames: ReadonlyMap<string, string> = new Map();
 
   /** Sets the names of the services that declare this node's managed volumes, by copy ID. */
   setServices(serviceNames: ReadonlyMap<string, string>): void {
     this.#serviceNames = serviceNames;
+  }
+
+  /** Sets the names of the services that wake with this node's volumes, by volume name. */
+  setSleepingServices(serviceNames: ReadonlyMap<string, string>): void {
+    this.#sleepingServiceNames = serviceNames;
+  }
+
+  isPrunable(volume: Volume): boolean {
+    return hasPrunableKind(volume) && !this.#sleepingServiceNames.has(volume.name);
   }
 
   refuseRemoval({ name, copyId, keptFrom }: Volume): void {
@@ -28,7 +38,11 @@ export class VolumeProtection {
         `remove ${name}: it is the former data of volume ${keptFrom.name}, and may have writes that no other copy has; to delete them, run ${force}`,
       );
     }
-    const service = this.#serviceNames.get(copyId ?? "");
+    // The old copy of a managed volume is not the one with which its service wakes.
+    const service =
+      typeof copyId === "string"
+        ? this.#serviceNames.get(copyId)
+        : this.#sleepingServiceNames.get(name);
     if (service === undefined) return;
     throw failure(
       "conflict",

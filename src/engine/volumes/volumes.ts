@@ -24,7 +24,7 @@ import { KeyedQueue } from "../keyed-queue.ts";
 import { waitAtMost } from "../plugins/wait-at-most.ts";
 import { VolumeAdmission } from "./admission.ts";
 import { PluginVolumes, type PluginVolumesOptions } from "./plugin-volumes.ts";
-import { isPrunable, VolumeProtection } from "./protection.ts";
+import { VolumeProtection } from "./protection.ts";
 import type { PopulateRequest, VolumeStore } from "./volume-store.ts";
 
 /**
@@ -214,7 +214,7 @@ export class Volumes {
       await this.#volumeLocks.run(name, async () => {
         const volume = this.#volumes.get(name);
         if (volume === undefined || this.#containersUsing(name).length > 0) return;
-        if (!isPrunable(volume)) return;
+        if (!this.protection.isPrunable(volume)) return;
         const size = await this.#options.store.diskUsage(volume);
         try {
           await this.#delete(volume);

@@ -255,6 +255,7 @@ function toAssignedTask(task: Task): AssignedTask {
     ...(task.attached === undefined ? {} : { attached: task.attached }),
     ...(task.volumes === undefined ? {} : { volumes: task.volumes }),
     ...(task.withdrawnFrom === undefined ? {} : { withdrawnFrom: task.withdrawnFrom }),
+    ...(task.stopReason === "sleep" && { hasSlept: true }),
   };
 }
 
@@ -276,6 +277,7 @@ function isSameTask(sent: AssignedTask, current: AssignedTask): boolean {
     (sent.desired === current.desired &&
       sent.desiredNext === current.desiredNext &&
       sent.isMeasured === current.isMeasured &&
+      sent.hasSlept === current.hasSlept &&
       sent.policy?.stack === current.policy?.stack &&
       sent.policy?.allowFrom === current.policy?.allowFrom &&
       isJsonEqual(sent.attachments, current.attachments))

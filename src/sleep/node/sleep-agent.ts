@@ -6,8 +6,10 @@ import { after, type Clock, type InstantMs, monotonic } from "../../lib/clock.ts
 import { CoalescedJob } from "../../lib/coalesced-job.ts";
 import { errorMessage } from "../../lib/errors.ts";
 import type { TrafficCount } from "../../wire/scaling.ts";
+import type { AssignedTask } from "../../wire/session.ts";
 import type { CountedSandbox, HeldClient, SleepAnswer, SleepToManager } from "../../wire/sleep.ts";
 import { wakeRepeatMs } from "../model/limits.ts";
+import { findKeptVolumes } from "./kept-volumes.ts";
 import { planCounts, type SleepPlanInput } from "./plan.ts";
 
 export interface SleepHost {
@@ -20,6 +22,8 @@ export interface SleepHost {
   getHoldProblem(): string | null;
   /** Returns true if a process that `docker exec` has started runs in the task. */
   hasExec(taskId: string): boolean;
+  /** Protects volumes from a prune. The map has the names of their services, by volume name. */
+  keepVolumes(serviceNames: ReadonlyMap<string, string>): void;
 }
 
 export interface SleepAgentOptions {
@@ -63,10 +67,15 @@ export class SleepAgent {
     this.#unsubscribe?.();
     this.#unsubscribe = null;
     this.#cancelRepeat?.();
+    this.#options.host.keepVolumes(new Map());
   }
 
   /** Takes each assignment that is passed to the networks. */
-  assign(input: SleepPlanInput & { readonly revision: number }): void {
+  assign(
+    input: SleepPlanInput & { readonly revision: number },
+    tasks: Iterable<AssignedTask>,
+  ): void {
+    this.#options.host.keepVolumes(findKeptVolumes(tasks));
     const before = this.#attempts;
     this.#input = input;
     this.#attempts = new Map();

@@ -6,7 +6,7 @@ import type { SleepHost } from "../sleep-agent.ts";
 
 export function createSleepHost(
   native: NativeCore,
-  engine: Pick<Engine, "hasActiveExec">,
+  engine: Pick<Engine, "hasActiveExec" | "volumes">,
   getHoldProblem: () => string | null,
 ): SleepHost {
   return {
@@ -15,5 +15,6 @@ export function createSleepHost(
     onHeld: (listener) => native.onEvent((event) => event.event === "held" && listener(event)),
     getHoldProblem,
     hasExec: (taskId) => engine.hasActiveExec(taskContainerId(taskId)),
+    keepVolumes: (serviceNames) => engine.volumes.protection.setSleepingServices(serviceNames),
   };
 }
