@@ -5,14 +5,17 @@ import type { InstantMs } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import { filterInSteps, mapInSteps, type Steps } from "../lib/steps.ts";
 import type { Node } from "../model/node.ts";
+import { isAsleep } from "../model/sleep.ts";
 import type { Task } from "../model/task.ts";
 import { isTerminal } from "../model/task-state.ts";
+import { wakeService } from "../sleep/control/wake.ts";
 import { updateRow } from "../store/actions.ts";
 import type { View } from "../store/types.ts";
-import { isLive } from "./common/slots.ts";
+import { isLive, serviceSlots } from "./common/slots.ts";
 import { taskVolumes } from "./common/task-volumes.ts";
 import { leaderGraceMs } from "./dispatcher/limits.ts";
 import { heartbeatScale, silenceTimeoutMs } from "./dispatcher/session.ts";
+import { hasSlept } from "./orchestrator/sleep.ts";
 import { shortTaskName } from "./placement/priorities.ts";
 import { defaultStartMs } from "./rehearsal/ideal-nodes.ts";
 import { findEvictedTasks, findSuccessors, slotId } from "./rehearsal/outcomes.ts";
@@ -54,8 +57,16 @@ export function* simulateNodeLoss(
     startMs: createStartEstimate(view),
     ...(!isDrain && { loss, hasNewLeader: losesLeader }),
   };
-  const rehearsal = yield* rehearse(view, isDrain ? [drain] : [], options);
   const isOnLostNode = (task: Task) => lostNodeIds.has(task.nodeId ?? "");
+  // A client can arrive at any time, so the services that would wake on these nodes count too.
+  const sleptTasks = (yield* listSleptTasks(view)).filter(isOnLostNode);
+  const wakes = [...new Set(sleptTasks.map(({ serviceId }) => serviceId))];
+  const wake: Write = (rows, at) =>
+    wakes
+      .flatMap((id) => rows.table("services").get(id) ?? [])
+      .flatMap((service) => wakeService(service, "a prediction", at) ?? []);
+  const writes = [...(isDrain ? [drain] : []), ...(wakes.length > 0 ? [wake] : [])];
+  const rehearsal = yield* rehearse(view, writes, options);
   const lostTasks = yield* filterInSteps(
     view.table("tasks").all(),
     (task) =>
@@ -63,9 +74,21 @@ export function* simulateNodeLoss(
   );
   const evicted = (yield* findEvictedTasks(view, rehearsal)).filter((task) => !isOnLostNode(task));
   const successors = yield* findSuccessors(rehearsal);
-  return yield* mapInSteps([...lostTasks, ...evicted], (task) =>
+  return yield* mapInSteps([...lostTasks, ...sleptTasks, ...evicted], (task) =>
     describeTask(task, successors.get(slotId(task)), rehearsal, now),
   );
+}
+
+/** Returns the last task of the slot with which each sleeping service wakes. */
+function* listSleptTasks(view: View): Steps<readonly Task[]> {
+  const services = yield* filterInSteps(view.table("services").by("scaled", "yes"), isAsleep);
+  const tasks = yield* mapInSteps(services, ({ id }) =>
+    [...serviceSlots(view, id).values()]
+      .filter(hasSlept)
+      .flatMap(({ newest }) => newest ?? [])
+      .slice(0, 1),
+  );
+  return tasks.flat();
 }
 
 function detectionMs(view: View, losesLeader: boolean): number {

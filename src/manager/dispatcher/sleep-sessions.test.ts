@@ -13,6 +13,8 @@ import type { ServiceJson } from "../../specs/engine-types.ts";
 import { computeProgress } from "../../stacks/cli/progress.ts";
 import type { SleepAnswer } from "../../wire/sleep.ts";
 import { assessService } from "../health/service-health.ts";
+import { simulateNodeLoss } from "../node-loss-simulation.ts";
+import { createTestRandom } from "../testing/random.ts";
 import { startLeader } from "../testing/route-leader.ts";
 import { testTaskSpec } from "../testing/rows.ts";
 
@@ -192,3 +194,31 @@ test.each(["full", "pause", "drain"] as const)(
     expect(running()).toHaveLength(1);
   },
 );
+
+test.each([
+  { isDrain: false, source: null, expected: { toNodeId: expect.any(String), volumes: [] } },
+  { isDrain: true, source: null, expected: { toNodeId: expect.any(String), volumes: [] } },
+  { isDrain: false, source: "data", expected: { volumes: ["data"] } },
+  {
+    isDrain: true,
+    source: "data",
+    expected: { toNodeId: null, reason: expect.stringContaining("which has volume data") },
+  },
+])("a forecast wakes a service: drain $isDrain, volume $source", async (row) => {
+  const base = testTaskSpec();
+  const mounts = row.source === null ? [] : [aMount({ kind: "volume", source: row.source })];
+  const task = { ...base, container: { ...base.container, mounts } };
+  const { swarm, run, running } = await start({}, task);
+  const lostNodeIds = new Set([running()[0]?.nodeId ?? ""]);
+  await run(40);
+  const outcomes = runToCompletion(
+    simulateNodeLoss(swarm.view, {
+      lostNodeIds,
+      isDrain: row.isDrain,
+      losesLeader: false,
+      now: swarm.cluster.clock.now(),
+      random: createTestRandom(1),
+    }),
+  );
+  expect(outcomes.filter(({ name }) => name === "web.1")).toMatchObject([row.expected]);
+});

@@ -53,8 +53,8 @@ export function findHold(task: Task, view: View): Hold | null {
 }
 
 /**
- * Nothing keeps room on its node for a sleeping service, and no prediction of a drain or a reboot
- * lists it. It therefore never wakes without its data, unless its own label allows that.
+ * Nothing keeps room on its node for a sleeping service, and no user watches its start. It therefore
+ * never wakes without its data, unless its own label allows that.
  */
 function holdForWake(task: Task, spec: ServiceSpec, view: View): Hold | null {
   if (task.lastNodeId === undefined || task.data === undefined || task.nodeId !== null) return null;
