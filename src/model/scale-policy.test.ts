@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { clampToRange, readScalePolicy } from "./scale-policy.ts";
+import { clampToRange, readScalePolicy, scaleWarnings } from "./scale-policy.ts";
 import type { ServiceSpec } from "./service.ts";
 import type { Labels } from "./stored.ts";
 import { aMount, aServiceSpec, aTaskSpec } from "./testing/rows.ts";
@@ -97,4 +97,12 @@ test.each<readonly [string, ServiceSpec]>([
   ["shoal.exclusive protects", scaled("1-4", cpu, exclusive)],
 ])("a refusal says: %s", (reason, spec) => {
   expect(() => validateServiceSpec(spec)).toThrow(reason);
+});
+
+test.each([
+  ["4", []],
+  ["70%", []],
+  ["70", [expect.stringContaining("write 70%")]],
+])("the warnings for the CPU target %s", (text, warnings) => {
+  expect(scaleWarnings(scaled("1-4", { cpu: text }))).toEqual(warnings);
 });

@@ -38,6 +38,9 @@ const metricLabels = [scaleCpu, scaleConnections, scaleRequests, scaleQueue];
 const sleepLabels = [scaleIdle, scaleIgnore];
 const dependentLabels = [...metricLabels, scalePerTask, scaleDownAfter, ...sleepLabels];
 
+/** A target of this many cores is probably a percentage without its sign. */
+const unlikelyCoresMin = 20;
+
 /** Specs are immutable, so they are parsed only once. */
 const policyCache = new WeakMap<ServiceSpec, ScalePolicy | null>();
 
@@ -59,6 +62,14 @@ export function validateScalePolicy(spec: ServiceSpec): void {
   const [label, reason] = findConflict(spec) ?? [];
   if (label === undefined || reason === undefined) return;
   throw invalidLabel(label.key, labelText(label, spec.labels) ?? "", reason);
+}
+
+export function scaleWarnings({ labels }: ServiceSpec): string[] {
+  const cpu = readLabel(scaleCpu, labels);
+  if (cpu === null || cpu.isPercent || cpu.value < unlikelyCoresMin) return [];
+  return [
+    `${scaleCpu.key}=${cpu.value} means ${cpu.value} cores for each task; for a share of the CPU reservation, write ${cpu.value}%`,
+  ];
 }
 
 function parsePolicy({ labels, task }: ServiceSpec): ScalePolicy | null {

@@ -25,6 +25,7 @@ import type { SwarmNode } from "../../membership/swarm-node.ts";
 import { parseConstraints } from "../../model/constraint.ts";
 import { contextLabels, selinuxWarnings } from "../../model/selinux.ts";
 import type { ServiceSpec } from "../../model/service.ts";
+import { scaleWarnings } from "../../model/scale-policy.ts";
 import { sleepWarnings } from "../../model/sleep-conflicts.ts";
 import { type Task, taskName } from "../../model/task.ts";
 import { isTerminal } from "../../model/task-state.ts";
@@ -199,6 +200,7 @@ function collectWarnings(view: View, spec: ServiceSpec, group: ActionGroup): str
     ...missingSecretWarnings(spec, view),
     ...blockedNodeWarnings(spec, view),
     ...trafficWarnings(view, group),
+    ...scaleWarnings(spec),
     ...sleepWarnings(spec),
   ];
 }

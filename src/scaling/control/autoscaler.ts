@@ -180,9 +180,10 @@ function isUpdating(service: Service, live: readonly Task[], view: View): boolea
   return state !== "completed" && state !== "rollback_completed";
 }
 
-function describeRest(needed: number, { max }: ScalePolicy, current: number): string {
+function describeRest(needed: number, { min, max }: ScalePolicy, current: number): string {
   if (needed > max) return `the load needs ${countReplicas(needed)}, but the maximum is ${max}`;
-  return needed < current ? "the count is at its minimum" : "the count matches the load";
+  if (needed >= current) return "the count matches the load";
+  return min === 0 ? "one task runs until the service sleeps" : "the count is at its minimum";
 }
 
 function describeLoad(metric: MetricJson | undefined): string {
