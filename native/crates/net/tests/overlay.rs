@@ -74,7 +74,7 @@ fn containers_reach_each_other_over_vxlan() {
         "vxlan": {"vni": VNI, "local": "10.77.0.1", "port": 4789, "mtu": 1450},
         "ports": ["v2", "v3"], "fdb": [{"mac": mac(4), "remote": "10.77.0.2"}], "neighbours": [{"address": "10.0.9.4", "mac": mac(4)}],
         "uplink": null, "services": [],
-    }], "bridges": [], "ports": []});
+    }], "bridges": [], "ports": [], "hasHolds": true});
     assert_eq!(one.network_dump().unwrap(), expected);
     apply_all(&one, first_host_ops.clone());
     assert_eq!(
