@@ -30,7 +30,7 @@ export function ignoredCountWarnings(
   ];
 }
 
-/** Returns the advice for a user who wants an autoscaled service to have this count. */
+/** Returns the instruction for setting a fixed replica count on an autoscaled service. */
 export function describeFixedCount(name: string, replicas: number): string {
   return replicas === 0
     ? "to stop the service, remove the labels shoal.scale and shoal.scale.* first"
