@@ -89,14 +89,22 @@ describe.skipIf(!hasDocker)("compared with Docker CLI 28 (skipped if it is not o
     const words = text
       .split(" ")
       .map((word) => (word.includes("{{") ? word.replaceAll("_", " ") : word));
-    const theirs = await docker(words);
-    const ours = await engine.run(...words);
     // Normalize the output. Docker prints an image's names in random order, and relative times can
     // differ by a second between the two runs.
     const inOrder = (out: string) =>
       (words[0] ?? "").startsWith("image")
         ? out.split("\n").sort()
         : out.replace(/\d+ seconds ago/g, "SS seconds ago");
+    const runBoth = async () => ({
+      earlier: await engine.run(...words),
+      theirs: await docker(words),
+      ours: await engine.run(...words),
+    });
+    let runs = await runBoth();
+    // A relative time such as "30 minutes ago" has advanced during the runs.
+    if (String(inOrder(runs.earlier.out)) !== String(inOrder(runs.ours.out)))
+      runs = await runBoth();
+    const { ours, theirs } = runs;
     expect({ ...ours, out: inOrder(ours.out), err: asDocker(ours.err) }).toEqual({
       ...theirs,
       out: inOrder(theirs.out),
