@@ -16,7 +16,7 @@ import { assessService } from "../health/service-health.ts";
 import { simulateNodeLoss } from "../node-loss-simulation.ts";
 import { createTestRandom } from "../testing/random.ts";
 import { startLeader } from "../testing/route-leader.ts";
-import { testTaskSpec } from "../testing/rows.ts";
+import { testDescription, testTaskSpec } from "../testing/rows.ts";
 
 const nodeIds = ["n1", "n2"];
 const idle: SleepAnswer = { kind: "idle", idleMs: null };
@@ -171,10 +171,7 @@ test.each(["started", "healthy"])("a start waits until a dependency is %s", asyn
 test.each(["full", "pause", "drain"] as const)(
   "a service does not wake without its volume if its node is %s",
   async (trouble) => {
-    const base = testTaskSpec({ reservations: { nanoCpus: 1e9, memoryBytes: 0 } });
-    const mounts = [aMount({ kind: "volume", source: "data" })];
-    const task = { ...base, container: { ...base.container, mounts } };
-    const { swarm, spec, web, run, running, connect } = await start({}, task);
+    const { swarm, spec, web, run, running, connect } = await start({}, taskWithVolume(1e9));
     const node = swarm.cluster.node(running()[0]?.nodeId ?? "");
     await run(40);
     swarm.cluster.setNode(
@@ -194,6 +191,45 @@ test.each(["full", "pause", "drain"] as const)(
     expect(running()).toHaveLength(1);
   },
 );
+
+function taskWithVolume(nanoCpus = 0): TaskSpec {
+  const base = testTaskSpec({ reservations: { nanoCpus, memoryBytes: 0 } });
+  const mounts = [aMount({ kind: "volume", source: "data" })];
+  return { ...base, container: { ...base.container, mounts } };
+}
+
+test.each([
+  ["active", "ready", /its next client wakes it$/],
+  ["active", "down", /may wait because node n\d, which has volume data, is down$/],
+  ["drain", "ready", /may wait because node n\d, which has volume data, is drained$/],
+] as const)(
+  "the verdict of a service whose node is %s and %s",
+  async (availability, state, end) => {
+    const { swarm, web, run, running } = await start({}, taskWithVolume());
+    const node = swarm.cluster.node(running()[0]?.nodeId ?? "");
+    await run(40);
+    swarm.cluster.setNode(node.id, { state, spec: { ...node.spec, availability } });
+    const health = runToCompletion(assessService(web(), swarm.view, swarm.cluster.clock.now()));
+    expect(health).toMatchObject({ state: "sleeping", summary: expect.stringMatching(end) });
+  },
+);
+
+test("a service with a priority evicts the task that took its room beside its volume", async () => {
+  const nanoCpus = testDescription().resources.nanoCpus;
+  const labels = { "shoal.priority": "10" };
+  const { swarm, run, running, connect } = await start(labels, taskWithVolume(nanoCpus));
+  const nodeId = running()[0]?.nodeId;
+  await run(40);
+  const task = testTaskSpec({ reservations: { nanoCpus, memoryBytes: 0 } });
+  const mode = { kind: "replicated", replicas: 2 } as const;
+  await swarm.put({ ...routedSpec("other", null), task, mode });
+  await run(2);
+  expect(swarm.cluster.running(swarm.service("other").id)).toHaveLength(2);
+  connect();
+  await run(5);
+  expect(running()).toMatchObject([{ nodeId }]);
+  expect(swarm.cluster.running(swarm.service("other").id)).toHaveLength(1);
+});
 
 test.each([
   { isDrain: false, source: null, expected: { toNodeId: expect.any(String), volumes: [] } },

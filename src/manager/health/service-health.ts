@@ -16,6 +16,7 @@ import {
   surveyOwnStack,
 } from "../../policy/control/refused-clients.ts";
 import { hasAllowFrom } from "../../policy/model/network-policy.ts";
+import { describeAbsentData } from "../../sleep/control/absent-data.ts";
 import type { View } from "../../store/types.ts";
 import { findRemovedFile } from "../orchestrator/update.ts";
 import { adviseOnCondition, conditionAdvice } from "./condition-advice.ts";
@@ -99,8 +100,10 @@ function judgeService(
   const count = `${running} of ${wanted} tasks running`;
   const sleep = readSleep(service);
   if (sleep?.phase === "asleep") {
-    const summary = `asleep since ${formatMinute(sleep.since)}; its next client wakes it`;
-    return { state: "sleeping", summary };
+    const absence = describeAbsentData(service, view);
+    const outlook =
+      absence === null ? "its next client wakes it" : `its next client may wait because ${absence}`;
+    return { state: "sleeping", summary: `asleep since ${formatMinute(sleep.since)}; ${outlook}` };
   }
   const update = service.updateStatus;
   if (update?.state === "paused" || update?.state === "rollback_paused") {
