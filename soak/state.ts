@@ -79,7 +79,9 @@ const openUpdateStates = new Set(["updating", "paused", "rollback_started", "rol
 export const stackOf = ({ Spec }: Service): string | undefined =>
   Spec.Labels?.["com.docker.stack.namespace"];
 export const isJob = ({ Spec }: Service): boolean => Spec.Mode.ReplicatedJob !== undefined;
-export const replicasOf = ({ Spec }: Service): number => Spec.Mode.Replicated?.Replicas ?? 1;
+/** Returns the number of tasks that should run now. */
+export const replicasOf = ({ Spec, SleepStatus }: Service): number =>
+  SleepStatus?.State === "asleep" ? 0 : (Spec.Mode.Replicated?.Replicas ?? 1);
 export const portOf = ({ Spec }: Service): number | undefined =>
   Spec.EndpointSpec?.Ports?.[0]?.PublishedPort;
 export const hasOpenUpdate = ({ UpdateStatus }: Service): boolean =>

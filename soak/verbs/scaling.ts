@@ -34,7 +34,7 @@ const autoscale: Verb = {
     try {
       await run(`docker network create --driver overlay ${name}`);
       await run(
-        `docker service create -d --no-resolve-image --name ${name} --network ${name} --replicas 3 ${flags} ${images.server}`,
+        `docker service create -d --no-resolve-image --name ${name} --network ${name} --replicas 3 ${flags} ${images.server} /server web`,
       );
       await run(`docker service update -d --no-resolve-image --replicas 1 --force ${name}`);
       await operator.site.sleep(random.pick([1_000, 25_000]));

@@ -23,7 +23,7 @@ const sleepAndWake: Verb = {
     const flags = `--publish ${port}:80 ${labels.map((label) => `--label ${label}`).join(" ")}`;
     try {
       await run(
-        `docker service create -d --no-resolve-image --name ${name} ${flags} ${images.server}`,
+        `docker service create -d --no-resolve-image --name ${name} ${flags} ${images.server} /server web`,
       );
       await operator.expect("sleep", "an idle service does not sleep", findWakefulness, sleepMsMax);
       const explanation = await run(`shoal service explain ${name}`);
