@@ -58,7 +58,7 @@ export const savesBytesMax: number = 64 * 1024 * 1024;
  * heartbeats are not delayed.
  */
 export const appliesPerTurnMax = 1_024;
-export const appliesPerTurnBytesMax: number = 256 * 1024;
+export const appliesPerTurnBytesMax: number = 96 * 1024;
 /**
  * The maximum time that a new commit index waits for an append with entries. Follower reads are not
  * delayed, because the heartbeat that confirms them also carries the index.

@@ -1,14 +1,14 @@
 /** Limits of the controller loop. */
 
-/** Maximum number of action groups in one entry. */
-export const groupsPerEntryMax = 512;
+/** Maximum number of action groups in one entry, which every manager applies without a pause. */
+export const groupsPerEntryMax = 128;
 /**
  * Maximum JSON size of one entry's groups, which overestimates their encoded size. A single larger
  * group gets its own entry.
  */
-export const jsonBytesPerEntryMax = 1_000_000;
+export const jsonBytesPerEntryMax = 250_000;
 /** Maximum number of entries in flight. Further keys wait and are then reconciled together. */
-export const entriesInFlightMax = 4;
+export const entriesInFlightMax = 8;
 /** The delay before the keys of a failed proposal are reconciled again. */
 export const proposeRetryMs = 200;
 /** Maximum number of keys that one controller reconciles in one pass. */

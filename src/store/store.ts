@@ -105,6 +105,7 @@ class ReplicatedStore implements Store {
       if (done === true) return () => this.#replaceTables(value, tables);
       const name = tableNames.find((known) => known === value.table);
       if (name !== undefined) yield* loadRows(tables, name, value.rows as readonly Stored[]);
+      yield;
     }
   }
 

@@ -18,7 +18,7 @@ const fixArray = 0x90;
 const array32 = 0xdd;
 const map32 = 0xdf;
 const bin32 = 0xc6;
-const copyBytesPerStep = 4 * 1024 * 1024;
+const copyBytesPerStep = 1024 * 1024;
 
 /**
  * The record extension is disabled, so that any later version can decode each entry independently.

@@ -79,7 +79,7 @@ export const raftSilentPingsMax = 3;
  * The number of snapshot rows encoded in one event loop iteration, so that heartbeats are not
  * delayed.
  */
-export const snapshotRowsPerSliceMax = 1_000;
+export const snapshotRowsPerSliceMax = 250;
 /** Maximum size of one snapshot chunk. */
 export const raftSnapshotChunkBytesMax: number = 256 * 1024;
 /**

@@ -15,7 +15,7 @@ const NONCE_BYTES = 12;
 const SALT_BYTES = 8;
 const TAG_BYTES = 16;
 /** Large data is processed in slices. One call would block the event loop, and fails at 2 GiB. */
-const SLICE_BYTES = 4 * 1024 * 1024;
+const SLICE_BYTES = 1024 * 1024;
 
 /**
  * Loads the data keys from `file`. If there are none, a key is generated and is saved by
