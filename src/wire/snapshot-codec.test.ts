@@ -9,7 +9,7 @@ import {
   encodeWithBytesInSteps,
 } from "./codec.ts";
 
-const tasks = Array.from({ length: 2_005 }, (_, at) => aTask(`t${at}`));
+const tasks = Array.from({ length: 505 }, (_, at) => aTask(`t${at}`));
 const snapshot = { index: 7, tables: { nodes: [], tasks, services: [] } };
 
 test.each([
@@ -18,8 +18,8 @@ test.each([
 ])("a snapshot that was encoded %s is decoded in steps", (_how, data) => {
   const batches = [...decodeStore(data)];
   expect(batches.map(({ table, rows }) => `${rows.length} ${table}`)).toEqual([
-    "1000 tasks",
-    "1000 tasks",
+    "250 tasks",
+    "250 tasks",
     "5 tasks",
   ]);
   expect(JSON.stringify(batches.flatMap(({ rows }) => rows)) === JSON.stringify(tasks)).toBe(true);
@@ -30,7 +30,7 @@ test.each([
 
 test("a record with large bytes is encoded in steps", () => {
   const state = Buffer.alloc(9 * 1024 * 1024, "0123456");
-  expect([...encodeWithBytesInSteps({ term: 3 }, "state", state)]).toHaveLength(2);
+  expect([...encodeWithBytesInSteps({ term: 3 }, "state", state)]).toHaveLength(9);
   const data = runToCompletion(encodeWithBytesInSteps({ term: 3 }, "state", state));
   const record = decode(data, "a record") as { term: number; state: Uint8Array };
   expect([record.term, state.equals(record.state)]).toEqual([3, true]);
