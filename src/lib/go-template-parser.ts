@@ -35,19 +35,24 @@ export type Node =
   | (Block & { readonly kind: "range"; readonly names: readonly string[] });
 
 type Token = { readonly text: string } | ActionLocation;
-interface Context {
+interface ParseOptions {
   /** The functions that the template may call, by name. */
   readonly functions: object;
   /** Whether a field may be a method, and so may be given arguments. */
   readonly hasMethods?: boolean;
   readonly steps: WorkBudget;
 }
+interface Context extends ParseOptions {
+  /** The operands by their text. Long templates repeat a few, and sharing them shortens garbage collection. */
+  readonly terms: Map<string, Expression>;
+}
 
 /** Throws a TemplateError if the template is invalid or exceeds a limit. */
-export function parseTemplate(text: string, context: Context): readonly Node[] {
+export function parseTemplate(text: string, options: ParseOptions): readonly Node[] {
   if (text.length > templateLengthMax) {
     throw new TemplateError(`the template has more than ${templateLengthMax} characters`);
   }
+  const context: Context = { ...options, terms: new Map() };
   return new BlockParser(tokenize(text, context.steps), context).nodes([], 0);
 }
 
@@ -65,7 +70,10 @@ function tokenize(text: string, steps: WorkBudget): Token[] {
   const tokens: Token[] = [];
   for (let position = 0; ; ) {
     const open = text.indexOf("{{", position);
-    if (open < 0) return [...tokens, { text: text.slice(position) }];
+    if (open < 0) {
+      tokens.push({ text: text.slice(position) });
+      return tokens;
+    }
     const close = text.indexOf("}}", open);
     if (close < 0) {
       throw Object.assign(new TemplateError("unclosed action"), {
@@ -75,12 +83,12 @@ function tokenize(text: string, steps: WorkBudget): Token[] {
     steps.spend(1);
     let action = text.slice(open + 2, close);
     let before = text.slice(position, open);
-    if (/^-\s/.test(action)) {
+    if (action.startsWith("-") && /^-\s/.test(action)) {
       before = before.trimEnd();
       action = action.slice(1);
     }
     position = close + 2;
-    if (/\s-$/.test(action)) {
+    if (action.endsWith("-") && /\s-$/.test(action)) {
       action = action.slice(0, -1);
       while (/\s/.test(text[position] ?? "")) position += 1;
     }
@@ -129,8 +137,9 @@ class BlockParser {
     if (word === "if" || word === "with" || word === "range") {
       return this.#block(word, location, action.slice(word.length).trim(), incrementDepth(depth));
     }
-    const [, name, value] = /^(\$\w+)\s*:?=\s*(\S.*)$/s.exec(action) ?? [];
-    const expression = parseExpression(value ?? action, this.#context, depth);
+    const assignment = /^(\$\w+)\s*:?=\s*(\S.*)$/s.exec(action);
+    const name = assignment?.[1];
+    const expression = parseExpression(assignment?.[2] ?? action, this.#context, depth);
     return name === undefined
       ? { kind: "print", place: location, expression }
       : { kind: "set", place: location, name, expression };
@@ -182,9 +191,11 @@ class ExpressionParser {
   readonly #words: readonly string[];
   readonly #functions: object;
   readonly #hasMethods: boolean;
+  readonly #terms: Map<string, Expression>;
   #position = 0;
 
-  constructor(text: string, { functions, hasMethods = false, steps }: Context) {
+  constructor(text: string, { functions, hasMethods = false, steps, terms }: Context) {
+    this.#terms = terms;
     this.#hasMethods = hasMethods;
     this.#text = text;
     this.#words = lex(text, steps);
@@ -224,11 +235,11 @@ class ExpressionParser {
       this.#position += 1;
       terms.push(name === "(" ? this.#parenthesized(incrementDepth(depth)) : this.#term(name));
     }
-    const [first, ...args] = terms;
+    const first = terms[0];
     if (first === undefined) throw new TemplateError("missing value for command");
-    if (args.length === 0) return first;
+    if (terms.length === 1) return first;
     if (this.#takesArguments(first) && (firstWord !== "(" || first.kind === "field"))
-      return { ...first, args };
+      return { ...first, args: terms.slice(1) };
     throw new TemplateError(`can't give argument to non-function ${firstWord}`);
   }
 
@@ -244,7 +255,13 @@ class ExpressionParser {
     return term.kind === "call" || (this.#hasMethods && term.kind === "field");
   }
 
-  #term(value: string): Expression {
+  #term(word: string): Expression {
+    const term = this.#terms.get(word) ?? this.#parseTerm(word);
+    this.#terms.set(word, term);
+    return term;
+  }
+
+  #parseTerm(value: string): Expression {
     if (value === ".") return { kind: "field", from: null, path: [] };
     if (value.startsWith("."))
       return { kind: "field", from: null, path: value.slice(1).split(".") };

@@ -14,6 +14,10 @@ test.each([
   ["many shallow values", `[${"[[]],".repeat(1_000)}0]`, null],
   ["brackets and escapes in a string", JSON.stringify(`\\"${"[,".repeat(400_000)}`), null],
   ["nesting after an escaped backslash", `["\\\\",${nested(200)}]`, "is nested"],
+  ["nesting after an escaped quote", `["\\\\\\"${nested(200).replaceAll('"', "")}"]`, null],
+  ["nesting after an empty string", `["",${nested(200)}]`, "is nested"],
+  ["nesting after text that is not ASCII", `["Ģ∢",${nested(200)}]`, "is nested"],
+  ["brackets in a string that does not end", `"${"[".repeat(200)}`, null],
   ["the most values", list(jsonValuesMax), null],
   ["one value more", list(jsonValuesMax + 1), "body has more than 300000 values"],
 ])("%s", (_, text, message) => {

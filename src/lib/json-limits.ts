@@ -17,17 +17,16 @@ export const jsonValuesMax = 300_000;
  * error.
  */
 export function checkJsonLimits(json: string | Uint8Array, description: string): void {
-  const codeAt =
-    typeof json === "string" ? (at: number) => json.charCodeAt(at) : (at: number) => json[at];
+  // The structure consists of ASCII characters, so the bytes need no decoding.
+  const text =
+    typeof json === "string"
+      ? json
+      : Buffer.from(json.buffer, json.byteOffset, json.byteLength).toString("latin1");
   let depth = 0;
   let values = 1;
-  let inString = false;
-  for (let at = 0; at < json.length; at++) {
-    const code = codeAt(at);
-    if (inString) {
-      if (code === backslash) at++;
-      else if (code === quote) inString = false;
-    } else if (code === quote) inString = true;
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code === quote) at = findClosingQuote(text, at);
     else if (code === closeBracket || code === closeBrace) depth--;
     else if ((code === openBracket || code === openBrace) && ++depth > jsonDepthMax) {
       throw failure("invalid", `${description} is nested more than ${jsonDepthMax} levels deep`);
@@ -35,6 +34,16 @@ export function checkJsonLimits(json: string | Uint8Array, description: string):
       throw failure("invalid", `${description} has more than ${jsonValuesMax} values`);
     }
   }
+}
+
+/** Returns the position of the quote that ends the string at `open`, or the length of the text. */
+function findClosingQuote(text: string, open: number): number {
+  for (let at = text.indexOf('"', open + 1); at >= 0; at = text.indexOf('"', at + 1)) {
+    let backslashes = 0;
+    while (text.charCodeAt(at - 1 - backslashes) === backslash) backslashes++;
+    if (backslashes % 2 === 0) return at;
+  }
+  return text.length;
 }
 
 /**

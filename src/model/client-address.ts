@@ -43,7 +43,7 @@ export function checkClientAddressLabels({
   labels,
   ports,
 }: Pick<ServiceSpec, "labels" | "ports">): void {
-  for (const [label, value] of Object.entries(labels)) {
+  for (const label of Object.keys(labels)) {
     if (!label.startsWith(`${publishLabel}.`)) continue;
     const portText = label.slice(publishLabel.length + 1);
     const isPublished = ports.some(
@@ -53,7 +53,7 @@ export function checkClientAddressLabels({
     if (isPublished) continue;
     throw invalidLabel(
       label,
-      value,
+      labels[label] ?? "",
       `the service does not publish port ${portText} in ingress mode; use ${publishLabel} to configure all ports`,
     );
   }

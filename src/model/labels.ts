@@ -610,9 +610,10 @@ export function findLabel(key: string): LabelDefinition | undefined {
 
 /** Throws ShoalError("invalid") for the first label of this target that has an invalid value. */
 export function validateLabelValues(target: LabelTarget, labels: Labels): void {
-  for (const [key, text] of Object.entries(labels)) {
+  for (const key of Object.keys(labels)) {
     const definition = key.startsWith("shoal.") ? findLabel(key) : undefined;
     if (definition === undefined || !definition.targets.includes(target)) continue;
+    const text = labels[key] ?? "";
     if (definition.parser.parse(text) !== undefined) continue;
     throw invalidLabel(key, text, `expected ${definition.parser.expected}`);
   }

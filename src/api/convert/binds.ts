@@ -37,7 +37,7 @@ export function readContainerMounts(
 ): readonly Mount[] {
   const lists = [
     hostConfig.strings("Binds"),
-    hostConfig.objects("Mounts"),
+    hostConfig.objects("Mounts", () => null),
     Object.keys(hostConfig.textMap("Tmpfs")),
     config.keys("Volumes"),
   ];
@@ -48,7 +48,7 @@ export function readContainerMounts(
   );
   const mounts = [
     ...hostConfig.strings("Binds").map((bind) => readBind(bind, volumeDriver)),
-    ...hostConfig.objects("Mounts").map(readContainerMount),
+    ...hostConfig.objects("Mounts", readContainerMount),
     ...Object.entries(hostConfig.textMap("Tmpfs")).map(([target, text]) => readTmpfs(target, text)),
   ];
   const usedTargets = new Set<string>();

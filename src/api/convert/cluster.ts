@@ -122,7 +122,7 @@ function readSpec(fields: GoJsonReader): Partial<ClusterSpec> {
       heartbeatIsSet === false ? defaultClusterSpec.heartbeatPeriodNs : heartbeatNs,
     heartbeatIsSet,
     nodeCertExpiryNs: ca?.number("NodeCertExpiry") || null,
-    externalCas: ca === null ? null : ca.objects("ExternalCAs").map(readExternalCa),
+    externalCas: ca === null ? null : ca.objects("ExternalCAs", readExternalCa),
     forceRotate: ca?.number("ForceRotate", "uint64") || null,
     autoLockManagers: encryption?.flagOrNull("AutoLockManagers") ?? null,
   };

@@ -45,8 +45,8 @@ export function readContainerSpec(task: GoJsonReader): ContainerSpec {
     tty: fields.flag("TTY"),
     openStdin: fields.flag("OpenStdin"),
     health: readHealth(fields),
-    secrets: fields.objects("Secrets").map((reference) => readFileReference(reference, "Secret")),
-    configs: fields.objects("Configs").map((reference) => readFileReference(reference, "Config")),
+    secrets: fields.objects("Secrets", (reference) => readFileReference(reference, "Secret")),
+    configs: fields.objects("Configs", (reference) => readFileReference(reference, "Config")),
     registryAuth: null,
   };
   fields.rejectUnknownFields();
@@ -95,7 +95,7 @@ export function writeContainerSpec(spec: ContainerSpec, includeDefaults: boolean
 }
 
 export function readUlimits(fields: GoJsonReader): ContainerSpec["ulimits"] {
-  return fields.objects("Ulimits").map((limit) => {
+  return fields.objects("Ulimits", (limit) => {
     const result = {
       name: limit.text("Name"),
       soft: limit.number("Soft"),

@@ -34,7 +34,8 @@ export class GoJsonReader {
     if (value === null || value === undefined) return;
     if (typeof value !== "object" || Array.isArray(value))
       throw typeMismatch(value, location, "object");
-    for (const [name, item] of Object.entries(value)) {
+    for (const name of Object.keys(value)) {
+      const item: unknown = Reflect.get(value, name);
       // A null leaves the field as it is, which matters if the field also occurs in another case.
       if (item !== null) this.#values.set(name.toLowerCase(), { name, value: item });
     }
@@ -135,8 +136,10 @@ export class GoJsonReader {
     if (typeof value !== "object" || Array.isArray(value)) {
       throw typeMismatch(value, this.#fieldLocation(name), "map[string]string");
     }
-    const values = Object.values(value);
-    requireAtMost(mapEntriesMax, `entries in ${this.#fieldLocation(name).path}`, values.length);
+    // `Object.values` is several times slower than `Object.keys` on a large object.
+    const keys = Object.keys(value);
+    requireAtMost(mapEntriesMax, `entries in ${this.#fieldLocation(name).path}`, keys.length);
+    const values = keys.map((key): unknown => Reflect.get(value, key));
     for (const item of values) {
       if (item !== null && typeof item !== "string") {
         throw typeMismatch(item, this.#fieldLocation(name), "string");
@@ -152,11 +155,15 @@ export class GoJsonReader {
     return value === null ? null : new GoJsonReader(value, this.#fieldLocation(name));
   }
 
-  objects(name: string): readonly GoJsonReader[] {
+  /**
+   * Reads a list of objects with `read`. Only one reader exists at a time, because keeping one for
+   * each entry of a long list causes long garbage collection pauses.
+   */
+  objects<T>(name: string, read: (entry: GoJsonReader) => T): T[] {
     const values = this.#list(name, "struct");
     const location = this.#fieldLocation(name);
     requireAtMost(listObjectsMax, `entries in ${location.path}`, values.length);
-    return values.map((value) => new GoJsonReader(value, location));
+    return values.map((value) => read(new GoJsonReader(value, location)));
   }
 
   /**

@@ -213,7 +213,7 @@ function readDeviceLimits(
   name: string,
   value: "Weight" | "Rate",
 ): readonly DeviceLimit[] {
-  return hostConfig.objects(name).map((limit) => {
+  return hostConfig.objects(name, (limit) => {
     const parsed = { path: limit.text("Path"), value: limit.number(value, "uint64") };
     limit.rejectUnknownFields();
     return parsed;

@@ -16,7 +16,7 @@ const kinds = ["bind", "volume", "tmpfs", "image"] as const;
 
 /** Reads `Mounts`. Rejects the unsupported types npipe and cluster. */
 export function readMounts(fields: GoJsonReader): readonly Mount[] {
-  return fields.objects("Mounts").map(readMount);
+  return fields.objects("Mounts", readMount);
 }
 
 /** Converts a mount to Docker's JSON. */

@@ -166,7 +166,7 @@ function readIpam(fields: GoJsonReader, hasIpv6: boolean): Ipam {
     throw ipam.unsupported(`the IPAM driver ${driver} is not supported yet`);
   }
   const options = ipam.has("Options") ? { ipamOptions: ipam.textMap("Options") } : {};
-  const pools = ipam.objects("Config").map((pool): Pool => {
+  const pools = ipam.objects("Config", (pool): Pool => {
     const parsed = {
       subnet: pool.textOrNull("Subnet"),
       gateway: pool.textOrNull("Gateway"),

@@ -32,10 +32,7 @@ export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
   return host.entries("PortBindings").flatMap(({ key, entry }): readonly PublishedPort[] => {
     const { first: target, last, protocol } = portRange(key);
     if (last !== target) throw invalidPortError(key);
-    const bindings = entry.objects(key);
-    // A port without bindings is published on a free host port.
-    if (bindings.length === 0) return [{ name: "", protocol, target, published: 0, mode: "host" }];
-    return bindings.map((binding): PublishedPort => {
+    const bindings = entry.objects(key, (binding): PublishedPort => {
       const address = binding.text("HostIp");
       const hostPorts = binding.text("HostPort");
       binding.rejectUnknownFields();
@@ -50,6 +47,9 @@ export function readPortBindings(host: GoJsonReader): readonly PublishedPort[] {
         ...readHostAddress(address, protocol, binding),
       };
     });
+    // A port without bindings is published on a free host port.
+    if (bindings.length === 0) return [{ name: "", protocol, target, published: 0, mode: "host" }];
+    return bindings;
   });
 }
 
@@ -61,7 +61,7 @@ export function emptyBindingWarnings(body: unknown): readonly string[] {
     "HostConfig",
   );
   const empty = (host?.entries("PortBindings") ?? []).filter(
-    ({ key, entry }) => entry.objects(key).length === 0,
+    ({ key, entry }) => entry.objects(key, () => null).length === 0,
   );
   if (empty.length === 0) return [];
   const ports = empty.map(({ key }) => key).join(", ");

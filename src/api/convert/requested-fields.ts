@@ -69,7 +69,7 @@ function readHostFields(
   return omitEmpty({
     PortBindings: isNormal ? null : bindings,
     ExtraHosts: host.strings("ExtraHosts"),
-    Devices: host.objects("Devices").map((device) => ({
+    Devices: host.objects("Devices", (device) => ({
       PathOnHost: device.text("PathOnHost"),
       PathInContainer: device.text("PathInContainer"),
       CgroupPermissions: device.text("CgroupPermissions"),
@@ -88,9 +88,10 @@ function readBindings(host: GoJsonReader): Record<string, object[]> {
   const map: Record<string, object[]> = {};
   for (const { key, entry } of host.entries("PortBindings")) {
     const { first, protocol } = portRange(key);
-    const bindings = entry
-      .objects(key)
-      .map((binding) => ({ HostIp: binding.text("HostIp"), HostPort: binding.text("HostPort") }));
+    const bindings = entry.objects(key, (binding) => ({
+      HostIp: binding.text("HostIp"),
+      HostPort: binding.text("HostPort"),
+    }));
     const port = `${first}/${protocol}`;
     map[port] = (map[port] ?? []).concat(
       bindings.length > 0 ? bindings : [{ HostIp: "", HostPort: "" }],

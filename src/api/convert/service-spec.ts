@@ -155,7 +155,7 @@ function writeUpdateConfig(config: UpdateConfig): object {
 function readEndpointSpec(fields: GoJsonReader): Pick<ServiceSpec, "endpointMode" | "ports"> {
   const endpoint = fields.object("EndpointSpec");
   if (endpoint === null) return { endpointMode: null, ports: [] };
-  const ports = endpoint.objects("Ports").map(readPort);
+  const ports = endpoint.objects("Ports", readPort);
   const mode = endpoint.text("Mode").toLowerCase();
   endpoint.rejectUnknownFields();
   // dockerd reports the default mode too, and Traefik ignores virtual IPs without it.

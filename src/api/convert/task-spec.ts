@@ -78,7 +78,7 @@ export function writeTaskSpec(spec: TaskSpec, includeDefaults: boolean): Record<
 
 /** Reads the `Networks` field of a task, or of a service for older clients. */
 export function readNetworks(fields: GoJsonReader): readonly NetworkAttachmentSpec[] {
-  const networks = fields.objects("Networks").map((network): NetworkAttachmentSpec => {
+  const networks = fields.objects("Networks", (network): NetworkAttachmentSpec => {
     const driverOptions = network.textMap("DriverOpts");
     validateEndpointOptions(driverOptions);
     const attachment = { target: network.text("Target"), aliases: network.strings("Aliases") };
@@ -122,7 +122,7 @@ function readReservations(
       nanoCpus: reservations.number("NanoCPUs"),
       memoryBytes: reservations.number("MemoryBytes"),
     },
-    genericReservations: reservations.objects("GenericResources").map(readGenericReservation),
+    genericReservations: reservations.objects("GenericResources", readGenericReservation),
   };
   reservations.rejectUnknownFields();
   return parsed;
@@ -210,9 +210,9 @@ function readPlacement(task: GoJsonReader): Placement | null {
   if (placement === null) return null;
   const parsed: Placement = {
     constraints: placement.strings("Constraints"),
-    spreadOver: placement.objects("Preferences").map(readSpread),
+    spreadOver: placement.objects("Preferences", readSpread),
     maxReplicas: placement.number("MaxReplicas", "uint64"),
-    platforms: placement.objects("Platforms").map((platform) => {
+    platforms: placement.objects("Platforms", (platform) => {
       const parsedPlatform = {
         os: platform.text("OS"),
         architecture: platform.text("Architecture"),

@@ -144,7 +144,7 @@ async function readPull(
   context: ApiContext,
 ): Promise<PluginPull> {
   const body = GoJsonReader.root({ Privileges: await readJson(request) }, "plugin pull", "Plugin");
-  const privileges = body.objects("Privileges").map((privilege) => ({
+  const privileges = body.objects("Privileges", (privilege) => ({
     Name: privilege.text("Name"),
     Description: privilege.text("Description"),
     Value: privilege.strings("Value"),
