@@ -3,6 +3,7 @@
  * their decisions are proposed in batches.
  */
 
+import { changesOnlyRoundTrip } from "../distance/control/changes.ts";
 import { AssertionError, assert } from "../lib/assert.ts";
 import { after, type Clock, monotonic } from "../lib/clock.ts";
 import { errorMessage, ShoalError } from "../lib/errors.ts";
@@ -156,9 +157,10 @@ class Leadership {
 
   #observe(committed: Committed): void {
     const view = this.#options.store.view();
+    const changes = committed.changes.filter((change) => !changesOnlyRoundTrip(change));
     for (const controller of this.#options.controllers) {
       try {
-        for (const change of committed.changes) {
+        for (const change of changes) {
           this.#markKeysReady(controller, controller.keysForChange(change, view));
         }
       } catch (error) {

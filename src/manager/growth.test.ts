@@ -42,6 +42,13 @@ async function createSwarm(size: number) {
 }
 type Swarm = Awaited<ReturnType<typeof createSwarm>>;
 
+async function startControllers(swarm: Swarm): Promise<void> {
+  const controllers = createControllers(swarm.clock, () => new Set());
+  const random = createTestRandom();
+  createControllerLoop({ ...swarm, controllers, random, log: silentLog }).start();
+  await swarm.clock.advance(20);
+}
+
 /** Each function prepares the swarm, and returns the work that is counted. */
 const operations: Record<string, (swarm: Swarm) => Promise<() => unknown> | (() => unknown)> = {
   "a heartbeat":
@@ -50,16 +57,23 @@ const operations: Record<string, (swarm: Swarm) => Promise<() => unknown> | (() 
       agents[0]?.deliver({ kind: "heartbeat", sequence: 1 }),
   "a join": async (swarm) => {
     const { clock, proposer, connect } = swarm;
-    const controllers = createControllers(clock, () => new Set());
-    const random = createTestRandom();
-    createControllerLoop({ ...swarm, controllers, random, log: silentLog }).start();
-    await clock.advance(20);
+    await startControllers(swarm);
     return async () => {
       proposer.commit([
         insertRow("nodes", testNode("new", { state: "unknown", description: null })),
       ]);
       connect("new");
       await clock.advance(20);
+    };
+  },
+  "a new round trip of a node": async (swarm) => {
+    await startControllers(swarm);
+    return async () => {
+      const node = present(swarm.view().table("nodes").get("w0"), "the node");
+      const roundTrip = { medianMs: 40, variationMs: 5 };
+      const description = { ...present(node.description, "its description"), roundTrip };
+      swarm.proposer.commit([updateRow("nodes", node, { description })]);
+      await swarm.clock.advance(20);
     };
   },
   "a new session on a network":
