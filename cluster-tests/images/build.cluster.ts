@@ -262,6 +262,72 @@ RUN --mount=type=secret,id=key test "$(cat /run/secrets/key)" = hid-7c1e && echo
   expect(out).toBe("");
 }, 60_000);
 
+/** Builds `name` with BuildKit's protocol from a Dockerfile that has only a FROM instruction. */
+async function buildAlias(name: string, base: string, options: Record<string, string> = {}) {
+  const { error } = await runClientBuild(node.socket, {
+    files: { Dockerfile: `FROM ${base}\n` },
+    options,
+    outputs: [{ type: "moby", attributes: { name } }],
+  });
+  expect(error).toBeNull();
+}
+const inspect = (format: string, name: string) =>
+  node.docker("image", "inspect", "-f", format, name);
+
+test.each([
+  ["an imported image", "import", "-c", "ENV PATH=/bin", "base.tar", "base:1"],
+  ["an image of another builder", "load", "-i", "base.tar"],
+])(
+  "a Dockerfile with only FROM gives %s another name, and changes nothing else",
+  async (_name, ...command) => {
+    const folder = await contextOf({
+      "config.json": JSON.stringify({
+        os: "linux",
+        architecture: "amd64",
+        config: { Env: ["PATH=/bin"] },
+        rootfs: { type: "layers", diff_ids: [] },
+        history: [{ created_by: "ENV PATH=/bin", empty_layer: true }],
+      }),
+      "manifest.json": JSON.stringify([
+        { Config: "config.json", RepoTags: ["base:1"], Layers: [] },
+      ]),
+    });
+    const listImages = async () => (await node.docker("images", "-aq")).split("\n").sort();
+    const before = await listImages();
+    await must("tar", [
+      "-C",
+      folder,
+      "-cf",
+      join(folder, "base.tar"),
+      "config.json",
+      "manifest.json",
+    ]);
+    await node.docker(...command.map((word) => (word === "base.tar" ? join(folder, word) : word)));
+    const id = await inspect("{{.Id}}", "base:1");
+    await buildAlias("alias:1", "base:1");
+    expect(await inspect("{{.Id}} [{{.Parent}}]", "alias:1")).toBe(`${id} []`);
+    expect(await node.docker("history", "-q", "--no-trunc", "base:1")).toBe(id);
+    expect(await node.docker("rmi", "alias:1", "base:1")).toContain(`Deleted: ${id}`);
+    expect(await listImages()).toEqual(before);
+  },
+  60_000,
+);
+
+test("two images that are built from each other have a history, and can be removed", async () => {
+  await build({ Dockerfile: "FROM busybox\nENV PATH=/bin\n" }, "-t", "mutual:1");
+  const [id = "", parent = "", architecture = ""] = (
+    await inspect("{{.Id}} {{.Parent}} {{.Architecture}}", "mutual:1")
+  ).split(" ");
+  const [own, other] = [`linux/${architecture}`, "linux/s390x"];
+  // Another platform changes the image without adding a step, and the next build changes it back.
+  await buildAlias("mutual:2", `--platform=${own} mutual:1`, { platform: other });
+  await buildAlias("mutual:3", `--platform=${other} mutual:2`, { platform: own });
+  expect(await inspect("{{.Parent}}", "mutual:2")).toBe(id);
+  expect(await inspect("{{.Id}} {{.Parent}}", "mutual:3")).toBe(`${id} ${parent}`);
+  expect(await node.docker("history", "-q", "--no-trunc", "mutual:1")).toBe(`${id}\n${parent}`);
+  expect(await node.docker("rmi", "mutual:1", "mutual:2", "mutual:3")).toContain(`Deleted: ${id}`);
+}, 60_000);
+
 test("a build accepts other builds, images and directories as named contexts", async () => {
   const first = "FROM busybox\nRUN echo 1 > /one\nENV A=env\n";
   const { definition } = await runClientBuild(node.socket, { files: { Dockerfile: first } });

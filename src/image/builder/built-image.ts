@@ -18,7 +18,7 @@ import { computeDigest } from "../store/content/content-store.ts";
 import { mountLayers } from "./layered-root.ts";
 
 export function createBuiltImage(
-  { file, parentId }: StageState,
+  { file, imageId, parentId }: StageState,
   id: string,
   dependencies: {
     readonly native: NativeCore;
@@ -30,7 +30,10 @@ export function createBuiltImage(
   const { native, images, work, newDirectory } = dependencies;
   const layers = () => work.layerDirectories(file.diffIds);
   const keep = async () => {
-    await work.createImage(file, { parentId, isTemporary: false });
+    // Without a step, the result is the base image. Storing it again would replace its record, or
+    // create a copy if another program wrote its configuration.
+    if (imageId !== null) await work.keepImage(imageId);
+    else await work.createImage(file, { parentId, isTemporary: false });
   };
   return {
     id,

@@ -120,6 +120,8 @@ export interface ImageWorkspace {
       readonly isCache?: boolean;
     },
   ): Promise<Digest>;
+  /** Keeps an existing image unchanged, also if it is the temporary image of another build. */
+  keepImage(id: Digest): Promise<void>;
   /** Protects an image from garbage collection until `release`. */
   retainImage(id: Digest): void;
   /** Marks an image as the result of the build, which is no longer only a cache. */

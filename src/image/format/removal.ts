@@ -4,6 +4,7 @@
  */
 
 import { failure } from "../../lib/errors.ts";
+import { followLinks } from "../../lib/follow-links.ts";
 import { digestHex } from "./content-store.ts";
 import type { ImageUse } from "./image-store.ts";
 import { familiarName, parseReference } from "./reference.ts";
@@ -63,17 +64,17 @@ export function planRemoval(
   // A stopped container may be started again, so its image is kept even if removal is forced.
   if (images.uses(id).length > 0) return steps;
   steps.push({ remove: id });
+  if (!prune) return steps;
   let child = id;
-  for (;;) {
-    const parent = prune ? images.parent(child) : null;
-    if (parent === null || retained?.has(parent)) return steps;
+  for (const parent of followLinks(id, (image) => images.parent(image)).slice(1)) {
     const hasOtherChildren = images.children(parent).some((entry) => entry !== child);
     const isUnused =
       !hasOtherChildren && images.names(parent).length + images.uses(parent).length === 0;
-    if (!isUnused) return steps;
+    if (!isUnused || retained?.has(parent)) break;
     steps.push({ remove: parent });
     child = parent;
   }
+  return steps;
 }
 
 /**

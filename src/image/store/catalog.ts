@@ -6,12 +6,14 @@ import { join } from "node:path";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { after, type Clock } from "../../lib/clock.ts";
 import { errorMessage, failure } from "../../lib/errors.ts";
+import { followLinks } from "../../lib/follow-links.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import type { Image, ImageUsage } from "../../model/image.ts";
 import { type ConfigFile, parseStoredConfig } from "../format/config.ts";
 import { type ContentStore, type Digest, digestHex } from "../format/content-store.ts";
-import type { ImageUse, LayerSize } from "../format/image-store.ts";
+import type { ImageUse, ImageWorkspace, LayerSize } from "../format/image-store.ts";
+import { type FindParent, findInvalidLinks, isValidParent } from "../format/parents.ts";
 import { familiarReference, type Reference, withDefaultTag } from "../format/reference.ts";
 import type { Descriptor } from "../format/registry.ts";
 import type { ImageRelations } from "../format/removal.ts";
@@ -65,6 +67,8 @@ export class ImageCatalog {
   readonly layers: LayerCache;
   readonly names: ImageNames;
   readonly holds: Holds = new Holds();
+  /** The images that no build has kept yet, each with the workspace whose release removes it. */
+  readonly temporaryImages: Map<Digest, ImageWorkspace> = new Map();
   onImageStored: () => void = () => {};
   readonly #clock: Clock;
   readonly #log: Log;
@@ -74,6 +78,7 @@ export class ImageCatalog {
     Digest,
     { readonly record: ImageRecord; readonly config: ConfigFile }
   >();
+  readonly #findParent: FindParent = (id) => this.#images.get(id)?.record.parent;
   readonly #neededElsewhere: (digest: Digest) => boolean;
   #findUses: (imageId: string) => readonly ImageUse[] = () => [];
   #cleanupCoveredUntil = 0;
@@ -105,6 +110,7 @@ export class ImageCatalog {
       this.#images.set(record.id, { record, config });
       for (const layer of record.layers) sizes.set(layer.diffId, layer);
     }
+    await this.#repairParents();
     await this.names.open(
       (id) => this.#images.has(id),
       // Registries serve compressed layers, while `docker save` and builds produce uncompressed ones.
@@ -120,6 +126,26 @@ export class ImageCatalog {
     // Leftovers from a killed daemon have not expired yet, and the core may still be unpacking
     // layers for it.
     this.scheduleCleanup();
+  }
+
+  /**
+   * Drops the links to parents that are missing or part of a cycle, which earlier releases could
+   * store. An image lists its own layers, so it needs nothing from its parent.
+   */
+  async #repairParents(): Promise<void> {
+    for (const id of findInvalidLinks(this.#images.keys(), this.#findParent)) {
+      const entry = this.#requireEntry(id);
+      const record = { ...entry.record, parent: null };
+      this.#images.set(id, { ...entry, record });
+      const fields = { image: id, parent: entry.record.parent };
+      this.#log.warn(fields, "removed the link from an image to a missing or circular parent");
+      await this.#records.write(record).catch((error: unknown) => {
+        this.#log.warn(
+          { image: id, error: errorMessage(error) },
+          "saving the repaired image record failed; the next start repairs it again",
+        );
+      });
+    }
   }
 
   /** Removes the expired blobs of interrupted pulls. */
@@ -250,6 +276,11 @@ export class ImageCatalog {
     };
   }
 
+  /** Returns an image followed by its ancestors. */
+  lineage(id: Digest): readonly Image[] {
+    return followLinks(id, this.#findParent).map((one) => this.image(one));
+  }
+
   lookUp(reference: Reference): Digest | undefined {
     const namedId = this.names.lookUp(reference);
     if (namedId !== undefined || reference.digest === null) return namedId;
@@ -263,7 +294,7 @@ export class ImageCatalog {
         const { tags, digests } = this.names.getNames(id);
         return [...tags, ...digests];
       },
-      parent: (id) => this.#images.get(id)?.record.parent ?? null,
+      parent: (id) => this.#findParent(id) ?? null,
       children: (id) =>
         [...this.#images.values()].flatMap(({ record }) =>
           record.parent === id ? [record.id] : [],
@@ -272,7 +303,10 @@ export class ImageCatalog {
     };
   }
 
-  /** Stores an image whose layers are already unpacked, and returns its ID. */
+  /**
+   * Stores an image whose layers are already unpacked, and returns its ID. If the given parent has
+   * been removed or would close a cycle, the image keeps the parent that it has.
+   */
   async storeImage(
     configBytes: Uint8Array,
     config: ConfigFile,
@@ -294,12 +328,9 @@ export class ImageCatalog {
       return { diffId, ...size, blob };
     });
     const manifests = keepsExistingBlobs ? (existingRecord?.manifests ?? []) : origin.manifests;
-    const record = {
-      id,
-      layers,
-      manifests,
-      parent: origin.parent ?? existingRecord?.parent ?? null,
-    };
+    const hasParent = origin.parent !== null && isValidParent(id, origin.parent, this.#findParent);
+    const parent = hasParent ? origin.parent : (existingRecord?.parent ?? null);
+    const record = { id, layers, manifests, parent };
     await this.#records.write(record);
     this.#images.set(id, { record, config });
     if (existingRecord !== undefined) await this.removeUnused([...referencedBlobs(existingRecord)]);

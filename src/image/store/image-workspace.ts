@@ -22,9 +22,6 @@ export class CatalogWorkspace implements ImageWorkspace {
   readonly #hold: Hold;
   /** True if all layers of this workspace have been synced to disk. */
   #isSynced = true;
-  /** The temporary images, which only this workspace needs. */
-  readonly #temporaryImages = new Set<Digest>();
-
   readonly #onCreated: (imageId: Digest) => void;
 
   constructor(
@@ -66,28 +63,31 @@ export class CatalogWorkspace implements ImageWorkspace {
   ): Promise<Digest> {
     if (config.diffIds.length > layersMax) throw failure("invalid", "max depth exceeded");
     const catalog = this.#catalog;
-    if (!isTemporary && !this.#isSynced) {
-      // Sync the layers first, so that an image that survives a host crash is complete.
-      await syncFileSystem(this.directory);
-      this.#isSynced = true;
-    }
+    if (!isTemporary && !this.#isSynced) await this.#syncLayers();
     return await catalog.runExclusive(async () => {
       const existingIds = new Set(catalog.list().map(({ id }) => id));
       const blobs = config.diffIds.map((diffId) => this.#findBlob(diffId));
-      // The parent may have been removed in the meantime.
-      const parent = parentId !== null && catalog.has(parentId) ? parentId : null;
-      const origin = { blobs, manifests: [], parent };
+      const origin = { blobs, manifests: [], parent: parentId };
       const id = await catalog.storeImage(writeNewConfig(config), config, origin);
-      const isNew = !existingIds.has(id) || this.#temporaryImages.has(id);
+      const isNew = !existingIds.has(id) || catalog.temporaryImages.has(id);
       const { origins } = catalog.names;
       if (isCache && (isNew || origins.get(id)?.origin === "cache")) {
         origins.set(id, "cache", this.#clock.now());
       }
       if (!isTemporary) this.retainImage(id);
       if (!isTemporary && isNew && !isBuildCache(catalog.image(id))) this.#onCreated(id);
-      if (!isTemporary) this.#temporaryImages.delete(id);
-      else if (!existingIds.has(id)) this.#temporaryImages.add(id);
+      if (!isTemporary) catalog.temporaryImages.delete(id);
+      else if (!existingIds.has(id)) catalog.temporaryImages.set(id, this);
       return id;
+    });
+  }
+
+  async keepImage(id: Digest): Promise<void> {
+    const catalog = this.#catalog;
+    if (catalog.temporaryImages.has(id)) await this.#syncLayers();
+    await catalog.runExclusive(async () => {
+      if (!catalog.has(id)) throw failure("not-found", `No such image: ${id}`);
+      catalog.temporaryImages.delete(id);
     });
   }
 
@@ -102,7 +102,9 @@ export class CatalogWorkspace implements ImageWorkspace {
   async release(): Promise<void> {
     const catalog = this.#catalog;
     await catalog.runExclusive(async () => {
-      for (const id of this.#temporaryImages) {
+      for (const [id, owner] of catalog.temporaryImages) {
+        if (owner !== this) continue;
+        catalog.temporaryImages.delete(id);
         const { names, uses, children } = catalog.relations;
         if (names(id).length + uses(id).length + children(id).length === 0)
           await catalog.deleteImage(id);
@@ -111,6 +113,12 @@ export class CatalogWorkspace implements ImageWorkspace {
       await catalog.removeUnused(this.#hold.digests());
     });
     await removeRecursively(this.directory);
+  }
+
+  /** Syncs the layers, so that an image that survives a host crash is complete. */
+  async #syncLayers(): Promise<void> {
+    await syncFileSystem(this.directory);
+    this.#isSynced = true;
   }
 
   /** Returns the original blob of a layer, from any image that has it. */

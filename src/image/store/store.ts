@@ -178,12 +178,7 @@ class DiskImageStore implements ImageStore {
 
   async history(reference: string, platform: string | null): Promise<readonly ImageStep[]> {
     const image = await this.get(reference, platform);
-    const lineage = [image];
-    for (let id = this.#catalog.record(image.id)?.parent ?? null; id !== null; ) {
-      if (!this.#catalog.has(id)) break;
-      lineage.push(this.#catalog.image(id));
-      id = this.#catalog.record(id)?.parent ?? null;
-    }
+    const lineage = this.#catalog.lineage(image.id);
     const layers = this.#catalog.record(image.id)?.layers ?? [];
     const bytes = layers.map(displayBytes);
     return computeHistory(image, bytes, lineage);
