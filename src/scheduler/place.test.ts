@@ -573,6 +573,20 @@ describe("services with affinity rules", () => {
     expect(placements.map(({ nodeId }) => nodeId)).toEqual(["c", "c", "c"]);
   });
 
+  const earlier = (index: number) => Array.from({ length: index }, (_, other) => other);
+  test.each<[string, number, (index: number) => number[], number]>([
+    ["names all earlier ones", 60, earlier, 60],
+    ["names all others", 30, (index) => earlier(30).filter((other) => other !== index), 0],
+  ])("are scheduled if each %s, with %i services", (_name, count, required, wanted) => {
+    const waiting = Array.from({ length: count }, (_, index) => {
+      const names = required(index).map((other) => `s${other}`);
+      const labels = names.length === 0 ? {} : { "shoal.affinity": names.join(",") };
+      return pending(`t${index}`, of(`s${index}`, labels));
+    });
+    const { placements, unplaced } = schedule(waiting.reverse(), nodes);
+    expect([placements.length, unplaced.length]).toEqual([wanted, count - wanted]);
+  });
+
   test("report which rule is not met", () => {
     const task = pending("t", of("api", { "shoal.affinity": "cache" }));
     expect(schedule([task], nodes).unplaced[0]?.reason).toBe(

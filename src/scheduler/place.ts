@@ -6,6 +6,7 @@ import { isAvoided } from "../model/node-conditions.ts";
 import { parseAffinityRules } from "../model/placement-labels.ts";
 import type { GenericResource } from "../model/resources.ts";
 import type { Task } from "../model/task.ts";
+import { orderByAffinity } from "./affinity-order.ts";
 import { type Candidate, createCandidate, isFirstChoice, withTask } from "./candidate.ts";
 import { buildDecisionTree } from "./decision-tree.ts";
 import { noSuitableNode, summarizeRejections } from "./explain.ts";
@@ -52,7 +53,7 @@ export function* scheduleInSteps(
     tasks,
     (task) => task.nodeId === null && !plan.placeOnFormerNode(task),
   );
-  for (const group of orderByAffinity(yield* groupTasks(rest))) {
+  for (const group of yield* orderByAffinity(yield* groupTasks(rest))) {
     yield* plan.spread(group);
     yield;
   }
@@ -68,29 +69,6 @@ function* groupTasks(tasks: readonly Task[]): Steps<readonly (readonly Task[])[]
     else group.push(task);
   });
   return [...groups.values()];
-}
-
-/** Orders groups so that each one comes after the services that it has affinity with. */
-function orderByAffinity(groups: readonly (readonly Task[])[]): readonly (readonly Task[])[] {
-  const affinityByService = new Map<string, readonly string[]>();
-  for (const [task] of groups) {
-    const names = task === undefined ? [] : parseAffinityRules(task.serviceLabels).requiredServices;
-    if (task !== undefined && names.length > 0)
-      affinityByService.set(task.serviceName.toLowerCase(), names);
-  }
-  if (affinityByService.size === 0) return groups;
-  const affinityDepth = (name: string, seen: readonly string[]): number => {
-    const others = (affinityByService.get(name) ?? []).filter((other) => !seen.includes(other));
-    return others.reduce(
-      (depth, other) => Math.max(depth, 1 + affinityDepth(other, [...seen, other])),
-      0,
-    );
-  };
-  const depth = ([task]: readonly Task[]): number => {
-    const name = task?.serviceName.toLowerCase() ?? "";
-    return affinityDepth(name, [name]);
-  };
-  return groups.toSorted((a, b) => depth(a) - depth(b));
 }
 
 /**
