@@ -109,6 +109,7 @@ const constants: Readonly<Record<string, string>> = {
   "Layers that a manager pulls for other nodes at a time":
     "image/distribution/pull-relay.ts#relayedBlobsMax",
   "Tags for `docker pull --all-tags`": "image/registry-client/limits.ts#tagsMax",
+  "Pages of a registry's list of tags": "image/registry-client/limits.ts#tagPagesMax",
 
   "Dockerfile or `.dockerignore`": "image/builder/context.ts#textBytesMax",
   "Line of a Dockerfile": "image/dockerfile/limits.ts#lineCharactersMax",

@@ -56,3 +56,10 @@ test.each([
   if (a === undefined) throw new Error("no service a");
   expect(findDependencyCycle(a, (name) => specs.get(name))).toEqual(want);
 });
+
+test("finds a cycle through more services than the call stack has room for", () => {
+  const count = 20_000;
+  const find = (name: string) => ({ name, labels: { [label]: `${(Number(name) + 1) % count}` } });
+  const wanted = Array.from({ length: count + 1 }, (_, index) => `${index % count}`);
+  expect(findDependencyCycle(find("0"), find)).toEqual(wanted);
+});

@@ -92,21 +92,28 @@ export function findDependencyCycle(
   spec: Pick<ServiceSpec, "name" | "labels">,
   find: (serviceName: string) => Pick<ServiceSpec, "name" | "labels"> | undefined,
 ): readonly string[] | null {
-  const seen = new Set<string>();
   const target = spec.name.toLowerCase();
-  const search = (from: Pick<ServiceSpec, "name" | "labels">): readonly string[] | null => {
-    for (const { serviceNames } of parseDependencies(from.labels)) {
-      const name = serviceNames.find(
-        (candidate) => candidate === target || find(candidate) !== undefined,
-      );
-      if (name === target) return [from.name, spec.name];
-      const next = name === undefined ? undefined : find(name);
-      if (name === undefined || next === undefined || seen.has(name)) continue;
-      seen.add(name);
-      const rest = search(next);
-      if (rest !== null) return [from.name, ...rest];
+  const seen = new Set<string>();
+  // The search keeps its own stack, because a chain of services can be deeper than the call stack.
+  const enter = ({ name, labels }: typeof spec) => ({
+    name,
+    remaining: parseDependencies(labels).values(),
+  });
+  const path = [enter(spec)];
+  for (let current = path.at(-1); current !== undefined; current = path.at(-1)) {
+    const { done, value: dependency } = current.remaining.next();
+    if (done === true) {
+      path.pop();
+      continue;
     }
-    return null;
-  };
-  return search(spec);
+    const name = dependency.serviceNames.find(
+      (candidate) => candidate === target || find(candidate) !== undefined,
+    );
+    if (name === target) return [...path.map((step) => step.name), spec.name];
+    const next = name === undefined ? undefined : find(name);
+    if (name === undefined || next === undefined || seen.has(name)) continue;
+    seen.add(name);
+    path.push(enter(next));
+  }
+  return null;
 }

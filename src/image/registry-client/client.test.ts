@@ -17,6 +17,7 @@ import { parseReference } from "../format/reference.ts";
 import { RegistryClient } from "./client.ts";
 import { inspectDistribution } from "./distribution.ts";
 import { type RegistrySettings, resolveEndpoints } from "./endpoints.ts";
+import { tagPagesMax } from "./limits.ts";
 import { Repository } from "./repository.ts";
 import { searchRegistry } from "./search.ts";
 import {
@@ -327,6 +328,22 @@ test("lists tags across pages", async () => {
     else sendJson(response, 200, { tags: ["a", "b"] }, { link });
   });
   expect(await repository(`${host}/a`).tags(signal)).toEqual(["a", "b", "c"]);
+});
+
+test.each([
+  ["lead back to an earlier one", (count: number) => count % 2, 3],
+  ["never end", (count: number) => count, tagPagesMax],
+])("stops listing tags if the pages %s", async (_name, nextPage, wantedRequests) => {
+  let count = 0;
+  const host = await serve(({ path }, response) => {
+    if (path.includes("/tags/")) count += 1;
+    const link = `</v2/a/tags/list?last=${nextPage(count)}>; rel="next"`;
+    sendJson(response, 200, { tags: [] }, { link });
+  });
+  await expect(repository(`${host}/a`).tags(signal)).rejects.toThrow(
+    `listing the tags of ${host}/a: the registry's list has not ended after ${wantedRequests} pages; pull the tags by name`,
+  );
+  expect(count).toBe(wantedRequests);
 });
 
 test("searches a registry's catalog", async () => {

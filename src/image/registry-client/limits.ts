@@ -59,5 +59,7 @@ export const tokenSecondsMin = 60;
 export const authorizationsMax = 1_000;
 /** Maximum number of tags in a repository when pulling all tags. */
 export const tagsMax = 100_000;
+/** Maximum number of pages in a list of tags. It allows `tagsMax` tags at 50 on each page. */
+export const tagPagesMax = 2_000;
 /** Maximum number of bytes read from a discarded body so that its connection can be reused. */
 export const droppedBytesMax: number = 64 * 1024;

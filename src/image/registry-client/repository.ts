@@ -14,7 +14,7 @@ import { toPullError, UnknownImage } from "./errors.ts";
 import { parseChallenges } from "./http/challenge.ts";
 import { readBytes, readText } from "./http/read.ts";
 import { connectionError, type HttpResponse } from "./http/transport.ts";
-import { manifestBytesMax, responseBytesMax, tagsMax } from "./limits.ts";
+import { manifestBytesMax, responseBytesMax, tagPagesMax, tagsMax } from "./limits.ts";
 import { detectMediaType, manifestTypes } from "./media-type.ts";
 
 interface Manifest {
@@ -138,7 +138,15 @@ export class Repository implements BlobSource {
   async tags(signal: AbortSignal): Promise<readonly string[]> {
     const tags: string[] = [];
     let path: string | null = "tags/list?n=1000";
+    const pages = new Set<string>();
     while (path !== null) {
+      if (pages.has(path) || pages.size === tagPagesMax) {
+        throw failure(
+          "invalid",
+          `listing the tags of ${familiarName(this.#reference)}: the registry's list has not ended after ${pages.size} pages; pull the tags by name`,
+        );
+      }
+      pages.add(path);
       const { response, endpoint } = await this.#requestOrThrow({
         method: "GET",
         path,

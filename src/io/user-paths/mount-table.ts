@@ -1,5 +1,7 @@
 /** Finds the file system of a path in the kernel's mount table, without touching that file system. */
 
+import { followLinks } from "../../lib/follow-links.ts";
+
 export interface FileSystem {
   /** The device number, which all mounts of one file system share. */
   readonly device: string;
@@ -44,11 +46,11 @@ export class MountTable {
     let prefix = "";
     for (const part of ["", ...path.split("/").filter((name) => name !== "")]) {
       prefix = prefix === "/" ? `/${part}` : `${prefix}/${part}`;
-      let top = this.#child(mounts.at(-1), prefix);
-      if (top === undefined) continue;
-      // Several mounts can be stacked on one mount point.
-      for (let next = this.#child(top, prefix); next; next = this.#child(top, prefix)) top = next;
-      mounts.push(top);
+      const lowest = this.#child(mounts.at(-1), prefix);
+      if (lowest === undefined) continue;
+      // Several mounts can be stacked on one mount point. The kernel reuses IDs, so a table that
+      // changed while it was read can have a cycle.
+      mounts.push(followLinks(lowest, (mount) => this.#child(mount, prefix)).at(-1) ?? lowest);
     }
     return mounts;
   }

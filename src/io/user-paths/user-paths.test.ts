@@ -73,3 +73,13 @@ test.each([
 test("hidden mounts are not below a path", () => {
   expect(table.below("/").map(({ type }) => type)).toEqual(["nfs4", "tmpfs", "fuse.sshfs"]);
 });
+
+test("a mount ID that was reused while the table was read does not cause an endless loop", () => {
+  const lines = [
+    "1 0 8:1 / / rw - ext4 /dev/sda1 rw",
+    "2 1 0:2 / /srv rw - autofs systemd rw",
+    "3 2 0:3 / /srv rw - nfs4 nas:/ rw",
+    "2 3 0:4 / /srv rw - tmpfs tmpfs rw",
+  ];
+  expect(new MountTable(lines.join("\n")).find("/srv/a")?.type).toBe("tmpfs");
+});
